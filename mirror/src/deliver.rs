@@ -4,15 +4,15 @@ use broker_client::protocol::record::RecordBatch;
 use broker_follow::Key;
 use futures::future::join_all;
 
-use crate::erased::Partition;
-use crate::error::Halt;
+use crate::dyn_target::TargetPartition;
+use crate::error::PartitionError;
 use crate::target::{Standing, TargetError};
 
 /// Batches for a copy.
 #[derive(Debug)]
 pub(crate) struct Delivery {
     pub(crate) id: Key,
-    pub(crate) to: Partition,
+    pub(crate) to: TargetPartition,
     /// The copy's end offset before this delivery.
     pub(crate) from: i64,
     /// True if the copy is empty. If `from` is inside the first batch, the copy starts with the whole batch
@@ -25,7 +25,7 @@ pub(crate) struct Delivery {
 
 /// The result of a delivery.
 #[derive(Debug)]
-pub(crate) struct Delivered {
+pub(crate) struct DeliveryResult {
     pub(crate) id: Key,
     pub(crate) from: i64,
     /// Bytes appended.
@@ -37,27 +37,27 @@ pub(crate) struct Delivered {
     /// First offset of the copy, if it has just begun.
     pub(crate) log_start: Option<i64>,
     /// The copy's new end offset, or the failure.
-    pub(crate) outcome: Result<i64, Failed>,
+    pub(crate) outcome: Result<i64, DeliveryError>,
 }
 
 /// A delivery that failed completely or in part.
 #[derive(Debug)]
-pub(crate) struct Failed {
-    pub(crate) halt: Halt,
+pub(crate) struct DeliveryError {
+    pub(crate) halt: PartitionError,
     /// The copy's state according to the target, if available. It determines the next position, whatever was
     /// sent, because a failed append may keep the batches before a large offset jump.
     pub(crate) now: Option<Standing>,
 }
 
 /// Delivers to all copies concurrently, so that a remote target can combine the requests.
-pub(crate) async fn deliver(keeps_offsets: bool, deliveries: Vec<Delivery>) -> Vec<Delivered> {
+pub(crate) async fn deliver(keeps_offsets: bool, deliveries: Vec<Delivery>) -> Vec<DeliveryResult> {
     let delivered = deliveries
         .into_iter()
         .map(|delivery| one(keeps_offsets, delivery));
     join_all(delivered).await
 }
 
-async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
+async fn one(keeps_offsets: bool, delivery: Delivery) -> DeliveryResult {
     let Delivery {
         id,
         to,
@@ -66,7 +66,7 @@ async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
         skips,
         batches,
     } = delivery;
-    let mut delivered = Delivered {
+    let mut delivered = DeliveryResult {
         id,
         from,
         bytes: 0,
@@ -92,7 +92,7 @@ async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
             Ok(log_end)
         }
         Err(TargetError::Refused(_)) => singly(&to, &batches, &mut delivered).await,
-        Err(error) => Err(Halt::Target(error)),
+        Err(error) => Err(PartitionError::Target(error)),
     };
     if inside && delivered.bytes > 0 {
         let moved = to.advance_log_start(from).await;
@@ -100,7 +100,7 @@ async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
     }
     delivered.outcome = match outcome {
         Ok(log_end) => Ok(log_end),
-        Err(halt) => Err(Failed {
+        Err(halt) => Err(DeliveryError {
             halt,
             now: to.look().await.ok(),
         }),
@@ -110,17 +110,17 @@ async fn one(keeps_offsets: bool, delivery: Delivery) -> Delivered {
 
 /// Retries a refused delivery batch by batch, to append the good batches and identify the bad one.
 async fn singly(
-    to: &Partition,
+    to: &TargetPartition,
     batches: &[RecordBatch],
-    delivered: &mut Delivered,
-) -> Result<i64, Halt> {
+    delivered: &mut DeliveryResult,
+) -> Result<i64, PartitionError> {
     let mut log_end = to.look().await?.log_end_offset;
     for batch in batches {
         if batch.header().next_offset() <= log_end {
             continue;
         }
         let appended = to.append(vec![batch.clone()]).await;
-        log_end = appended.map_err(|error| Halt::Refused {
+        log_end = appended.map_err(|error| PartitionError::Refused {
             offset: batch.header().base_offset,
             error,
         })?;
@@ -129,7 +129,7 @@ async fn singly(
     Ok(log_end)
 }
 
-impl Delivered {
+impl DeliveryResult {
     fn count(&mut self, batches: &[RecordBatch]) {
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
         self.bytes += bytes as u64;

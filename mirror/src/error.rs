@@ -38,7 +38,7 @@ impl Error {
 
 /// The reason that a partition halted.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum Halt {
+pub(crate) enum PartitionError {
     #[error(
         "the source's log now begins at offset {start}: records from offset {position} were deleted before they \
          were copied; to continue without them{}",
@@ -81,7 +81,7 @@ pub(crate) enum Halt {
     Unclear(String),
 }
 
-impl Halt {
+impl PartitionError {
     /// Returns true if the target partition no longer exists, so the topic must be followed again.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(

@@ -14,8 +14,8 @@ use futures::StreamExt as _;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::board::{PartitionStatus, State};
-use crate::follower::Common;
+use crate::fetcher::MirrorContext;
+use crate::status::{PartitionStatus, State};
 use crate::target::TargetError;
 use broker_client::selection::fits;
 
@@ -23,19 +23,19 @@ use broker_client::selection::fits;
 pub type GroupOffsets = BTreeMap<(TopicName, i32), CommittedOffset>;
 
 /// The status of the copies, by topic and partition.
-type Copies = BTreeMap<(TopicName, i32), PartitionStatus>;
+type CopyStatuses = BTreeMap<(TopicName, i32), PartitionStatus>;
 
 /// Interval at which unchanged offsets are committed again, because targets expire old ones.
 const RENEWED: Duration = Duration::from_secs(300);
 /// Groups that are moved at a time.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_GROUPS: usize = 16;
 /// The group that stores the positions of copies in Kafka clusters. It is never synced.
 pub const OWN_GROUP: &str = "logferry-mirror";
 
 /// Syncs the groups that match a pattern, until dropped.
-pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: Duration) {
-    let mut groups = Groups {
-        common,
+pub(crate) async fn run_sync(context: &MirrorContext, wanted: &[String], interval: Duration) {
+    let mut groups = GroupSync {
+        context,
         wanted,
         settled: BTreeMap::new(),
         are_rights_checked: false,
@@ -45,7 +45,7 @@ pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: D
         tokio::time::sleep(interval).await;
         let reason = groups.round().await.err();
         if reason.is_none() {
-            common.board.note_groups_synced();
+            context.board.note_groups_synced();
         }
         match (&logged_reason, &reason) {
             (None, Some(reason)) => warn!(reason, "cannot sync groups, retrying"),
@@ -56,22 +56,22 @@ pub(crate) async fn keep_in_step(common: &Common, wanted: &[String], interval: D
     }
 }
 
-struct Groups<'a> {
-    common: &'a Common,
+struct GroupSync<'a> {
+    context: &'a MirrorContext,
     wanted: &'a [String],
     /// The offsets that the target last accepted for each group, and when.
     settled: BTreeMap<String, (GroupOffsets, Instant)>,
     are_rights_checked: bool,
 }
 
-impl Groups<'_> {
+impl GroupSync<'_> {
     /// Syncs all groups once, and returns the last error.
     async fn round(&mut self) -> Result<(), String> {
         // A copy that is recreated during this round lacks the round's offsets.
         let now = Instant::now();
         // Read before the groups' offsets, which is safe because copies only grow.
-        let copies = self.common.board.all();
-        let listed = self.common.client.groups().await;
+        let copies = self.context.board.all();
+        let listed = self.context.client.groups().await;
         let (groups, missing) = listed.map_err(|error| in_full(&error))?;
         let is_wanted = |group: &String| {
             group != OWN_GROUP && self.wanted.iter().any(|pattern| fits(pattern, group))
@@ -82,8 +82,8 @@ impl Groups<'_> {
         });
         // An unresponsive coordinator delays only its own groups.
         let moved = groups.iter().map(|group| self.one(group, &copies));
-        let mut moved =
-            futures::stream::iter(moved.collect::<Vec<_>>()).buffer_unordered(AT_A_TIME);
+        let mut moved = futures::stream::iter(moved.collect::<Vec<_>>())
+            .buffer_unordered(MAX_CONCURRENT_GROUPS);
         let mut settled = Vec::new();
         while let Some((group, moved)) = moved.next().await {
             match moved {
@@ -98,7 +98,7 @@ impl Groups<'_> {
             .extend(settled.map(|(group, offsets)| (group, (offsets, now))));
         if outcome.is_ok() && !self.are_rights_checked {
             let check = self
-                .common
+                .context
                 .client
                 .warn_of_hidden(Listing::Groups, self.wanted);
             self.are_rights_checked = Box::pin(check).await.is_ok();
@@ -110,13 +110,17 @@ impl Groups<'_> {
     async fn one<'g>(
         &self,
         group: &'g str,
-        copies: &Copies,
+        copies: &CopyStatuses,
     ) -> (&'g str, Result<Option<GroupOffsets>, String>) {
         (group, self.advance(group, copies).await)
     }
 
-    async fn advance(&self, group: &str, copies: &Copies) -> Result<Option<GroupOffsets>, String> {
-        let offsets = self.common.client.group_offsets(group).await;
+    async fn advance(
+        &self,
+        group: &str,
+        copies: &CopyStatuses,
+    ) -> Result<Option<GroupOffsets>, String> {
+        let offsets = self.context.client.group_offsets(group).await;
         let offsets = offsets.map_err(|error| in_full(&error))?;
         let copied = offsets.into_iter().filter_map(|(id, committed)| {
             let copy = copies.get(&id)?;
@@ -144,7 +148,7 @@ impl Groups<'_> {
         if copied.is_empty() || settled.is_some_and(is_settled) {
             return Ok(None);
         }
-        let advanced = self.common.target.advance_group(group, &copied).await;
+        let advanced = self.context.target.advance_group(group, &copied).await;
         let advanced = advanced.map_err(|error: TargetError| error.to_string())?;
         Ok(advanced.then_some(copied))
     }

@@ -11,41 +11,44 @@ use broker_client::{Client, CommittedOffset, IsolationLevel, OffsetSpec};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
-use crate::board::State;
-use crate::follower::Common;
+use crate::fetcher::MirrorContext;
 use crate::groups::{GroupOffsets, OWN_GROUP};
+use crate::status::State;
 
 /// The text before the source's end offset in a note.
 const SOURCE_END: &str = "source-end=";
 
 /// Topics polled concurrently.
-const AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_TOPICS: usize = 16;
 
 /// Updates the stalled partitions on the board, until dropped.
-pub(crate) async fn keep_known(common: &Common, interval: Duration) {
+pub(crate) async fn poll_source_ends(context: &MirrorContext, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
         let mut still: BTreeMap<TopicName, Vec<i32>> = BTreeMap::new();
-        for ((topic, partition), status) in common.board.all() {
+        for ((topic, partition), status) in context.board.all() {
             if status.stands_still() {
                 still.entry(topic).or_default().push(partition);
             }
         }
         let asked = still
             .iter()
-            .map(|(topic, partitions)| ask(common, topic, partitions));
+            .map(|(topic, partitions)| ask(context, topic, partitions));
         let asked = futures::stream::iter(asked.collect::<Vec<_>>());
-        asked.buffer_unordered(AT_A_TIME).collect::<()>().await;
-        if common.target.keeps_offsets() {
-            note_source_ends(common).await;
+        asked
+            .buffer_unordered(MAX_CONCURRENT_TOPICS)
+            .collect::<()>()
+            .await;
+        if context.target.keeps_offsets() {
+            note_source_ends(context).await;
         }
     }
 }
 
 /// Notes the source's end for each stalled copy that may lag.
-async fn note_source_ends(common: &Common) {
+async fn note_source_ends(context: &MirrorContext) {
     let mut notes = GroupOffsets::new();
-    for (partition, status) in common.board.all() {
+    for (partition, status) in context.board.all() {
         // Without a known end or a pause, the name may belong to another topic.
         let has_copy = status.end().is_some() || status.state == State::Paused;
         if has_copy
@@ -65,7 +68,7 @@ async fn note_source_ends(common: &Common) {
         }
     }
     if !notes.is_empty()
-        && let Err(error) = common.target.advance_group(OWN_GROUP, &notes).await
+        && let Err(error) = context.target.advance_group(OWN_GROUP, &notes).await
     {
         tracing::debug!(%error, "cannot note the source's end offsets at the target");
     }
@@ -83,7 +86,7 @@ pub async fn noted_lags(
     let partitions = ends
         .last_key_value()
         .map_or(0, |(last, _)| (0..=*last).count());
-    let notes = crate::circles::notes(target, topic, partitions).await?;
+    let notes = crate::cycles::notes(target, topic, partitions).await?;
     let lags = notes.into_iter().filter_map(|(partition, note)| {
         let source_end: i64 = note?.metadata.strip_prefix(SOURCE_END)?.parse().ok()?;
         let lag = source_end.saturating_sub(*ends.get(&partition)?);
@@ -93,18 +96,18 @@ pub async fn noted_lags(
 }
 
 /// Polls one topic, keeping the previous values on failure.
-async fn ask(common: &Common, topic: &TopicName, partitions: &[i32]) {
-    let isolation = if common.target.keeps_offsets() {
+async fn ask(context: &MirrorContext, topic: &TopicName, partitions: &[i32]) {
+    let isolation = if context.target.keeps_offsets() {
         IsolationLevel::ReadUncommitted
     } else {
         IsolationLevel::ReadCommitted
     };
-    let listed = common
+    let listed = context
         .client
         .list_offsets(topic, partitions, OffsetSpec::Latest, isolation);
     for (partition, listed) in listed.await.unwrap_or_default() {
         let Ok(listed) = listed else { continue };
-        common.board.note(topic, partition, |status| {
+        context.board.note(topic, partition, |status| {
             status.source_end_offset = listed.offset;
             status.answered_at = Some(Instant::now());
         });

@@ -12,62 +12,62 @@
 //!               ▲                                                                            │
 //!               └── the next fetch is in flight meanwhile        position = the target's log end
 //! ```
-//! - [`Mirror`]: tracks the source's topics, partitions and leaders (`topic`: their state; `begin`: lookups;
-//!   `crew`: the followers). An unresponsive topic or broker does not delay others, and refusals are retried.
-//! - `follower`: fetches one broker's partitions and passes them on (`deliver`). It reads only batch headers
+//! - [`Mirror`]: tracks the source's topics, partitions and leaders (`topic`: their state; `positions`: lookups;
+//!   `fetcher_manager`: the followers). An unresponsive topic or broker does not delay others, and refusals are retried.
+//! - `fetcher`: fetches one broker's partitions and passes them on (`deliver`). It reads only batch headers
 //!   and never decompresses; the target verifies checksums. Aborted records are removed for a target that
 //!   assigns its own offsets ([`Target::KEEPS_OFFSETS`]).
 //! - [`Target`]: the destination. It stores data and position together, so a mirror that is killed at any
 //!   point resumes without loss or duplicates.
 //! - [`Board`]: each partition's progress and errors (`lag`: the lag of stalled partitions). A partition that
 //!   would lose or duplicate records stops with a reason; the others continue.
-//! - `vouch`: compares the two sides by a checksum where their leader epochs are unrelated.
+//! - `checksum`: compares the two sides by a checksum where their leader epochs are unrelated.
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
-//! - `circles`: prevents copying a topic back to its origin.
+//! - `cycles`: prevents copying a topic back to its origin.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
 //! - [`Recovery`]: appends to a promoted copy what only its source has.
 //!
 //! Target implementations, configuration files and the command line are in other crates.
 
-mod begin;
-mod board;
-mod budget;
-mod circles;
+mod checksum;
 mod config;
-mod copy;
-mod crew;
+mod cycles;
 mod deliver;
-mod erased;
+mod discovery;
+mod dyn_target;
 mod error;
-mod follower;
+mod fetch_size;
+mod fetcher;
+mod fetcher_manager;
 mod groups;
-mod hand;
 mod lag;
-mod look;
+mod mailbox;
 mod mirror;
-mod pace;
+mod partition;
+mod positions;
+mod rate_limit;
 mod recovery;
 mod recreation;
 mod settings;
+mod status;
 mod target;
 #[cfg(test)]
 mod tests;
 mod topic;
 mod verify;
-mod vouch;
 
-pub use board::{Board, PartitionStatus, State};
 pub use broker_client::selection::{BadPattern, Selection};
-pub use circles::refuse_circles;
+pub use checksum::{batch_at, checksum_at, has_own_epochs};
 pub use config::{MirrorConfig, Start};
+pub use cycles::refuse_circles;
 pub use error::Error;
-pub use follower::LARGEST_BATCH;
+pub use fetcher::LARGEST_BATCH;
 pub use groups::{GroupOffsets, OWN_GROUP};
 pub use lag::noted_lags;
 pub use mirror::Mirror;
 pub use recovery::{Recovered, Recovery, RecoveryError};
 pub use settings::is_clusters_own;
+pub use status::{Board, PartitionStatus, State};
 pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};
-pub use vouch::{batch_at, checksum_at, has_own_epochs};

@@ -18,29 +18,28 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use crate::begin::{self, Placed, Wanted};
-use crate::board::{Board, State};
-use crate::budget::Budget;
-use crate::circles::refuse_circles;
 use crate::config::MirrorConfig;
-use crate::copy::Leave;
-use crate::crew::Crew;
-use crate::erased::{AnyTarget, Partition};
-use crate::error::{Error, Halt};
-use crate::follower::{Common, PAUSE};
-use crate::groups;
-use crate::hand::Hand;
-use crate::lag;
-use crate::look::Look;
+use crate::cycles::refuse_circles;
+use crate::discovery::SourceMetadata;
+use crate::dyn_target::{AnyTarget, TargetPartition};
+use crate::error::{Error, PartitionError};
+use crate::fetcher::{MirrorContext, RETRY_BACKOFF};
+use crate::fetcher_manager::FetcherManager;
+use crate::mailbox::Mailbox;
+use crate::partition::ReleaseReason;
+use crate::positions::{self, PositionRequest, ResolvedPosition};
+use crate::rate_limit::RateLimit;
+use crate::status::{Board, State};
 use crate::target::{Followed, SourceTopic, Target, TargetError};
-use crate::topic::{Again, Handed, Leader, Phase, Slot, Topic};
+use crate::topic::{Assignment, Leader, PartitionPhase, PartitionSlot, RetrySchedule, TopicState};
+use crate::{groups, lag};
 
 mod source;
 
 /// Topics that are followed at the target at a time.
-const FOLLOWED_AT_A_TIME: usize = 32;
+const MAX_CONCURRENT_TOPICS: usize = 32;
 /// Concurrent topic lookups per leader, so that an unresponsive leader does not delay the others.
-const PLACED_AT_A_TIME: usize = 16;
+const MAX_CONCURRENT_LOOKUPS: usize = 16;
 /// A delay that combines successive leader changes into one refresh.
 const GATHER: Duration = Duration::from_millis(200);
 
@@ -48,24 +47,24 @@ const GATHER: Duration = Duration::from_millis(200);
 type Leaders = BTreeMap<(TopicName, i32), Leader>;
 
 /// An event for the loop.
-enum News {
-    Looked(broker_client::Result<Look>),
+enum Event {
+    Looked(broker_client::Result<SourceMetadata>),
     Followed {
         topic: TopicName,
         topic_id: TopicId,
-        outcome: Result<Followed<Partition>, TargetError>,
+        outcome: Result<Followed<TargetPartition>, TargetError>,
     },
     /// The topic has an id, but its copy has the derived one.
     CopiedWithoutId(TopicName),
     Placed {
         topic: TopicName,
         topic_id: TopicId,
-        placed: Vec<Placed>,
+        placed: Vec<ResolvedPosition>,
     },
 }
 
 /// Copies topics of one cluster into a target.
-pub struct Mirror<T: Target>(Control, PhantomData<fn() -> T>);
+pub struct Mirror<T: Target>(ControlLoop, PhantomData<fn() -> T>);
 
 impl<T: Target> Mirror<T> {
     /// Creates a mirror of the cluster that `client` is connected to. All lookups use the client's deadlines.
@@ -80,7 +79,7 @@ impl<T: Target> Mirror<T> {
         config: MirrorConfig,
         board: &Arc<Board>,
     ) -> Result<Self, Error> {
-        let control = Control::new(client, Box::new(Arc::new(target)), config, board).await?;
+        let control = ControlLoop::new(client, Box::new(Arc::new(target)), config, board).await?;
         Ok(Self(control, PhantomData))
     }
 
@@ -101,27 +100,27 @@ impl<T: Target> std::fmt::Debug for Mirror<T> {
 }
 
 /// The state of the control loop.
-struct Control {
-    common: Arc<Common>,
+struct ControlLoop {
+    context: Arc<MirrorContext>,
     config: MirrorConfig,
     cluster_id: String,
     /// The cluster that is written to.
     target_id: String,
-    topics: BTreeMap<TopicName, Topic>,
+    topics: BTreeMap<TopicName, TopicState>,
     leaders: Leaders,
     /// The topics whose copies are older than their ids, which an upgrade of Kafka has assigned.
     copied_without_id: BTreeSet<TopicName>,
-    work: JoinSet<News>,
+    work: JoinSet<Event>,
     follow_permits: Arc<Semaphore>,
     /// By leader.
-    place_permits: BTreeMap<i32, Arc<Semaphore>>,
-    crew: Crew,
-    tickets: u64,
+    lookup_permits: BTreeMap<i32, Arc<Semaphore>>,
+    fetchers: FetcherManager,
+    generations: u64,
     /// The last source failure that was logged.
     failing: Option<String>,
 }
 
-impl Control {
+impl ControlLoop {
     async fn new(
         client: Client,
         target: Box<dyn AnyTarget>,
@@ -136,19 +135,19 @@ impl Control {
             return Err(Error::SameCluster { cluster_id });
         }
         Box::pin(client.warn_of_hidden(Listing::Topics, config.selection.patterns())).await?;
-        let common = Arc::new(Common {
+        let context = Arc::new(MirrorContext {
             client,
             target,
             board: Arc::clone(board),
             refresh: Notify::new(),
-            returned: Hand::default(),
+            returned: Mailbox::default(),
             follow_log_start: config.follow_log_start,
             start: config.start,
-            budget: Budget::new(config.max_bytes_per_second),
+            rate_limit: RateLimit::new(config.max_bytes_per_second),
         });
         Ok(Self {
-            crew: Crew::new(&common),
-            common,
+            fetchers: FetcherManager::new(&context),
+            context,
             config,
             cluster_id,
             target_id,
@@ -156,19 +155,19 @@ impl Control {
             leaders: BTreeMap::new(),
             copied_without_id: BTreeSet::new(),
             work: JoinSet::new(),
-            follow_permits: Arc::new(Semaphore::new(FOLLOWED_AT_A_TIME)),
-            place_permits: BTreeMap::new(),
-            tickets: 0,
+            follow_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_TOPICS)),
+            lookup_permits: BTreeMap::new(),
+            generations: 0,
             failing: None,
         })
     }
 
     fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let (common, wanted) = (Arc::clone(&self.common), self.config.sync_groups.clone());
+            let (context, wanted) = (Arc::clone(&self.context), self.config.sync_groups.clone());
             let interval = self.config.refresh_interval;
-            let groups = groups::keep_in_step(&common, &wanted, interval);
-            let lag = lag::keep_known(&common, interval);
+            let groups = groups::run_sync(&context, &wanted, interval);
+            let lag = lag::poll_source_ends(&context, interval);
             tokio::join!(
                 self.copy(stop.clone()),
                 stop.run_until_cancelled(groups),
@@ -178,14 +177,14 @@ impl Control {
     }
 
     async fn copy(mut self, stop: CancellationToken) {
-        let common = Arc::clone(&self.common);
+        let context = Arc::clone(&self.context);
         // The time of the next source refresh; `None` while one is running.
-        let mut next_look = Some(Instant::now());
-        let mut ticks = tokio::time::interval(PAUSE.min(self.config.refresh_interval));
+        let mut next_refresh = Some(Instant::now());
+        let mut ticks = tokio::time::interval(RETRY_BACKOFF.min(self.config.refresh_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut regular = Instant::now();
         loop {
-            let due = next_look;
+            let due = next_refresh;
             let look = async move {
                 match due {
                     Some(at) => tokio::time::sleep_until(at).await,
@@ -195,50 +194,50 @@ impl Control {
             tokio::select! {
                 () = stop.cancelled() => break,
                 Some(done) = self.work.join_next() => match done {
-                    Ok(News::Looked(looked)) => {
+                    Ok(Event::Looked(looked)) => {
                         let next = regular.max(Instant::now() + GATHER);
-                        next_look = Some(next);
-                        self.looked(looked);
+                        next_refresh = Some(next);
+                        self.handle_metadata(looked);
                     }
-                    Ok(news) => self.happened(news),
+                    Ok(event) => self.handle_event(event),
                     Err(error) => {
                         error!(%error, "a mirror task failed; restarting it");
                         let refresh = Instant::now() + self.config.refresh_interval;
-                        next_look = next_look.or(Some(refresh));
+                        next_refresh = next_refresh.or(Some(refresh));
                         self.reset_pending();
                     }
                 },
-                () = common.returned.rung() => self.take_back(),
-                failed = self.crew.ended() => if let Some(node_id) = failed {
+                () = context.returned.notified() => self.collect_released(),
+                failed = self.fetchers.ended() => if let Some(node_id) = failed {
                     self.lost(node_id);
                 },
-                () = common.refresh.notified(), if next_look.is_some() => {
-                    next_look = next_look.min(Some(Instant::now() + GATHER));
+                () = context.refresh.notified(), if next_refresh.is_some() => {
+                    next_refresh = next_refresh.min(Some(Instant::now() + GATHER));
                 }
                 () = look => {
-                    next_look = None;
+                    next_refresh = None;
                     let is_regular = regular <= Instant::now();
                     if is_regular {
                         regular = Instant::now() + self.config.refresh_interval;
                     }
-                    self.look(is_regular);
+                    self.discover(is_regular);
                 }
-                _ = ticks.tick() => self.send_out_all(),
+                _ = ticks.tick() => self.assign_all(),
             }
         }
         self.work.shutdown().await;
-        self.crew.stop().await;
+        self.fetchers.stop().await;
     }
 
-    fn happened(&mut self, news: News) {
-        let name = match news {
+    fn handle_event(&mut self, event: Event) {
+        let name = match event {
             // The loop schedules the next refresh.
-            News::Looked(_) => return,
-            News::CopiedWithoutId(topic) => {
+            Event::Looked(_) => return,
+            Event::CopiedWithoutId(topic) => {
                 self.copied_without_id.insert(topic);
-                return self.common.refresh.notify_one();
+                return self.context.refresh.notify_one();
             }
-            News::Followed {
+            Event::Followed {
                 topic,
                 topic_id,
                 outcome,
@@ -246,18 +245,18 @@ impl Control {
                 self.followed(&topic, topic_id, outcome);
                 topic
             }
-            News::Placed {
+            Event::Placed {
                 topic,
                 topic_id,
                 placed,
             } => {
                 for placed in placed {
-                    self.placed(&topic, topic_id, placed);
+                    self.handle_position(&topic, topic_id, placed);
                 }
                 topic
             }
         };
-        self.send_out(&name);
+        self.assign(&name);
     }
 
     /// Handles the target's response for a topic.
@@ -265,7 +264,7 @@ impl Control {
         &mut self,
         name: &TopicName,
         topic_id: TopicId,
-        outcome: Result<Followed<Partition>, TargetError>,
+        outcome: Result<Followed<TargetPartition>, TargetError>,
     ) {
         let refresh = self.config.refresh_interval;
         let topic = self.topics.get_mut(name);
@@ -274,7 +273,7 @@ impl Control {
         };
         topic.is_following = false;
         // A refused topic may be a copy from the target that is only marked as such a moment later.
-        topic.is_no_circle |= matches!(
+        topic.cycle_checked |= matches!(
             outcome,
             Ok(_) | Err(TargetError::Paused(_) | TargetError::Promoted(_))
         );
@@ -287,11 +286,17 @@ impl Control {
             Err(error) => {
                 topic.again.after(error.is_retriable(), refresh);
                 topic.is_due |= error.is_retriable();
-                not_copied(&self.common.board, &self.crew, name, topic, &error.into());
+                not_copied(
+                    &self.context.board,
+                    &self.fetchers,
+                    name,
+                    topic,
+                    &error.into(),
+                );
                 return;
             }
         };
-        topic.again = Again::now();
+        topic.again = RetrySchedule::now();
         if topic.logged_reason.take().is_some() {
             info!(topic = %name, "resumed copying the topic");
         }
@@ -304,19 +309,19 @@ impl Control {
         }
         let mut begun = 0;
         for ((partition, slot), to) in topic.numbered().zip(partitions) {
-            let place = self.common.board.place(name, partition);
+            let place = self.context.board.place(name, partition);
             match to {
                 Ok(to) => {
                     if slot.begun(to, is_new) {
                         begun += 1;
-                        self.crew.recall(slot);
+                        self.fetchers.recall(slot);
                         note_begun(&place);
                     }
                 }
                 Err(error) => {
                     slot.to = None;
-                    self.crew.recall(slot);
-                    place.turn(State::from(&Halt::Target(error)));
+                    self.fetchers.recall(slot);
+                    place.set_state(State::from(&PartitionError::Target(error)));
                 }
             }
         }
@@ -326,41 +331,45 @@ impl Control {
     }
 
     /// Handles the result of a partition lookup.
-    fn placed(&mut self, name: &TopicName, topic_id: TopicId, placed: Placed) {
+    fn handle_position(&mut self, name: &TopicName, topic_id: TopicId, placed: ResolvedPosition) {
         let refresh = self.config.refresh_interval;
         let Some(topic) = self.topics.get_mut(name) else {
             // The lookup put the topic back on the board.
-            self.common.board.forget(name);
+            self.context.board.forget(name);
             return;
         };
         if topic.topic_id != topic_id {
             let partitions = topic.slots.len();
-            self.common.board.forget_from(name, partitions);
+            self.context.board.forget_from(name, partitions);
             return;
         }
-        let Placed { wanted, outcome } = placed;
+        let ResolvedPosition { wanted, outcome } = placed;
         let Some(slot) = topic.slot(wanted.partition) else {
             return;
         };
         let leader = match &slot.phase {
-            Phase::Placing { ticket, leader } if *ticket == wanted.ticket => *leader,
+            PartitionPhase::Placing { generation, leader } if *generation == wanted.generation => {
+                *leader
+            }
             // A newer lookup has superseded this one.
-            Phase::Placing { .. } | Phase::Idle | Phase::Followed(_) => return,
+            PartitionPhase::Placing { .. } | PartitionPhase::Idle | PartitionPhase::Followed(_) => {
+                return;
+            }
         };
-        slot.phase = Phase::Idle;
+        slot.phase = PartitionPhase::Idle;
         if slot.to.as_ref() != Some(&wanted.to) {
             return;
         }
         match outcome {
             Ok(copy) => {
                 slot.is_new = false;
-                slot.phase = Phase::Followed(Handed {
-                    ticket: copy.ticket,
+                slot.phase = PartitionPhase::Followed(Assignment {
+                    generation: copy.generation,
                     leader,
                     position: copy.position,
                     recalled: copy.recalled.clone(),
                 });
-                self.crew.give(leader.node_id, copy);
+                self.fetchers.give(leader.node_id, copy);
             }
             Err(halt) => {
                 if halt.is_gone() {
@@ -368,47 +377,47 @@ impl Control {
                     topic.is_due = true;
                 } else {
                     slot.again.after(halt.is_retriable(), refresh);
-                    let place = self.common.board.place(name, wanted.partition);
-                    place.turn(State::from(&halt));
+                    let place = self.context.board.place(name, wanted.partition);
+                    place.set_state(State::from(&halt));
                 }
             }
         }
     }
 
     /// Collects the copies that followers have returned.
-    fn take_back(&mut self) {
+    fn collect_released(&mut self) {
         let refresh = self.config.refresh_interval;
-        for copy in self.common.returned.take() {
+        for copy in self.context.returned.take() {
             let Some(topic) = self.topics.get_mut(&copy.topic) else {
                 continue;
             };
             let Some(slot) = topic.slot(copy.partition) else {
                 continue;
             };
-            let Phase::Followed(handed) = &slot.phase else {
+            let PartitionPhase::Followed(handed) = &slot.phase else {
                 continue;
             };
-            if handed.ticket != copy.ticket {
+            if handed.generation != copy.generation {
                 continue;
             }
             if copy.position > handed.position {
-                slot.again = Again::now();
+                slot.again = RetrySchedule::now();
             }
-            slot.phase = Phase::Idle;
+            slot.phase = PartitionPhase::Idle;
             match copy.leaves {
                 // Recalled.
                 None if slot.to.is_some() => {
-                    copy.place.turn_quietly(State::Beginning);
+                    copy.place.set_state_quietly(State::Beginning);
                 }
                 None => {}
-                Some(Leave::Stopped) => slot.again.after(false, refresh),
-                Some(Leave::Lost) => slot.again.after(true, refresh),
-                Some(Leave::Gone) => {
+                Some(ReleaseReason::Stopped) => slot.again.after(false, refresh),
+                Some(ReleaseReason::Lost) => slot.again.after(true, refresh),
+                Some(ReleaseReason::Gone) => {
                     slot.to = None;
                     topic.is_due = true;
                 }
             }
-            self.send_out(&copy.topic);
+            self.assign(&copy.topic);
         }
     }
 
@@ -417,8 +426,8 @@ impl Control {
         for topic in self.topics.values_mut() {
             topic.is_due |= std::mem::take(&mut topic.is_following);
             for slot in &mut topic.slots {
-                if matches!(slot.phase, Phase::Placing { .. }) {
-                    slot.phase = Phase::Idle;
+                if matches!(slot.phase, PartitionPhase::Placing { .. }) {
+                    slot.phase = PartitionPhase::Idle;
                     slot.again.after(true, self.config.refresh_interval);
                 }
             }
@@ -429,26 +438,26 @@ impl Control {
     fn lost(&mut self, node_id: i32) {
         for topic in self.topics.values_mut() {
             for slot in &mut topic.slots {
-                if matches!(&slot.phase, Phase::Followed(handed) if handed.leader.node_id == node_id)
+                if matches!(&slot.phase, PartitionPhase::Followed(handed) if handed.leader.node_id == node_id)
                 {
-                    slot.phase = Phase::Idle;
+                    slot.phase = PartitionPhase::Idle;
                     slot.again.after(true, self.config.refresh_interval);
                 }
             }
         }
     }
 
-    fn send_out_all(&mut self) {
+    fn assign_all(&mut self) {
         let names: Vec<TopicName> = self.topics.keys().cloned().collect();
         for name in names {
-            self.send_out(&name);
+            self.assign(&name);
         }
     }
 
     /// Starts the work that is due for a topic.
-    fn send_out(&mut self, name: &TopicName) {
+    fn assign(&mut self, name: &TopicName) {
         self.follow_topic(name);
-        self.place_partitions(name);
+        self.request_positions(name);
     }
 
     /// Asks the target to create or describe the topic, if that is due.
@@ -466,20 +475,20 @@ impl Control {
                 partitions: topic.slots.len(),
                 settings: topic.settings.clone(),
             };
-            let (common, permits) = (Arc::clone(&self.common), Arc::clone(&self.follow_permits));
-            let is_no_circle = topic.is_no_circle;
+            let (context, permits) = (Arc::clone(&self.context), Arc::clone(&self.follow_permits));
+            let cycle_checked = topic.cycle_checked;
             self.work.spawn(async move {
                 let _permit = permits.acquire().await;
                 let (topic, topic_id) = (source.name.clone(), source.topic_id);
                 let derived = TopicId::derived(&source.cluster_id, &topic);
-                let outcome = follow(&common, source, is_no_circle).await;
+                let outcome = follow(&context, source, cycle_checked).await;
                 if matches!(outcome, Err(TargetError::Refused(_)))
                     && topic_id != derived
-                    && common.target.id_of_copy(&topic).await == Ok(Some(derived))
+                    && context.target.id_of_copy(&topic).await == Ok(Some(derived))
                 {
-                    return News::CopiedWithoutId(topic);
+                    return Event::CopiedWithoutId(topic);
                 }
-                News::Followed {
+                Event::Followed {
                     topic,
                     topic_id,
                     outcome,
@@ -489,51 +498,51 @@ impl Control {
     }
 
     /// Looks up unassigned partitions, and recalls partitions whose leader changed.
-    fn place_partitions(&mut self, name: &TopicName) {
+    fn request_positions(&mut self, name: &TopicName) {
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
-        let mut by_node: BTreeMap<i32, Vec<Wanted>> = BTreeMap::new();
+        let mut by_node: BTreeMap<i32, Vec<PositionRequest>> = BTreeMap::new();
         let topic_id = topic.topic_id;
         for (partition, slot) in topic.numbered() {
             let leader = self.leaders.get(&(name.clone(), partition));
             let Some(&leader) = leader else {
-                no_leader(&self.common.board, name, partition, slot);
+                no_leader(&self.context.board, name, partition, slot);
                 continue;
             };
             let begins = match &slot.phase {
-                Phase::Idle => slot.again.is_due(),
-                Phase::Placing { leader: asked, .. } => *asked != leader,
-                Phase::Followed(handed) if handed.leader != leader => {
-                    self.crew.recall(slot);
+                PartitionPhase::Idle => slot.again.is_due(),
+                PartitionPhase::Placing { leader: asked, .. } => *asked != leader,
+                PartitionPhase::Followed(handed) if handed.leader != leader => {
+                    self.fetchers.recall(slot);
                     false
                 }
-                Phase::Followed(_) => false,
+                PartitionPhase::Followed(_) => false,
             };
             let Some(to) = slot.to.clone().filter(|_| begins) else {
                 continue;
             };
-            self.tickets += 1;
-            let ticket = self.tickets;
-            slot.phase = Phase::Placing { ticket, leader };
-            let wanted = Wanted {
+            self.generations += 1;
+            let generation = self.generations;
+            slot.phase = PartitionPhase::Placing { generation, leader };
+            let wanted = PositionRequest {
                 partition,
                 to,
                 is_new: slot.is_new,
                 leader,
-                ticket,
+                generation,
             };
             by_node.entry(leader.node_id).or_default().push(wanted);
         }
         for (node_id, wanted) in by_node {
-            let new = || Arc::new(Semaphore::new(PLACED_AT_A_TIME));
-            let permits = Arc::clone(self.place_permits.entry(node_id).or_insert_with(new));
-            let common = Arc::clone(&self.common);
+            let new = || Arc::new(Semaphore::new(MAX_CONCURRENT_LOOKUPS));
+            let permits = Arc::clone(self.lookup_permits.entry(node_id).or_insert_with(new));
+            let context = Arc::clone(&self.context);
             let topic = name.clone();
             self.work.spawn(async move {
                 let _permit = permits.acquire().await;
-                News::Placed {
-                    placed: begin::place(&common, &topic, topic_id, wanted).await,
+                Event::Placed {
+                    placed: positions::resolve_positions(&context, &topic, topic_id, wanted).await,
                     topic,
                     topic_id,
                 }
@@ -544,56 +553,64 @@ impl Control {
 
 /// Follows a topic at the target. The first call checks that the topic did not originate there.
 async fn follow(
-    common: &Common,
+    context: &MirrorContext,
     topic: SourceTopic,
-    is_no_circle: bool,
-) -> Result<Followed<Partition>, TargetError> {
-    if !is_no_circle {
-        let target_id = common.target.cluster_id();
-        refuse_circles(&common.client, &target_id, &topic.name, topic.partitions).await?;
+    cycle_checked: bool,
+) -> Result<Followed<TargetPartition>, TargetError> {
+    if !cycle_checked {
+        let target_id = context.target.cluster_id();
+        refuse_circles(&context.client, &target_id, &topic.name, topic.partitions).await?;
     }
-    common.target.follow(topic).await
+    context.target.follow(topic).await
 }
 
 /// Records that a partition has a new copy.
-fn note_begun(place: &crate::board::Place) {
-    place.turn_quietly(State::Beginning);
+fn note_begun(place: &crate::status::StatusHandle) {
+    place.set_state_quietly(State::Beginning);
     place.note(|status| {
         status.forget_offsets();
         status.begun_at = Instant::now();
     });
 }
 
-fn no_leader(board: &Board, name: &TopicName, partition: i32, slot: &Slot) {
-    if matches!(slot.phase, Phase::Idle) && slot.to.is_some() && slot.again.is_due() {
+fn no_leader(board: &Board, name: &TopicName, partition: i32, slot: &PartitionSlot) {
+    if matches!(slot.phase, PartitionPhase::Idle) && slot.to.is_some() && slot.again.is_due() {
         let reason = "the partition currently has no leader at the source".to_owned();
         board
             .place(name, partition)
-            .turn(State::Retrying { reason });
+            .set_state(State::Retrying { reason });
     }
 }
 
 /// Halts all partitions of a topic, with one log line.
-fn not_copied(board: &Board, crew: &Crew, name: &TopicName, topic: &mut Topic, halt: &Halt) {
+fn not_copied(
+    board: &Board,
+    fetchers: &FetcherManager,
+    name: &TopicName,
+    topic: &mut TopicState,
+    halt: &PartitionError,
+) {
     log_halt(name, &mut topic.logged_reason, halt);
     for (partition, slot) in topic.numbered() {
         slot.to = None;
-        crew.recall(slot);
-        board.place(name, partition).turn_quietly(State::from(halt));
+        fetchers.recall(slot);
+        board
+            .place(name, partition)
+            .set_state_quietly(State::from(halt));
     }
-    if let Halt::Target(TargetError::Circle) = halt {
+    if let PartitionError::Target(TargetError::Circle) = halt {
         // No action is needed: mirrors in opposite directions see each other's copies.
         board.forget(name);
     }
 }
 
 /// Logs the reason that a topic is not copied, unless it is unchanged.
-fn log_halt(name: &TopicName, logged_reason: &mut Option<String>, halt: &Halt) {
+fn log_halt(name: &TopicName, logged_reason: &mut Option<String>, halt: &PartitionError) {
     let reason = halt.to_string();
     if logged_reason.as_ref() == Some(&reason) {
         return;
     }
-    if let Halt::Target(TargetError::Paused(_) | TargetError::Promoted(_)) = halt {
+    if let PartitionError::Target(TargetError::Paused(_) | TargetError::Promoted(_)) = halt {
         info!(topic = %name, reason, "skipping a paused or promoted topic");
     } else {
         warn!(topic = %name, reason, "cannot copy a topic");

@@ -16,7 +16,7 @@ use broker_client::{
 use bytes::Bytes;
 
 use crate::checksum_at;
-use crate::follower::LARGEST_BATCH;
+use crate::fetcher::LARGEST_BATCH;
 
 /// The header of an appended record. Its value is an offset, a space, and the fingerprint of the original. From that
 /// offset to the original, no other record was missing.
@@ -57,7 +57,7 @@ pub struct Recovered {
 }
 
 /// The work for one partition.
-struct Plan {
+struct RecoveryPlan {
     /// The source's offsets.
     offsets: Range<i64>,
     copy_start: i64,
@@ -69,20 +69,20 @@ struct Plan {
 type Result<T> = std::result::Result<T, RecoveryError>;
 
 /// A topic in one cluster.
-type Side<'a> = (&'a Client, &'a TopicName);
+type ClusterTopic<'a> = (&'a Client, &'a TopicName);
 
 /// A source and its promoted copy. Two recoveries of one partition must not run at once.
 #[derive(Debug, Clone, Copy)]
 pub struct Recovery<'a> {
-    source: Side<'a>,
-    copy: Side<'a>,
+    source: ClusterTopic<'a>,
+    copy: ClusterTopic<'a>,
     allows_duplicates: bool,
 }
 
 impl<'a> Recovery<'a> {
     /// Pairs two topics, each with the client of its cluster.
     #[must_use]
-    pub const fn new(source: Side<'a>, copy: Side<'a>) -> Self {
+    pub const fn new(source: ClusterTopic<'a>, copy: ClusterTopic<'a>) -> Self {
         Self {
             source,
             copy,
@@ -128,7 +128,7 @@ impl<'a> Recovery<'a> {
         from: Option<i64>,
         producer: Option<&Producer>,
     ) -> Result<Recovered> {
-        let Plan {
+        let RecoveryPlan {
             offsets,
             copy_start,
             covered,
@@ -183,7 +183,7 @@ impl<'a> Recovery<'a> {
         })
     }
 
-    async fn plan(&self, partition: i32, from: Option<i64>) -> Result<Plan> {
+    async fn plan(&self, partition: i32, from: Option<i64>) -> Result<RecoveryPlan> {
         let written = log_range(self.source, partition, IsolationLevel::ReadUncommitted).await?;
         let source = log_range(self.source, partition, IsolationLevel::ReadCommitted).await?;
         if source.end < written.end {
@@ -209,7 +209,7 @@ impl<'a> Recovery<'a> {
         } else {
             copy.start
         };
-        Ok(Plan {
+        Ok(RecoveryPlan {
             offsets: start..source.end,
             copy_start: copy.start,
             covered: self.covered(partition, first_mark..copy.end).await?,
@@ -278,7 +278,7 @@ fn recovered_header(record: &Record<'_>) -> Option<(i64, RecordFingerprint)> {
 }
 
 async fn log_range(
-    (client, topic): Side<'_>,
+    (client, topic): ClusterTopic<'_>,
     partition: i32,
     isolation: IsolationLevel,
 ) -> Result<Range<i64>> {
@@ -287,7 +287,7 @@ async fn log_range(
 }
 
 fn fetch(
-    (client, topic): Side<'_>,
+    (client, topic): ClusterTopic<'_>,
     partition: i32,
     offsets: Range<i64>,
     isolation: IsolationLevel,

@@ -12,18 +12,22 @@ use broker_client::protocol::record::RecordFingerprint;
 use broker_follow::{Lane, Sink as _, Slot};
 use futures::StreamExt as _;
 
-use crate::copy::Copy;
-use crate::error::Halt;
-use crate::follower::{Common, LARGEST_BATCH, PAUSE, halt};
+use crate::error::PartitionError;
+use crate::fetcher::{LARGEST_BATCH, MirrorContext, RETRY_BACKOFF, halt};
+use crate::partition::MirroredPartition;
 
 /// The interval between two answers from which the log is in doubt. Every failure causes such a pause.
-const MAX_INTERVAL: Duration = PAUSE;
+const MAX_INTERVAL: Duration = RETRY_BACKOFF;
 const CONCURRENT_CHECKS: usize = 8;
 /// The batches that are searched for a copy's last record. Transaction markers may follow it.
 const LOOK_BACK: usize = 16;
 
 /// Checks each doubtful log for which the response has records, and halts its copy if it is another log.
-pub(crate) async fn check(common: &Common, copies: &mut Lane<Copy>, response: &FetchResponse) {
+pub(crate) async fn check(
+    context: &MirrorContext,
+    copies: &mut Lane<MirroredPartition>,
+    response: &FetchResponse,
+) {
     let mut with_records = BTreeSet::new();
     for topic in &response.responses {
         let filled = topic
@@ -37,7 +41,7 @@ pub(crate) async fn check(common: &Common, copies: &mut Lane<Copy>, response: &F
         let copy = &mut slot.sink;
         copy.is_confirmed &= copy.answered_at.elapsed() < MAX_INTERVAL;
         if !copy.is_confirmed && with_records.contains(&copy.key()) {
-            checks.push(confirm(common, slot));
+            checks.push(confirm(context, slot));
         }
     }
     futures::stream::iter(checks)
@@ -46,17 +50,20 @@ pub(crate) async fn check(common: &Common, copies: &mut Lane<Copy>, response: &F
         .await;
 }
 
-async fn confirm(common: &Common, slot: &mut Slot<Copy>) {
-    match require_same_log(common, &slot.sink).await {
+async fn confirm(context: &MirrorContext, slot: &mut Slot<MirroredPartition>) {
+    match require_same_log(context, &slot.sink).await {
         Ok(()) => slot.sink.is_confirmed = true,
         Err(reason) => halt(slot, &reason),
     }
 }
 
-async fn require_same_log(common: &Common, copy: &Copy) -> Result<(), Halt> {
+async fn require_same_log(
+    context: &MirrorContext,
+    copy: &MirroredPartition,
+) -> Result<(), PartitionError> {
     if !copy.topic_id.is_derived() {
         // Kafka 2.8 and 3.0 have topic ids, although their fetches do not.
-        let found = common
+        let found = context
             .client
             .topics(Some(std::slice::from_ref(&copy.topic)))
             .await?;
@@ -65,33 +72,36 @@ async fn require_same_log(common: &Common, copy: &Copy) -> Result<(), Halt> {
             .all(|topic| topic.topic_id == Some(copy.topic_id))
         {
             true => Ok(()),
-            false => Err(Halt::Unclear(
+            false => Err(PartitionError::Unclear(
                 "the topic has another id at the source now".to_owned(),
             )),
         };
     }
-    let Some(last) = last_record(common, copy).await? else {
+    let Some(last) = last_record(context, copy).await? else {
         return Ok(());
     };
-    let found = common
+    let found = context
         .client
         .match_record(&copy.topic, copy.partition, last)
         .await?;
     if found == RecordMatch::Different {
-        return Err(Halt::Recreated {
+        return Err(PartitionError::Recreated {
             offset: last.offset,
         });
     }
     Ok(())
 }
 
-async fn last_record(common: &Common, copy: &Copy) -> Result<Option<RecordFingerprint>, Halt> {
+async fn last_record(
+    context: &MirrorContext,
+    copy: &MirroredPartition,
+) -> Result<Option<RecordFingerprint>, PartitionError> {
     let mut end = copy.position;
     for _ in 0..LOOK_BACK {
         if copy.skips || copy.written_epoch.is_none() || end <= copy.log_start {
             break;
         }
-        let Some(batch) = common
+        let Some(batch) = context
             .target
             .batch_at(&copy.topic, copy.partition, end - 1)
             .await?

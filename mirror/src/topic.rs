@@ -13,7 +13,7 @@ use std::time::Duration;
 use broker_client::protocol::ids::TopicId;
 use tokio::time::Instant;
 
-use crate::erased::Partition;
+use crate::dyn_target::TargetPartition;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum backoff for failures that need an operator.
@@ -21,12 +21,12 @@ const LONGEST: Duration = Duration::from_secs(60);
 
 /// A retry schedule.
 #[derive(Debug)]
-pub(crate) struct Again {
+pub(crate) struct RetrySchedule {
     tries: u32,
     at: Instant,
 }
 
-impl Again {
+impl RetrySchedule {
     pub(crate) fn now() -> Self {
         Self {
             tries: 0,
@@ -64,19 +64,19 @@ pub(crate) struct Leader {
 
 /// The phase of a partition.
 #[derive(Debug)]
-pub(crate) enum Phase {
+pub(crate) enum PartitionPhase {
     /// No work is in progress.
     Idle,
     /// It is being looked up, with this leader.
-    Placing { ticket: u64, leader: Leader },
+    Placing { generation: u64, leader: Leader },
     /// A follower has it.
-    Followed(Handed),
+    Followed(Assignment),
 }
 
 /// A copy that a follower has.
 #[derive(Debug)]
-pub(crate) struct Handed {
-    pub(crate) ticket: u64,
+pub(crate) struct Assignment {
+    pub(crate) generation: u64,
     pub(crate) leader: Leader,
     /// The copy's position when it was assigned.
     pub(crate) position: i64,
@@ -85,28 +85,28 @@ pub(crate) struct Handed {
 
 /// A partition.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub(crate) struct PartitionSlot {
     /// The target's handle, once the target has returned one.
-    pub(crate) to: Option<Partition>,
+    pub(crate) to: Option<TargetPartition>,
     /// True if the mirror created the topic and has not started this partition.
     pub(crate) is_new: bool,
-    pub(crate) phase: Phase,
-    pub(crate) again: Again,
+    pub(crate) phase: PartitionPhase,
+    pub(crate) again: RetrySchedule,
 }
 
-impl Slot {
+impl PartitionSlot {
     fn new() -> Self {
         Self {
             to: None,
             is_new: false,
-            phase: Phase::Idle,
-            again: Again::now(),
+            phase: PartitionPhase::Idle,
+            again: RetrySchedule::now(),
         }
     }
 
     /// The broker whose follower has it.
     pub(crate) fn node_id(&self) -> Option<i32> {
-        let Phase::Followed(handed) = &self.phase else {
+        let PartitionPhase::Followed(handed) = &self.phase else {
             return None;
         };
         Some(handed.leader.node_id)
@@ -114,7 +114,7 @@ impl Slot {
 
     /// Recalls the copy, and returns the broker whose follower must be notified.
     pub(crate) fn recall(&self) -> Option<i32> {
-        let Phase::Followed(handed) = &self.phase else {
+        let PartitionPhase::Followed(handed) = &self.phase else {
             return None;
         };
         handed.recalled.cancel();
@@ -122,36 +122,36 @@ impl Slot {
     }
 }
 
-impl Slot {
+impl PartitionSlot {
     /// Stores the target's handle. Returns true if it changed.
-    pub(crate) fn begun(&mut self, to: Partition, is_new: bool) -> bool {
+    pub(crate) fn begun(&mut self, to: TargetPartition, is_new: bool) -> bool {
         if self.to.as_ref() == Some(&to) {
             return false;
         }
         self.to = Some(to);
         self.is_new |= is_new;
-        self.again = Again::now();
+        self.again = RetrySchedule::now();
         true
     }
 }
 
 /// A topic.
 #[derive(Debug)]
-pub(crate) struct Topic {
+pub(crate) struct TopicState {
     pub(crate) topic_id: TopicId,
-    pub(crate) slots: Vec<Slot>,
+    pub(crate) slots: Vec<PartitionSlot>,
     /// True once any required settings are known, and the topic is not marked as a copy from the target (or
     /// the source denies that check).
     pub(crate) is_described: bool,
     /// True once the topic has also passed [`refuse_circles`](crate::refuse_circles).
-    pub(crate) is_no_circle: bool,
+    pub(crate) cycle_checked: bool,
     /// The settings for the copy.
     pub(crate) settings: Option<Vec<(String, String)>>,
     /// True while a request to the target is in flight.
     pub(crate) is_following: bool,
     /// True if a request to the target is due.
     pub(crate) is_due: bool,
-    pub(crate) again: Again,
+    pub(crate) again: RetrySchedule,
     /// The last logged message about the topic being refused or settings being omitted.
     pub(crate) logged_reason: Option<String>,
     pub(crate) logged_settings: Vec<String>,
@@ -159,17 +159,17 @@ pub(crate) struct Topic {
     pub(crate) logged_unread: Option<String>,
 }
 
-impl Topic {
+impl TopicState {
     pub(crate) fn new(topic_id: TopicId, partitions: usize) -> Self {
         let mut topic = Self {
             topic_id,
             slots: Vec::new(),
             is_described: false,
-            is_no_circle: false,
+            cycle_checked: false,
             settings: None,
             is_following: false,
             is_due: true,
-            again: Again::now(),
+            again: RetrySchedule::now(),
             logged_reason: None,
             logged_settings: Vec::new(),
             logged_limit: None,
@@ -182,18 +182,18 @@ impl Topic {
     /// Grows the topic to `partitions`.
     pub(crate) fn grow(&mut self, partitions: usize) {
         while self.slots.len() < partitions {
-            self.slots.push(Slot::new());
+            self.slots.push(PartitionSlot::new());
             self.is_due = true;
-            self.again = Again::now();
+            self.again = RetrySchedule::now();
         }
     }
 
     /// Slots by number.
-    pub(crate) fn numbered(&mut self) -> impl Iterator<Item = (i32, &mut Slot)> {
+    pub(crate) fn numbered(&mut self) -> impl Iterator<Item = (i32, &mut PartitionSlot)> {
         (0..).zip(&mut self.slots)
     }
 
-    pub(crate) fn slot(&mut self, partition: i32) -> Option<&mut Slot> {
+    pub(crate) fn slot(&mut self, partition: i32) -> Option<&mut PartitionSlot> {
         self.slots.get_mut(usize::try_from(partition).ok()?)
     }
 }
@@ -205,7 +205,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn backoff_doubles_up_to_a_limit() {
         let (first, longest) = (Duration::from_secs(1), Duration::from_secs(5));
-        let mut again = Again::now();
+        let mut again = RetrySchedule::now();
         for wait in [1, 2, 4, 5, 5] {
             assert!(again.is_due());
             again.later(first, longest);

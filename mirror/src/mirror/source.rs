@@ -8,37 +8,37 @@ use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use tracing::{info, warn};
 
-use super::{Control, News, not_copied};
-use crate::circles::is_copy_from;
-use crate::error::Halt;
-use crate::follower::LARGEST_BATCH;
-use crate::look::{self, Ask, Look};
+use super::{ControlLoop, Event, not_copied};
+use crate::cycles::is_copy_from;
+use crate::discovery::{self, ConfigScope, SourceMetadata};
+use crate::error::PartitionError;
+use crate::fetcher::LARGEST_BATCH;
 use crate::settings;
 use crate::target::TargetError;
-use crate::topic::{Leader, Slot, Topic};
+use crate::topic::{Leader, PartitionSlot, TopicState};
 
-impl Control {
+impl ControlLoop {
     /// Refreshes the source's metadata. A periodic refresh also covers settings and the target's state.
-    pub(super) fn look(&mut self, is_regular: bool) {
+    pub(super) fn discover(&mut self, is_regular: bool) {
         let ask = if self.config.sync_configs && is_regular {
-            Ask::All
+            ConfigScope::All
         } else {
             let known = self.topics.iter();
             let known = known.filter(|(_, topic)| topic.is_described);
-            Ask::AllBut(known.map(|(name, _)| name.clone()).collect())
+            ConfigScope::AllBut(known.map(|(name, _)| name.clone()).collect())
         };
         if is_regular {
             for topic in self.topics.values_mut() {
                 topic.is_due = true;
             }
         }
-        let common = Arc::clone(&self.common);
+        let context = Arc::clone(&self.context);
         let selection = self.config.selection.clone();
-        let looking = async move { look::look(&common.client, &selection, ask).await };
-        self.work.spawn(async move { News::Looked(looking.await) });
+        let looking = async move { discovery::discover(&context.client, &selection, ask).await };
+        self.work.spawn(async move { Event::Looked(looking.await) });
     }
 
-    pub(super) fn looked(&mut self, looked: broker_client::Result<Look>) {
+    pub(super) fn handle_metadata(&mut self, looked: broker_client::Result<SourceMetadata>) {
         let look = match looked {
             Ok(look) => look,
             Err(error) => {
@@ -46,7 +46,7 @@ impl Control {
                 if self.failing.as_ref() != Some(&reason) {
                     warn!(reason, "cannot list the source's topics, retrying");
                 }
-                self.common.board.set_source_error(Some(reason.clone()));
+                self.context.board.set_source_error(Some(reason.clone()));
                 self.failing = Some(reason);
                 return;
             }
@@ -54,15 +54,15 @@ impl Control {
         if self.failing.take().is_some() {
             info!("the source's topics can be listed again");
         }
-        self.common.board.set_source_error(None);
-        for pattern in self.common.board.note_unmet(look.unmet.clone()) {
+        self.context.board.set_source_error(None);
+        for pattern in self.context.board.note_unmet(look.unmet.clone()) {
             warn!(
                 topics = pattern,
                 "no topic at the source matches; copying starts as soon as one does"
             );
         }
         self.forget_all_but(&look);
-        let Look {
+        let SourceMetadata {
             chosen,
             mut settings,
             ..
@@ -77,9 +77,11 @@ impl Control {
         }
         let leading = self.leaders.values().map(|leader| leader.node_id);
         let slots = self.topics.values().flat_map(|topic| &topic.slots);
-        let nodes: BTreeSet<i32> = leading.chain(slots.filter_map(Slot::node_id)).collect();
-        self.crew.keep(|node_id| nodes.contains(&node_id));
-        self.send_out_all();
+        let nodes: BTreeSet<i32> = leading
+            .chain(slots.filter_map(PartitionSlot::node_id))
+            .collect();
+        self.fetchers.keep(|node_id| nodes.contains(&node_id));
+        self.assign_all();
     }
 
     /// Applies a source topic's current metadata.
@@ -104,16 +106,16 @@ impl Control {
             Some(known) if known.topic_id == topic_id => known.grow(count),
             Some(known) => {
                 for slot in &known.slots {
-                    self.crew.recall(slot);
+                    self.fetchers.recall(slot);
                 }
                 // The recreated topic may have fewer partitions.
-                self.common.board.forget_from(name, count);
-                *known = Topic::new(topic_id, count);
+                self.context.board.forget_from(name, count);
+                *known = TopicState::new(topic_id, count);
                 // The next refresh requests its settings.
-                self.common.refresh.notify_one();
+                self.context.refresh.notify_one();
             }
             None => {
-                let topic = Topic::new(topic_id, count);
+                let topic = TopicState::new(topic_id, count);
                 self.topics.insert(name.clone(), topic);
             }
         }
@@ -131,8 +133,8 @@ impl Control {
         match described {
             Ok(described) if is_copy_from(name, &described, &self.target_id) => {
                 (topic.is_described, topic.is_due) = (false, true);
-                let circle = Halt::Target(TargetError::Circle);
-                not_copied(&self.common.board, &self.crew, name, topic, &circle);
+                let circle = PartitionError::Target(TargetError::Circle);
+                not_copied(&self.context.board, &self.fetchers, name, topic, &circle);
             }
             // The source may also refuse to reveal whether the topic is a copy.
             _ if !self.config.sync_configs => topic.is_described = true,
@@ -158,11 +160,11 @@ impl Control {
                 );
                 if topic.settings.is_none() {
                     not_copied(
-                        &self.common.board,
-                        &self.crew,
+                        &self.context.board,
+                        &self.fetchers,
                         name,
                         topic,
-                        &Halt::Unclear(reason),
+                        &PartitionError::Unclear(reason),
                     );
                 } else if topic.logged_unread.as_ref() != Some(&reason) {
                     warn!(topic = %name, reason, "cannot sync topic settings");
@@ -172,18 +174,18 @@ impl Control {
         }
     }
 
-    fn forget_all_but(&mut self, look: &Look) {
+    fn forget_all_but(&mut self, look: &SourceMetadata) {
         let chosen = look.chosen.iter().map(|topic| &topic.name);
         let names: BTreeSet<&TopicName> = chosen.chain(&look.unclear).collect();
-        let (common, crew) = (&self.common, &self.crew);
+        let (context, fetchers) = (&self.context, &self.fetchers);
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
                 info!(topic = %name, "the topic no longer exists at the source; keeping its copy");
                 for slot in &topic.slots {
-                    crew.recall(slot);
+                    fetchers.recall(slot);
                 }
-                common.board.forget(name);
+                context.board.forget(name);
             }
             stays
         });

@@ -43,8 +43,8 @@ async fn client(source: &Source) -> Client {
 }
 
 /// Returns a partition for tests that never write to it.
-pub(crate) fn unused_partition() -> crate::erased::Partition {
-    crate::erased::bind(&Arc::new(Memory::default()), Default::default())
+pub(crate) fn unused_partition() -> crate::dyn_target::TargetPartition {
+    crate::dyn_target::bind(&Arc::new(Memory::default()), Default::default())
 }
 
 /// A running mirror.

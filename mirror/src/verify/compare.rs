@@ -28,8 +28,8 @@ pub(super) struct MayLack {
 }
 
 /// Reads both sides to the end. A read error counts as a difference and ends the comparison.
-pub(super) async fn compare(source: Reader, copy: Reader, may_lack: MayLack) -> Compared {
-    let mut walk = Walk {
+pub(super) async fn compare(source: LogCursor, copy: LogCursor, may_lack: MayLack) -> Compared {
+    let mut walk = LogComparison {
         source,
         copy,
         may_lack,
@@ -41,7 +41,7 @@ pub(super) async fn compare(source: Reader, copy: Reader, may_lack: MayLack) -> 
 }
 
 /// One side's position in its log.
-pub(super) struct Reader {
+pub(super) struct LogCursor {
     side: Side,
     range: Range<i64>,
     fetch: RangeFetch,
@@ -53,7 +53,7 @@ pub(super) struct Reader {
 }
 
 /// A read error and its position.
-struct Broken {
+struct ReadFailure {
     side: Side,
     at: i64,
     reason: String,
@@ -71,7 +71,7 @@ struct OwnRecord {
     control: bool,
 }
 
-impl Reader {
+impl LogCursor {
     pub(super) fn new(side: Side, range: Range<i64>, fetch: RangeFetch) -> Self {
         Self {
             side,
@@ -84,7 +84,7 @@ impl Reader {
     }
 
     /// Loads the next batch if the current one is finished.
-    async fn fill(&mut self) -> Result<(), Broken> {
+    async fn fill(&mut self) -> Result<(), ReadFailure> {
         if !self.is_between_batches() {
             return Ok(());
         }
@@ -98,13 +98,13 @@ impl Reader {
         Ok(())
     }
 
-    /// Returns true if nothing is buffered. After [`Reader::fill`], this means the end of the range.
+    /// Returns true if nothing is buffered. After [`LogCursor::fill`], this means the end of the range.
     fn is_between_batches(&self) -> bool {
         self.batch.is_none() && self.records.is_empty()
     }
 
     /// Decodes the pending batch, if any, and returns the number of batches decoded.
-    fn open(&mut self) -> Result<u64, Broken> {
+    fn open(&mut self) -> Result<u64, ReadFailure> {
         let Some(batch) = self.batch.take() else {
             return Ok(0);
         };
@@ -127,9 +127,9 @@ impl Reader {
         Ok(())
     }
 
-    fn broken(&self, at: i64, reason: String) -> Broken {
+    fn broken(&self, at: i64, reason: String) -> ReadFailure {
         let side = self.side;
-        Broken { side, at, reason }
+        ReadFailure { side, at, reason }
     }
 }
 
@@ -150,21 +150,21 @@ impl OwnRecord {
     }
 }
 
-struct Walk {
-    source: Reader,
-    copy: Reader,
+struct LogComparison {
+    source: LogCursor,
+    copy: LogCursor,
     may_lack: MayLack,
     found: Compared,
 }
 
-impl Walk {
+impl LogComparison {
     /// Compares the next batch or records. Returns false at the end.
     async fn step(&mut self) -> bool {
         let filled = match self.source.fill().await {
             Ok(()) => self.copy.fill().await,
             Err(broken) => Err(broken),
         };
-        if let Err(Broken { side, at, reason }) = filled {
+        if let Err(ReadFailure { side, at, reason }) = filled {
             return self.unreadable(side, at, reason);
         }
         if self.source.is_between_batches() && self.copy.is_between_batches() {
@@ -177,7 +177,7 @@ impl Walk {
         let opened = opened.and_then(|source| Ok(source + self.copy.open()?));
         match opened {
             Ok(batches) => self.found.decompressed += batches,
-            Err(Broken { side, at, reason }) => return self.unreadable(side, at, reason),
+            Err(ReadFailure { side, at, reason }) => return self.unreadable(side, at, reason),
         }
         self.next_records();
         true

@@ -17,11 +17,11 @@ use broker_client::{Client, Error, FetchOptions, IsolationLevel, TopicMetadata};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use compare::{MayLack, Reader, compare};
+use compare::{LogCursor, MayLack, compare};
 pub use report::{Compared, Difference, PartitionReport, Side, What};
 
 /// Partitions that are compared at a time.
-const AT_A_TIME: usize = 4;
+const MAX_CONCURRENT_PARTITIONS: usize = 4;
 
 /// The reason that a topic cannot be compared.
 #[derive(Debug, thiserror::Error)]
@@ -82,7 +82,7 @@ pub fn verify<'a>(
     topic: &'a TopicName,
 ) -> BoxFuture<'a, Result<Vec<PartitionReport>, VerifyError>> {
     Box::pin(async move {
-        let mut both = Both {
+        let mut both = TopicPair {
             source,
             copy,
             topic,
@@ -101,12 +101,12 @@ pub fn verify<'a>(
             both.partition(partition, there, copied, may_lack)
         });
         let reports = futures::stream::iter(reports.collect::<Vec<_>>());
-        Ok(reports.buffered(AT_A_TIME).collect().await)
+        Ok(reports.buffered(MAX_CONCURRENT_PARTITIONS).collect().await)
     })
 }
 
 /// A topic on both sides.
-struct Both<'a> {
+struct TopicPair<'a> {
     source: &'a Client,
     copy: &'a Client,
     topic: &'a TopicName,
@@ -114,7 +114,7 @@ struct Both<'a> {
     original: TopicName,
 }
 
-impl Both<'_> {
+impl TopicPair<'_> {
     const fn client(&self, side: Side) -> &Client {
         match side {
             Side::Source => self.source,
@@ -214,7 +214,7 @@ impl Both<'_> {
                 range.clone(),
                 options,
             );
-            Reader::new(side, range.clone(), fetch)
+            LogCursor::new(side, range.clone(), fetch)
         };
         let mut compared = compare(reader(Side::Source), reader(Side::Copy), may_lack).await;
         if copied.end > there.end {

@@ -12,13 +12,13 @@ const ROUND: Duration = Duration::from_secs(1);
 
 /// The pacing state of one leader.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct FetchPacing {
     answer_bytes: usize,
     /// The target's base latency: round trips and transactions.
     at_rest: Duration,
 }
 
-impl Default for Pace {
+impl Default for FetchPacing {
     fn default() -> Self {
         Self {
             answer_bytes: LEAST,
@@ -27,7 +27,7 @@ impl Default for Pace {
     }
 }
 
-impl Pace {
+impl FetchPacing {
     /// Bytes of the next response.
     pub(crate) const fn answer_bytes(&self) -> usize {
         self.answer_bytes
@@ -54,7 +54,7 @@ mod tests {
 
     /// Returns the response size after many full responses on a link with this delay and rate.
     fn settled(delay: Duration, rate: f64) -> usize {
-        let mut pace = Pace::default();
+        let mut pace = FetchPacing::default();
         for _ in 0..40 {
             let bytes = pace.answer_bytes();
             let took = delay + Duration::from_secs_f64(bytes as f64 / rate);
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn little_says_nothing() {
-        let mut pace = Pace::default();
+        let mut pace = FetchPacing::default();
         pace.note(100, Duration::from_millis(1));
         assert_eq!(pace.answer_bytes(), LEAST);
     }

@@ -19,49 +19,49 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::checksum::last_batch_matches;
 use crate::config::Start;
-use crate::copy::{Copy, FETCH_BYTES};
-use crate::erased::Partition;
-use crate::error::Halt;
-use crate::follower::Common;
+use crate::dyn_target::TargetPartition;
+use crate::error::PartitionError;
+use crate::fetcher::MirrorContext;
+use crate::partition::{FETCH_BYTES, MirroredPartition};
 use crate::target::Standing;
 use crate::topic::Leader;
-use crate::vouch::is_vouched_for;
 
 /// A partition to be looked up.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct PositionRequest {
     pub(crate) partition: i32,
-    pub(crate) to: Partition,
+    pub(crate) to: TargetPartition,
     /// True if this mirror just created the copy and has not started it. Only then does `start` apply: an
     /// older empty copy may have started at an empty source, and must not skip the records produced since.
     pub(crate) is_new: bool,
     /// The partition's leader.
     pub(crate) leader: Leader,
     /// Identifies this lookup.
-    pub(crate) ticket: u64,
+    pub(crate) generation: u64,
 }
 
 /// The result of a lookup.
 #[derive(Debug)]
-pub(crate) struct Placed {
-    pub(crate) wanted: Wanted,
-    pub(crate) outcome: Result<Copy, Halt>,
+pub(crate) struct ResolvedPosition {
+    pub(crate) wanted: PositionRequest,
+    pub(crate) outcome: Result<MirroredPartition, PartitionError>,
 }
 
 /// Looks up a topic's partitions that share a leader, and returns a result for each.
-pub(crate) async fn place(
-    common: &Common,
+pub(crate) async fn resolve_positions(
+    context: &MirrorContext,
     topic: &TopicName,
     topic_id: TopicId,
-    wanted: Vec<Wanted>,
-) -> Vec<Placed> {
+    wanted: Vec<PositionRequest>,
+) -> Vec<ResolvedPosition> {
     let placed = wanted.into_iter().map(async |wanted| {
         let stands = wanted.to.look().await;
         let outcome = stands
-            .map(|standing| copy(common, topic, topic_id, &wanted, standing))
-            .map_err(Halt::from);
-        Placed { wanted, outcome }
+            .map(|standing| copy(context, topic, topic_id, &wanted, standing))
+            .map_err(PartitionError::from);
+        ResolvedPosition { wanted, outcome }
     });
     let mut placed = join_all(placed).await;
     let all: Vec<i32> = copies(&placed).map(|(_, copy)| copy.partition).collect();
@@ -72,16 +72,22 @@ pub(crate) async fn place(
         copies(&placed).filter_map(|(_, copy)| Some((copy.partition, copy.written_epoch?)));
     let written: Vec<(i32, i32)> = written.collect();
     let (log_starts, log_ends, at_time, epoch_ends) = tokio::join!(
-        listed(common, topic, &all, OffsetSpec::Earliest),
-        listed(common, topic, &all, OffsetSpec::Latest),
-        at_time(common, topic, &new),
-        common.client.offsets_for_leader_epochs(topic, &written),
+        listed(context, topic, &all, OffsetSpec::Earliest),
+        listed(context, topic, &all, OffsetSpec::Latest),
+        at_time(context, topic, &new),
+        context.client.offsets_for_leader_epochs(topic, &written),
     );
     let epoch_ends = epoch_ends.into_iter();
-    let epoch_ends: Offsets = epoch_ends
-        .map(|(number, end)| (number, end.map(|end| end.end_offset).map_err(Halt::Source)))
+    let epoch_ends: OffsetResults = epoch_ends
+        .map(|(number, end)| {
+            (
+                number,
+                end.map(|end| end.end_offset)
+                    .map_err(PartitionError::Source),
+            )
+        })
         .collect();
-    for Placed { wanted, outcome } in &mut placed {
+    for ResolvedPosition { wanted, outcome } in &mut placed {
         let Ok(copy) = outcome else { continue };
         if let Ok(last) = said(&log_ends, copy) {
             copy.place.note(|status| status.source_end_offset = last);
@@ -98,10 +104,10 @@ pub(crate) async fn place(
                     end
                 };
                 let log = (said(&log_starts, copy), said(&log_ends, copy));
-                go_on(common, copy, epoch, log, end).await
+                go_on(context, copy, epoch, log, end).await
             }
             None => {
-                let start = match common.start {
+                let start = match context.start {
                     Start::Latest if wanted.is_new => said(&log_ends, copy),
                     Start::Time(_) if wanted.is_new => said(&at_time, copy),
                     Start::Earliest | Start::Latest | Start::Time(_) => said(&log_starts, copy),
@@ -120,10 +126,10 @@ pub(crate) async fn place(
 }
 
 /// Returns true if the source tells a client nothing about leader epochs, as Kafka before 2.3 may.
-fn is_not_offered(halt: &Halt) -> bool {
+fn is_not_offered(halt: &PartitionError) -> bool {
     matches!(
         halt,
-        Halt::Source(
+        PartitionError::Source(
             Error::UnsupportedApi { .. }
                 | Error::Kafka {
                     code: ErrorCode::ClusterAuthorizationFailed,
@@ -134,33 +140,38 @@ fn is_not_offered(halt: &Halt) -> bool {
 }
 
 /// An offset or an error per partition.
-type Offsets = BTreeMap<i32, Result<i64, Halt>>;
+type OffsetResults = BTreeMap<i32, Result<i64, PartitionError>>;
 
-fn copies(placed: &[Placed]) -> impl Iterator<Item = (&Wanted, &Copy)> {
+fn copies(
+    placed: &[ResolvedPosition],
+) -> impl Iterator<Item = (&PositionRequest, &MirroredPartition)> {
     let placed = placed.iter();
     placed.filter_map(|placed| Some((&placed.wanted, placed.outcome.as_ref().ok()?)))
 }
 
-fn said(ends: &Offsets, copy: &Copy) -> Result<i64, Halt> {
+fn said(ends: &OffsetResults, copy: &MirroredPartition) -> Result<i64, PartitionError> {
     let unclear = "the source did not return its log start and end offsets";
     let end = ends.get(&copy.partition);
-    end.map_or_else(|| Err(Halt::Unclear(unclear.to_owned())), Clone::clone)
+    end.map_or_else(
+        || Err(PartitionError::Unclear(unclear.to_owned())),
+        Clone::clone,
+    )
 }
 
 fn copy(
-    common: &Common,
+    context: &MirrorContext,
     topic: &TopicName,
     topic_id: TopicId,
-    wanted: &Wanted,
+    wanted: &PositionRequest,
     standing: Standing,
-) -> Copy {
-    let place = common.board.place(topic, wanted.partition);
+) -> MirroredPartition {
+    let place = context.board.place(topic, wanted.partition);
     place.note(|status| status.log_end_offset = standing.log_end_offset);
-    Copy {
+    MirroredPartition {
         topic: topic.clone(),
         topic_id,
         partition: wanted.partition,
-        to: Partition::clone(&wanted.to),
+        to: TargetPartition::clone(&wanted.to),
         position: standing.log_end_offset,
         log_start: standing.log_start_offset,
         written_epoch: standing.leader_epoch,
@@ -172,32 +183,37 @@ fn copy(
         is_confirmed: false,
         leaves: None,
         recalled: CancellationToken::new(),
-        ticket: wanted.ticket,
+        generation: wanted.generation,
         place,
     }
 }
 
 /// Returns the start offsets of new copies if `start` is a time.
-async fn at_time(common: &Common, topic: &TopicName, new: &[i32]) -> Offsets {
-    let Start::Time(ms) = common.start else {
-        return Offsets::new();
+async fn at_time(context: &MirrorContext, topic: &TopicName, new: &[i32]) -> OffsetResults {
+    let Start::Time(ms) = context.start else {
+        return OffsetResults::new();
     };
-    let mut found = listed(common, topic, new, OffsetSpec::Timestamp(ms)).await;
+    let mut found = listed(context, topic, new, OffsetSpec::Timestamp(ms)).await;
     // If no record is at or after the time, start at the log end.
     let none = found
         .iter()
         .filter(|(_, start)| matches!(start, Ok(offset) if *offset < 0));
     let none: Vec<i32> = none.map(|(number, _)| *number).collect();
-    found.extend(listed(common, topic, &none, OffsetSpec::Latest).await);
+    found.extend(listed(context, topic, &none, OffsetSpec::Latest).await);
     found
 }
 
-async fn listed(common: &Common, topic: &TopicName, partitions: &[i32], at: OffsetSpec) -> Offsets {
+async fn listed(
+    context: &MirrorContext,
+    topic: &TopicName,
+    partitions: &[i32],
+    at: OffsetSpec,
+) -> OffsetResults {
     if partitions.is_empty() {
-        return Offsets::new();
+        return OffsetResults::new();
     }
     let isolation = IsolationLevel::ReadUncommitted;
-    let listed = common
+    let listed = context
         .client
         .list_offsets(topic, partitions, at, isolation)
         .await;
@@ -205,20 +221,20 @@ async fn listed(common: &Common, topic: &TopicName, partitions: &[i32], at: Offs
         Ok(listed) => {
             let offset = |(number, listed): (i32, broker_client::Result<_>)| {
                 let found = listed.map(|listed: broker_client::ListedOffset| listed.offset);
-                (number, found.map_err(Halt::Source))
+                (number, found.map_err(PartitionError::Source))
             };
             listed.into_iter().map(offset).collect()
         }
         Err(error) => {
             let all = partitions.iter();
-            all.map(|&number| (number, Err(Halt::Source(error.clone()))))
+            all.map(|&number| (number, Err(PartitionError::Source(error.clone()))))
                 .collect()
         }
     }
 }
 
 /// Warns if the source deleted records that an empty copy should have received.
-fn log_lost(copy: &Copy, start: &Result<i64, Halt>) {
+fn log_lost(copy: &MirroredPartition, start: &Result<i64, PartitionError>) {
     let position = copy.position;
     if let Some(start) = start.as_ref().ok().filter(|start| **start > position) {
         let (topic, partition) = (&copy.topic, copy.partition);
@@ -228,7 +244,10 @@ fn log_lost(copy: &Copy, start: &Result<i64, Halt>) {
 }
 
 /// Advances an empty copy to its start offset.
-async fn begin_at(copy: &mut Copy, start: Result<i64, Halt>) -> Result<(), Halt> {
+async fn begin_at(
+    copy: &mut MirroredPartition,
+    start: Result<i64, PartitionError>,
+) -> Result<(), PartitionError> {
     let start = start?;
     if start > copy.position {
         copy.to.begin_at(start).await?;
@@ -242,22 +261,22 @@ async fn begin_at(copy: &mut Copy, start: Result<i64, Halt>) -> Result<(), Halt>
 /// accepts gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source
 /// lost copied records and reuses their offsets, unless a checksum vouches for them.
 async fn go_on(
-    common: &Common,
-    copy: &mut Copy,
+    context: &MirrorContext,
+    copy: &mut MirroredPartition,
     epoch: i32,
-    (start, log_end): (Result<i64, Halt>, Result<i64, Halt>),
-    end: Result<i64, Halt>,
-) -> Result<(), Halt> {
+    (start, log_end): (Result<i64, PartitionError>, Result<i64, PartitionError>),
+    end: Result<i64, PartitionError>,
+) -> Result<(), PartitionError> {
     let (position, start) = (copy.position, start?);
     if position < start {
-        return skip(common, copy, start).await;
+        return skip(context, copy, start).await;
     }
     if end.as_ref().is_ok_and(|end| *end >= position)
-        || is_vouched_for(common, copy, log_end?).await?
+        || last_batch_matches(context, copy, log_end?).await?
     {
         return Ok(());
     }
-    Err(Halt::OtherLog {
+    Err(PartitionError::OtherLog {
         epoch,
         end: end?,
         position,
@@ -266,13 +285,17 @@ async fn go_on(
 
 /// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch
 /// determines the exact offset, because it may begin before `start`.
-async fn skip(common: &Common, copy: &mut Copy, start: i64) -> Result<(), Halt> {
+async fn skip(
+    context: &MirrorContext,
+    copy: &mut MirroredPartition,
+    start: i64,
+) -> Result<(), PartitionError> {
     let (topic, partition, position) = (&copy.topic, copy.partition, copy.position);
-    if !common.target.accepts_gaps(topic).await? {
-        return Err(Halt::Overtaken {
+    if !context.target.accepts_gaps(topic).await? {
+        return Err(PartitionError::Overtaken {
             start,
             position,
-            keeps_offsets: common.target.keeps_offsets(),
+            keeps_offsets: context.target.keeps_offsets(),
         });
     }
     warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \

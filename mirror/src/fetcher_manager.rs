@@ -7,29 +7,29 @@ use tokio::task::{Id, JoinSet};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-use crate::copy::Copy;
-use crate::follower::{Common, Follower};
-use crate::hand::Hand;
-use crate::topic::Slot;
+use crate::fetcher::{MirrorContext, SourceFetcher};
+use crate::mailbox::Mailbox;
+use crate::partition::MirroredPartition;
+use crate::topic::PartitionSlot;
 
 /// All followers of a mirror.
-pub(crate) struct Crew {
-    common: Arc<Common>,
-    by_node: BTreeMap<i32, Member>,
+pub(crate) struct FetcherManager {
+    context: Arc<MirrorContext>,
+    by_node: BTreeMap<i32, FetcherHandle>,
     tasks: JoinSet<()>,
     stop: CancellationToken,
 }
 
-struct Member {
-    inbox: Arc<Hand>,
+struct FetcherHandle {
+    inbox: Arc<Mailbox>,
     task: Id,
     stop: CancellationToken,
 }
 
-impl Crew {
-    pub(crate) fn new(common: &Arc<Common>) -> Self {
+impl FetcherManager {
+    pub(crate) fn new(context: &Arc<MirrorContext>) -> Self {
         Self {
-            common: Arc::clone(common),
+            context: Arc::clone(context),
             by_node: BTreeMap::new(),
             tasks: JoinSet::new(),
             stop: CancellationToken::new(),
@@ -37,22 +37,22 @@ impl Crew {
     }
 
     /// Assigns a partition to a broker's follower.
-    pub(crate) fn give(&mut self, node_id: i32, copy: Copy) {
+    pub(crate) fn give(&mut self, node_id: i32, copy: MirroredPartition) {
         let member = self.by_node.entry(node_id).or_insert_with(|| {
             let (inbox, stop) = (Arc::default(), self.stop.child_token());
-            let follower = Follower::new(&self.common, node_id, &inbox);
+            let follower = SourceFetcher::new(&self.context, node_id, &inbox);
             let task = self.tasks.spawn(follower.run(stop.clone())).id();
-            Member { inbox, task, stop }
+            FetcherHandle { inbox, task, stop }
         });
         member.inbox.give(copy);
     }
 
     /// Asks a partition's follower, if any, to return its copy. The next follower gets it only after it has
     /// been returned and looked up again, so two followers never write it at once.
-    pub(crate) fn recall(&self, slot: &Slot) {
+    pub(crate) fn recall(&self, slot: &PartitionSlot) {
         let member = slot.recall().and_then(|node_id| self.by_node.get(&node_id));
         if let Some(member) = member {
-            member.inbox.ring();
+            member.inbox.wake();
         }
     }
 
@@ -75,7 +75,7 @@ impl Crew {
         };
         let failed = ended.err()?;
         error!(error = %failed, "a follower failed; restarting its partitions");
-        let whose = |member: &Member| member.task == failed.id();
+        let whose = |member: &FetcherHandle| member.task == failed.id();
         let node_id = *self.by_node.iter().find(|(_, member)| whose(member))?.0;
         self.by_node.remove(&node_id);
         Some(node_id)

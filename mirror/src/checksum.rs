@@ -8,35 +8,37 @@ use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_LAST_EPOCH;
 use broker_client::{Client, Error, FetchOptions, IsolationLevel};
 
-use crate::copy::Copy;
-use crate::error::Halt;
-use crate::follower::Common;
+use crate::error::PartitionError;
+use crate::fetcher::MirrorContext;
+use crate::partition::MirroredPartition;
 
 /// Returns true if a side has epochs of its own and the source, whose log ends at `source_end`, has the copy's last
 /// batch at the same offset.
-pub(crate) async fn is_vouched_for(
-    common: &Common,
-    copy: &Copy,
+pub(crate) async fn last_batch_matches(
+    context: &MirrorContext,
+    copy: &MirroredPartition,
     source_end: i64,
-) -> Result<bool, Halt> {
+) -> Result<bool, PartitionError> {
     let (topic, last) = (&copy.topic, copy.position - 1);
     if last < copy.log_start || last >= source_end {
         return Ok(false);
     }
-    if !common.target.has_own_epochs(topic).await?
-        && !has_own_epochs(&common.client, topic).await.unwrap_or(false)
+    if !context.target.has_own_epochs(topic).await?
+        && !has_own_epochs(&context.client, topic)
+            .await
+            .unwrap_or(false)
     {
         return Ok(false);
     }
-    let Some(ours) = common
+    let Some(ours) = context
         .target
         .checksum_at(topic, copy.partition, last)
         .await?
     else {
         return Ok(false);
     };
-    let theirs = checksum_at(&common.client, topic, copy.partition, last).await;
-    Ok(theirs.map_err(Halt::Source)? == Some(ours))
+    let theirs = checksum_at(&context.client, topic, copy.partition, last).await;
+    Ok(theirs.map_err(PartitionError::Source)? == Some(ours))
 }
 
 /// Returns true if a topic is or was a copy in a logferry cluster.

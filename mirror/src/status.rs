@@ -9,7 +9,7 @@ use broker_client::protocol::ids::TopicName;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::error::Halt;
+use crate::error::PartitionError;
 use crate::target::TargetError;
 
 /// Failures shorter than this, such as leader moves and broker restarts, are not logged.
@@ -67,12 +67,12 @@ impl State {
     }
 }
 
-impl From<&Halt> for State {
-    fn from(halt: &Halt) -> Self {
-        if let Halt::Target(TargetError::Paused(_)) = halt {
+impl From<&PartitionError> for State {
+    fn from(halt: &PartitionError) -> Self {
+        if let PartitionError::Target(TargetError::Paused(_)) = halt {
             return Self::Paused;
         }
-        if let Halt::Target(TargetError::Promoted(_)) = halt {
+        if let PartitionError::Target(TargetError::Promoted(_)) = halt {
             return Self::Promoted;
         }
         let reason = halt.to_string();
@@ -171,21 +171,21 @@ impl PartitionStatus {
 
 /// One partition's entry on the board.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct StatusHandle {
     topic: TopicName,
     partition: i32,
     status: Arc<Mutex<PartitionStatus>>,
-    trouble: Arc<Mutex<Trouble>>,
+    trouble: Arc<Mutex<FailureState>>,
 }
 
 /// The start of a partition's failure, and its logging state.
 #[derive(Debug, Default)]
-struct Trouble {
+struct FailureState {
     since: Option<Instant>,
     logged_at: Option<Instant>,
 }
 
-impl Trouble {
+impl FailureState {
     /// Returns true if a retry reason should be logged: not at first, and then rarely, because some reasons
     /// contain numbers that change on every attempt.
     fn is_due(&mut self, is_new: bool) -> bool {
@@ -202,7 +202,7 @@ impl Trouble {
     }
 }
 
-impl Place {
+impl StatusHandle {
     fn lock(&self) -> MutexGuard<'_, PartitionStatus> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -213,8 +213,8 @@ impl Place {
     }
 
     /// Sets the state, and logs it if it changed and persists.
-    pub(crate) fn turn(&self, state: State) {
-        let is_new = self.turn_quietly(state.clone()).is_some();
+    pub(crate) fn set_state(&self, state: State) {
+        let is_new = self.set_state_quietly(state.clone()).is_some();
         let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
         let (topic, partition) = (&self.topic, self.partition);
         match state {
@@ -242,8 +242,8 @@ impl Place {
         }
     }
 
-    /// Like [`Self::turn`], but the caller logs. Returns the previous state if it differs.
-    pub(crate) fn turn_quietly(&self, state: State) -> Option<State> {
+    /// Like [`Self::set_state`], but the caller logs. Returns the previous state if it differs.
+    pub(crate) fn set_state_quietly(&self, state: State) -> Option<State> {
         let mut status = self.lock();
         if status.state == state {
             return None;
@@ -263,7 +263,7 @@ impl Place {
 /// The status of a mirror and all its partitions.
 #[derive(Debug, Default)]
 pub struct Board {
-    partitions: Mutex<BTreeMap<(TopicName, i32), Place>>,
+    partitions: Mutex<BTreeMap<(TopicName, i32), StatusHandle>>,
     source_error: Mutex<Option<String>>,
     unmet: Mutex<Vec<String>>,
     groups_synced_at: Mutex<Option<Instant>>,
@@ -272,7 +272,7 @@ pub struct Board {
 }
 
 impl Board {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(TopicName, i32), Place>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(TopicName, i32), StatusHandle>> {
         self.partitions
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -342,10 +342,10 @@ impl Board {
     }
 
     /// Returns a partition's entry, adding it if needed.
-    pub(crate) fn place(&self, topic: &TopicName, partition: i32) -> Place {
+    pub(crate) fn place(&self, topic: &TopicName, partition: i32) -> StatusHandle {
         let mut partitions = self.lock();
         let place = partitions.entry((topic.clone(), partition));
-        let begin = || Place {
+        let begin = || StatusHandle {
             topic: topic.clone(),
             partition,
             trouble: Arc::default(),
@@ -423,16 +423,19 @@ mod tests {
         let full = State::Retrying {
             reason: "full".to_owned(),
         };
-        assert_eq!(place.turn_quietly(full.clone()), Some(State::Beginning));
-        assert_eq!(place.turn_quietly(full.clone()), None);
-        assert_eq!(place.turn_quietly(State::Following), Some(full));
+        assert_eq!(
+            place.set_state_quietly(full.clone()),
+            Some(State::Beginning)
+        );
+        assert_eq!(place.set_state_quietly(full.clone()), None);
+        assert_eq!(place.set_state_quietly(State::Following), Some(full));
         let last = place.lock().last_error.clone();
         assert_eq!(last.map(|(reason, _)| reason).as_deref(), Some("full"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_lasting_failure_is_logged_and_then_rate_limited() {
-        let mut trouble = Trouble::default();
+        let mut trouble = FailureState::default();
         assert!(!trouble.is_due(true));
         tokio::time::advance(QUIET).await;
         assert!(trouble.is_due(false), "though the reason is the same");

@@ -11,13 +11,13 @@ const ANSWERS_A_SECOND: u64 = 4;
 
 /// A rate limit shared by all followers. Each read is paid for by waiting before the next fetch.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct RateLimit {
     bytes_per_second: Option<NonZeroU64>,
     /// The time at which all reads so far are paid for.
     paid_at: Mutex<Instant>,
 }
 
-impl Budget {
+impl RateLimit {
     /// `None` is no limit.
     pub(crate) fn new(bytes_per_second: Option<NonZeroU64>) -> Self {
         Self {
@@ -70,34 +70,34 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reads_are_throttled() {
-        let budget = Budget::new(NonZeroU64::new(1_000));
+        let rate_limit = RateLimit::new(NonZeroU64::new(1_000));
         assert_eq!(
-            (budget.answer_bytes(100), budget.answer_bytes(900)),
+            (rate_limit.answer_bytes(100), rate_limit.answer_bytes(900)),
             (100, 250)
         );
         let begin = Instant::now();
         for _ in 0..8 {
-            budget.paid().await;
-            budget.spend(250);
+            rate_limit.paid().await;
+            rate_limit.spend(250);
         }
-        budget.paid().await;
+        rate_limit.paid().await;
         assert_eq!(begin.elapsed().as_secs(), 2);
         // An hour without a byte does not allow more afterwards.
         tokio::time::advance(Duration::from_secs(3_600)).await;
         let begin = Instant::now();
-        budget.spend(500);
-        budget.paid().await;
+        rate_limit.spend(500);
+        rate_limit.paid().await;
         assert_eq!(begin.elapsed().as_millis(), 500);
     }
 
     #[tokio::test(start_paused = true)]
     async fn without_a_limit_reads_do_not_wait() {
-        let budget = Budget::new(None);
-        budget.spend(usize::MAX);
+        let rate_limit = RateLimit::new(None);
+        rate_limit.spend(usize::MAX);
         let begin = Instant::now();
-        budget.paid().await;
+        rate_limit.paid().await;
         assert_eq!(
-            (begin.elapsed(), budget.answer_bytes(7)),
+            (begin.elapsed(), rate_limit.answer_bytes(7)),
             (Duration::ZERO, 7)
         );
     }

@@ -9,21 +9,21 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use crate::board::{Place, State};
-use crate::erased::Partition;
-use crate::error::Halt;
+use crate::dyn_target::TargetPartition;
+use crate::error::PartitionError;
+use crate::status::{State, StatusHandle};
 
 /// Bytes asked for at a time.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
 
 /// One partition that is copied.
 #[derive(Debug)]
-pub(crate) struct Copy {
+pub(crate) struct MirroredPartition {
     pub(crate) topic: TopicName,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
     /// The target partition.
-    pub(crate) to: Partition,
+    pub(crate) to: TargetPartition,
     /// The next offset to fetch: the end of the copy, including batches in flight.
     pub(crate) position: i64,
     /// First offset of the copy.
@@ -43,18 +43,18 @@ pub(crate) struct Copy {
     /// True while a source that is asked by name is [known](crate::recreation) to have the log that was copied.
     pub(crate) is_confirmed: bool,
     /// Set when the copy must leave this follower.
-    pub(crate) leaves: Option<Leave>,
+    pub(crate) leaves: Option<ReleaseReason>,
     /// Cancelled when the mirror wants it back.
     pub(crate) recalled: CancellationToken,
     /// Identifies this assignment to a follower.
-    pub(crate) ticket: u64,
+    pub(crate) generation: u64,
     /// The partition's entry on the board.
-    pub(crate) place: Place,
+    pub(crate) place: StatusHandle,
 }
 
 /// The reason that a copy leaves its follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Leave {
+pub(crate) enum ReleaseReason {
     /// It cannot continue without an operator.
     Stopped,
     /// Its target partition no longer exists.
@@ -65,7 +65,7 @@ pub(crate) enum Leave {
 
 /// The content of a fetch response for one copy.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum FetchedData {
     /// Whole batches. The position has advanced past them.
     Batches(Vec<RecordBatch>),
     /// Nothing new.
@@ -73,10 +73,10 @@ pub(crate) enum Found {
     /// The next batch exceeds the fetch size, which has been raised.
     MoreRoom,
     /// A problem that refetching cannot fix.
-    Wrong(Halt),
+    Wrong(PartitionError),
 }
 
-impl Sink for Copy {
+impl Sink for MirroredPartition {
     fn key(&self) -> Key {
         (self.topic_id.0, self.partition)
     }
@@ -92,23 +92,23 @@ impl Sink for Copy {
     }
 }
 
-impl Copy {
+impl MirroredPartition {
     /// Returns true if the copy must leave its follower.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaves.is_some() || self.recalled.is_cancelled()
     }
 
     /// Shows a halt, and stops the copy if a retry cannot help. Otherwise the caller pauses it.
-    pub(crate) fn halt(&mut self, halt: &Halt) {
-        self.place.turn(State::from(halt));
+    pub(crate) fn halt(&mut self, halt: &PartitionError) {
+        self.place.set_state(State::from(halt));
         if !halt.is_retriable() {
-            self.leaves = Some(Leave::Stopped);
+            self.leaves = Some(ReleaseReason::Stopped);
         }
     }
 
     /// Takes the batches from a response to [`Sink::wanted`], up to the first that cannot be copied.
     /// `largest` is the batch size limit.
-    pub(crate) fn take(&mut self, fetched: &FetchedPartition, largest: usize) -> Found {
+    pub(crate) fn take(&mut self, fetched: &FetchedPartition, largest: usize) -> FetchedData {
         let mut batches = record::batches_of_any_format(fetched.records.clone(), largest);
         if batches.is_legacy() && !std::mem::replace(&mut self.logged_legacy, true) {
             let (topic, partition) = (&self.topic, self.partition);
@@ -147,27 +147,27 @@ impl Copy {
             self.position = position;
             self.written_epoch = Some(last.header().partition_leader_epoch);
             self.fetch_bytes = FETCH_BYTES;
-            return Found::Batches(taken);
+            return FetchedData::Batches(taken);
         }
         match wrong {
-            Some(reason) => Found::Wrong(Halt::Batch(reason)),
+            Some(reason) => FetchedData::Wrong(PartitionError::Batch(reason)),
             None if batches.is_partial_tail() => self.grow(batches.partial_size(), largest),
-            None => Found::Nothing,
+            None => FetchedData::Nothing,
         }
     }
 
     /// Raises the fetch size for a batch that did not fit.
-    fn grow(&mut self, needed: Option<usize>, largest: usize) -> Found {
+    fn grow(&mut self, needed: Option<usize>, largest: usize) -> FetchedData {
         let size = needed.unwrap_or_else(|| self.fetch_bytes.saturating_mul(2));
         if size > largest {
-            return Found::Wrong(Halt::TooLarge {
+            return FetchedData::Wrong(PartitionError::TooLarge {
                 offset: self.position,
                 size,
                 largest,
             });
         }
         self.fetch_bytes = size.max(self.fetch_bytes);
-        Found::MoreRoom
+        FetchedData::MoreRoom
     }
 }
 
@@ -197,11 +197,11 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::board::Board;
+    use crate::status::Board;
 
-    fn copy(position: i64, written_epoch: Option<i32>) -> Copy {
+    fn copy(position: i64, written_epoch: Option<i32>) -> MirroredPartition {
         let topic = TopicName::new("t").unwrap();
-        Copy {
+        MirroredPartition {
             place: Board::default().place(&topic, 0),
             topic,
             topic_id: TopicId(Uuid::from_u128(1)),
@@ -218,7 +218,7 @@ mod tests {
             is_confirmed: false,
             leaves: None,
             recalled: CancellationToken::new(),
-            ticket: 1,
+            generation: 1,
         }
     }
 
@@ -247,11 +247,11 @@ mod tests {
         let large = batch(2 << 20, 1);
         let part = fetched(large.slice(..1000));
         let mut copy = copy(0, Some(0));
-        assert!(matches!(copy.take(&part, 4 << 20), Found::MoreRoom));
+        assert!(matches!(copy.take(&part, 4 << 20), FetchedData::MoreRoom));
         let asked = copy.wanted().unwrap().partition_max_bytes;
         assert_eq!(usize::try_from(asked), Ok(large.len()));
         let found = copy.take(&part, 1 << 20);
-        let Found::Wrong(halt) = found else {
+        let FetchedData::Wrong(halt) = found else {
             panic!("{found:?}");
         };
         assert!(!halt.is_retriable());
@@ -265,11 +265,11 @@ mod tests {
     fn only_a_copy_that_holds_nothing_of_a_log_begins_inside_a_batch() {
         let ten = fetched(batch(1, 10));
         let mut holds = copy(4, Some(0));
-        assert!(matches!(holds.take(&ten, 1000), Found::Wrong(_)));
+        assert!(matches!(holds.take(&ten, 1000), FetchedData::Wrong(_)));
         let mut empty = copy(4, None);
-        assert!(matches!(empty.take(&ten, 1000), Found::Batches(_)));
+        assert!(matches!(empty.take(&ten, 1000), FetchedData::Batches(_)));
         assert_eq!(empty.position, 10);
         holds.skips = true;
-        assert!(matches!(holds.take(&ten, 1000), Found::Batches(_)));
+        assert!(matches!(holds.take(&ten, 1000), FetchedData::Batches(_)));
     }
 }

@@ -12,40 +12,44 @@ use futures::future::BoxFuture;
 use crate::groups::GroupOffsets;
 use crate::target::{Followed, SourceTopic, Standing, Target, TargetError};
 
-type Call<'a, T> = BoxFuture<'a, Result<T, TargetError>>;
+type TargetFuture<'a, T> = BoxFuture<'a, Result<T, TargetError>>;
 
 /// A partition at the target.
-pub(crate) type Partition = Arc<dyn AnyPartition>;
+pub(crate) type TargetPartition = Arc<dyn AnyPartition>;
 
 /// The methods of [`Target`] that take no partition.
 pub(crate) trait AnyTarget: Send + Sync {
     fn keeps_offsets(&self) -> bool;
     fn cluster_id(&self) -> String;
-    fn follow(&self, topic: SourceTopic) -> Call<'_, Followed<Partition>>;
-    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool>;
-    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool>;
+    fn follow(&self, topic: SourceTopic) -> TargetFuture<'_, Followed<TargetPartition>>;
+    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool>;
+    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool>;
     fn checksum_at<'a>(
         &'a self,
         topic: &'a TopicName,
         partition: i32,
         offset: i64,
-    ) -> Call<'a, Option<u32>>;
+    ) -> TargetFuture<'a, Option<u32>>;
     fn batch_at<'a>(
         &'a self,
         topic: &'a TopicName,
         partition: i32,
         offset: i64,
-    ) -> Call<'a, Option<RecordBatch>>;
-    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> Call<'a, Option<TopicId>>;
-    fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool>;
+    ) -> TargetFuture<'a, Option<RecordBatch>>;
+    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, Option<TopicId>>;
+    fn advance_group<'a>(
+        &'a self,
+        group: &'a str,
+        offsets: &'a GroupOffsets,
+    ) -> TargetFuture<'a, bool>;
 }
 
 /// The methods of [`Target`] that take a partition.
 pub(crate) trait AnyPartition: Any + Send + Sync {
-    fn look(&self) -> Call<'_, Standing>;
-    fn append(&self, batches: Vec<RecordBatch>) -> Call<'_, i64>;
-    fn begin_at(&self, offset: i64) -> Call<'_, ()>;
-    fn advance_log_start(&self, offset: i64) -> Call<'_, ()>;
+    fn look(&self) -> TargetFuture<'_, Standing>;
+    fn append(&self, batches: Vec<RecordBatch>) -> TargetFuture<'_, i64>;
+    fn begin_at(&self, offset: i64) -> TargetFuture<'_, ()>;
+    fn advance_log_start(&self, offset: i64) -> TargetFuture<'_, ()>;
     /// Compares the target's own handles.
     fn equals(&self, other: &dyn Any) -> bool;
 }
@@ -59,7 +63,7 @@ impl<T: Target> AnyTarget for Arc<T> {
         T::cluster_id(self)
     }
 
-    fn follow(&self, topic: SourceTopic) -> Call<'_, Followed<Partition>> {
+    fn follow(&self, topic: SourceTopic) -> TargetFuture<'_, Followed<TargetPartition>> {
         Box::pin(async move {
             let followed = T::follow(self, topic).await?;
             let partitions = followed.partitions.into_iter();
@@ -71,11 +75,11 @@ impl<T: Target> AnyTarget for Arc<T> {
         })
     }
 
-    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool> {
+    fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool> {
         Box::pin(T::accepts_gaps(self, topic))
     }
 
-    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> Call<'a, bool> {
+    fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool> {
         Box::pin(T::has_own_epochs(self, topic))
     }
 
@@ -84,7 +88,7 @@ impl<T: Target> AnyTarget for Arc<T> {
         topic: &'a TopicName,
         partition: i32,
         offset: i64,
-    ) -> Call<'a, Option<u32>> {
+    ) -> TargetFuture<'a, Option<u32>> {
         Box::pin(T::checksum_at(self, topic, partition, offset))
     }
 
@@ -93,45 +97,49 @@ impl<T: Target> AnyTarget for Arc<T> {
         topic: &'a TopicName,
         partition: i32,
         offset: i64,
-    ) -> Call<'a, Option<RecordBatch>> {
+    ) -> TargetFuture<'a, Option<RecordBatch>> {
         Box::pin(T::batch_at(self, topic, partition, offset))
     }
 
-    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> Call<'a, Option<TopicId>> {
+    fn id_of_copy<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, Option<TopicId>> {
         Box::pin(T::id_of_copy(self, topic))
     }
 
-    fn advance_group<'a>(&'a self, group: &'a str, offsets: &'a GroupOffsets) -> Call<'a, bool> {
+    fn advance_group<'a>(
+        &'a self,
+        group: &'a str,
+        offsets: &'a GroupOffsets,
+    ) -> TargetFuture<'a, bool> {
         Box::pin(T::advance_group(self, group, offsets))
     }
 }
 
 /// Binds a partition's handle to its target.
-pub(crate) fn bind<T: Target>(target: &Arc<T>, handle: T::Partition) -> Partition {
+pub(crate) fn bind<T: Target>(target: &Arc<T>, handle: T::Partition) -> TargetPartition {
     let target = Arc::clone(target);
-    Arc::new(Bound { target, handle })
+    Arc::new(BoundPartition { target, handle })
 }
 
 /// A partition's handle together with its target.
-struct Bound<T: Target> {
+struct BoundPartition<T: Target> {
     target: Arc<T>,
     handle: T::Partition,
 }
 
-impl<T: Target> AnyPartition for Bound<T> {
-    fn look(&self) -> Call<'_, Standing> {
+impl<T: Target> AnyPartition for BoundPartition<T> {
+    fn look(&self) -> TargetFuture<'_, Standing> {
         Box::pin(self.target.look(&self.handle))
     }
 
-    fn append(&self, batches: Vec<RecordBatch>) -> Call<'_, i64> {
+    fn append(&self, batches: Vec<RecordBatch>) -> TargetFuture<'_, i64> {
         Box::pin(self.target.append(&self.handle, batches))
     }
 
-    fn begin_at(&self, offset: i64) -> Call<'_, ()> {
+    fn begin_at(&self, offset: i64) -> TargetFuture<'_, ()> {
         Box::pin(self.target.begin_at(&self.handle, offset))
     }
 
-    fn advance_log_start(&self, offset: i64) -> Call<'_, ()> {
+    fn advance_log_start(&self, offset: i64) -> TargetFuture<'_, ()> {
         Box::pin(self.target.advance_log_start(&self.handle, offset))
     }
 

@@ -24,46 +24,46 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::board::{Board, State};
-use crate::budget::Budget;
 use crate::config::Start;
-use crate::copy::{Copy, Found, Leave};
-use crate::deliver::{Delivered, Delivery, deliver};
-use crate::erased::AnyTarget;
-use crate::error::Halt;
-use crate::hand::Hand;
-use crate::pace::Pace;
+use crate::deliver::{Delivery, DeliveryResult, deliver};
+use crate::dyn_target::AnyTarget;
+use crate::error::PartitionError;
+use crate::fetch_size::FetchPacing;
+use crate::mailbox::Mailbox;
+use crate::partition::{FetchedData, MirroredPartition, ReleaseReason};
+use crate::rate_limit::RateLimit;
 use crate::recreation;
+use crate::status::{Board, State};
 
 /// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// Backoff before a retry.
-pub(crate) const PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The first and the longest pause of a copy whose delivery failed. Every retry delays the other partitions.
-const BACKOFF: (Duration, Duration) = (PAUSE, Duration::from_secs(16));
+const BACKOFF: (Duration, Duration) = (RETRY_BACKOFF, Duration::from_secs(16));
 /// Maximum backoff, for failures that need an operator.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Largest batch that is copied, in bytes. The client's own bound must not be below it.
 pub const LARGEST_BATCH: usize = 100 << 20;
 
 /// The state that followers share with their mirror.
-pub(crate) struct Common {
+pub(crate) struct MirrorContext {
     pub(crate) client: Client,
     pub(crate) target: Box<dyn AnyTarget>,
     pub(crate) board: Arc<Board>,
     /// Notified when leaders or topics need a refresh.
     pub(crate) refresh: Notify,
     /// Copies that have left their followers.
-    pub(crate) returned: Hand,
+    pub(crate) returned: Mailbox,
     /// True if copies follow the source's log start offset.
     pub(crate) follow_log_start: bool,
     /// The start position of new copies.
     pub(crate) start: Start,
     /// The read rate limit.
-    pub(crate) budget: Budget,
+    pub(crate) rate_limit: RateLimit,
 }
 
-impl Common {
+impl MirrorContext {
     fn isolation(&self) -> IsolationLevel {
         if self.target.keeps_offsets() {
             IsolationLevel::ReadUncommitted
@@ -74,12 +74,12 @@ impl Common {
 }
 
 /// The partitions that one broker leads.
-pub(crate) struct Follower {
-    common: Arc<Common>,
+pub(crate) struct SourceFetcher {
+    context: Arc<MirrorContext>,
     node_id: i32,
-    inbox: Arc<Hand>,
-    copies: Lane<Copy>,
-    pace: Pace,
+    inbox: Arc<Mailbox>,
+    copies: Lane<MirroredPartition>,
+    pace: FetchPacing,
     /// The last leader failure that was logged.
     failing: Option<String>,
     /// The current backoff.
@@ -87,7 +87,7 @@ pub(crate) struct Follower {
 }
 
 /// The event that ended a wait for the leader.
-enum Heard {
+enum FetchEvent {
     Answer(broker_client::Result<FetchResponse>),
     /// The inbox needs attention first.
     Rung,
@@ -96,16 +96,16 @@ enum Heard {
     Stop,
 }
 
-impl Follower {
-    pub(crate) fn new(common: &Arc<Common>, node_id: i32, inbox: &Arc<Hand>) -> Self {
+impl SourceFetcher {
+    pub(crate) fn new(context: &Arc<MirrorContext>, node_id: i32, inbox: &Arc<Mailbox>) -> Self {
         Self {
-            common: Arc::clone(common),
+            context: Arc::clone(context),
             node_id,
             inbox: Arc::clone(inbox),
             copies: Lane::new(false),
-            pace: Pace::default(),
+            pace: FetchPacing::default(),
             failing: None,
-            pause: PAUSE,
+            pause: RETRY_BACKOFF,
         }
     }
 
@@ -115,8 +115,8 @@ impl Follower {
             self.exchange(&[]);
             let connected = tokio::select! {
                 () = stop.cancelled() => break,
-                () = self.inbox.rung() => continue,
-                connected = self.common.client.fetch_from(self.node_id), if !self.copies.is_empty() => connected,
+                () = self.inbox.notified() => continue,
+                connected = self.context.client.fetch_from(self.node_id), if !self.copies.is_empty() => connected,
             };
             match connected {
                 Ok(leader) => self.follow(&leader, &stop).await,
@@ -135,7 +135,7 @@ impl Follower {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep_until(end) => return,
-                () = self.inbox.rung() => self.exchange(&[]),
+                () = self.inbox.notified() => self.exchange(&[]),
             }
         }
     }
@@ -146,9 +146,9 @@ impl Follower {
             self.copies.insert(copy);
         }
         let busy: BTreeSet<Key> = in_flight.iter().map(|delivery| delivery.id).collect();
-        let leaving = |copy: &Copy| copy.is_leaving() && !busy.contains(&copy.key());
+        let leaving = |copy: &MirroredPartition| copy.is_leaving() && !busy.contains(&copy.key());
         for copy in self.copies.remove(leaving) {
-            self.common.returned.give(copy);
+            self.context.returned.give(copy);
         }
     }
 
@@ -158,17 +158,17 @@ impl Follower {
         loop {
             self.exchange(&deliveries);
             // A long wait for the budget must not delay recording completed appends.
-            let asks = deliveries.is_empty() || self.common.budget.is_paid();
+            let asks = deliveries.is_empty() || self.context.rate_limit.is_paid();
             let mut request = asks.then(|| self.request()).flatten();
             let is_by_name = request
                 .as_mut()
                 .is_some_and(|request| self.name_topics(leader, request));
-            let common = &self.common;
-            let ask = ask(common, (leader, is_by_name), request, &self.inbox, stop);
+            let context = &self.context;
+            let ask = ask(context, (leader, is_by_name), request, &self.inbox, stop);
             let deliveries_now = std::mem::take(&mut deliveries);
             let deliver = async {
                 let begin = Instant::now();
-                let delivered = deliver(common.target.keeps_offsets(), deliveries_now).await;
+                let delivered = deliver(context.target.keeps_offsets(), deliveries_now).await;
                 (delivered, begin.elapsed())
             };
             let (heard, (delivered, took)) = tokio::join!(ask, deliver);
@@ -181,46 +181,49 @@ impl Follower {
                 self.delivered(delivered);
             }
             match heard {
-                Heard::Answer(Ok(response)) => {
+                FetchEvent::Answer(Ok(response)) => {
                     self.leader_answers();
                     if is_by_name {
-                        recreation::check(&self.common, &mut self.copies, &response).await;
+                        recreation::check(&self.context, &mut self.copies, &response).await;
                     }
                     // The client has turned a refusal into an error.
                     self.copies.receive(response);
                     while let Some((slot, answer)) = self.copies.next_answer() {
-                        deliveries.extend(take(&self.common, slot, answer).await);
+                        deliveries.extend(take(&self.context, slot, answer).await);
                     }
                 }
-                Heard::Answer(Err(error)) => return self.leader_failed(&error),
+                FetchEvent::Answer(Err(error)) => return self.leader_failed(&error),
                 // The in-flight deliveries are complete.
-                Heard::Stop => return,
-                Heard::Nothing if self.copies.is_empty() => return,
-                Heard::Nothing if !any => self.wait_for_something(stop).await,
-                Heard::Nothing | Heard::Rung => {}
+                FetchEvent::Stop => return,
+                FetchEvent::Nothing if self.copies.is_empty() => return,
+                FetchEvent::Nothing if !any => self.next_event(stop).await,
+                FetchEvent::Nothing | FetchEvent::Rung => {}
             }
         }
     }
 
     /// Waits while all copies are backing off.
-    async fn wait_for_something(&self, stop: &CancellationToken) {
+    async fn next_event(&self, stop: &CancellationToken) {
         let end = self
             .copies
             .resumes_at()
-            .unwrap_or_else(|| Instant::now() + PAUSE);
+            .unwrap_or_else(|| Instant::now() + RETRY_BACKOFF);
         tokio::select! {
             () = stop.cancelled() => {}
             () = tokio::time::sleep_until(end) => {}
-            () = self.inbox.rung() => {}
+            () = self.inbox.notified() => {}
         }
     }
 
     fn request(&mut self) -> Option<FetchRequest> {
         let limits = FetchLimits {
-            max_bytes: self.common.budget.answer_bytes(self.pace.answer_bytes()),
+            max_bytes: self
+                .context
+                .rate_limit
+                .answer_bytes(self.pace.answer_bytes()),
             min_bytes: 1,
             max_wait: MAX_WAIT,
-            isolation: self.common.isolation(),
+            isolation: self.context.isolation(),
         };
         self.copies.request(limits.into(), Instant::now())
     }
@@ -248,12 +251,12 @@ impl Follower {
     }
 
     /// Records the result of a delivery.
-    fn delivered(&mut self, delivered: Delivered) {
+    fn delivered(&mut self, delivered: DeliveryResult) {
         let Some(slot) = self.copies.slot(delivered.id) else {
             return;
         };
         let copy = &mut slot.sink;
-        let Delivered {
+        let DeliveryResult {
             from,
             bytes,
             offsets,
@@ -271,7 +274,7 @@ impl Follower {
         let failed = match outcome {
             Ok(log_end) => {
                 copy.place.note(|status| status.log_end_offset = log_end);
-                copy.place.turn(State::Following);
+                copy.place.set_state(State::Following);
                 return slot.succeeded();
             }
             Err(failed) => failed,
@@ -289,10 +292,10 @@ impl Follower {
         }
         copy.halt(&failed.halt);
         if failed.halt.is_gone() {
-            copy.leaves = Some(Leave::Gone);
+            copy.leaves = Some(ReleaseReason::Gone);
         } else if !is_known {
             // Never append from an unknown position: a gap would be mistaken for compaction at the source.
-            copy.leaves = Some(Leave::Lost);
+            copy.leaves = Some(ReleaseReason::Lost);
         }
         slot.back_off(BACKOFF);
     }
@@ -313,21 +316,21 @@ impl Follower {
             }
         }
         self.pause = if error.kind() == ErrorKind::Retriable {
-            PAUSE
+            RETRY_BACKOFF
         } else {
-            (self.pause * 2).min(LONGEST_PAUSE)
+            (self.pause * 2).min(MAX_BACKOFF)
         };
         let copies = self.copies.slots().map(|slot| &slot.sink);
         for copy in copies.filter(|copy| !copy.is_leaving()) {
             let reason = reason.clone();
-            copy.place.turn_quietly(State::Retrying { reason });
+            copy.place.set_state_quietly(State::Retrying { reason });
         }
         self.failing = Some(reason);
-        self.common.refresh.notify_one();
+        self.context.refresh.notify_one();
     }
 
     fn leader_answers(&mut self) {
-        self.pause = PAUSE;
+        self.pause = RETRY_BACKOFF;
         if self.failing.take().is_some() {
             info!(node_id = self.node_id, "the source is responding again");
         }
@@ -335,19 +338,26 @@ impl Follower {
 }
 
 /// Returns the delivery for a partition's answer, if any.
-async fn take(common: &Common, slot: &mut Slot<Copy>, answer: Answer) -> Option<Delivery> {
+async fn take(
+    context: &MirrorContext,
+    slot: &mut Slot<MirroredPartition>,
+    answer: Answer,
+) -> Option<Delivery> {
     let copy = &mut slot.sink;
     let fetched = match answer {
         Answer::Batches(data) => {
-            FetchedPartition::new(copy.topic.clone(), *data, common.isolation())
+            FetchedPartition::new(copy.topic.clone(), *data, context.isolation())
         }
         Answer::OutOfRange(_) | Answer::Diverged(_) => {
-            copy.leaves = Some(Leave::Lost);
+            copy.leaves = Some(ReleaseReason::Lost);
             return None;
         }
         Answer::Failed(code) => {
-            halt(slot, &Halt::Unclear(format!("the source returned {code}")));
-            common.refresh.notify_one();
+            halt(
+                slot,
+                &PartitionError::Unclear(format!("the source returned {code}")),
+            );
+            context.refresh.notify_one();
             return None;
         }
     };
@@ -359,7 +369,7 @@ async fn take(common: &Common, slot: &mut Slot<Copy>, answer: Answer) -> Option<
         status.source_end_offset = fetched.readable_end;
     });
     let delivery = match found {
-        Found::Batches(batches) => Some(Delivery {
+        FetchedData::Batches(batches) => Some(Delivery {
             id: copy.key(),
             to: Arc::clone(&copy.to),
             from,
@@ -367,24 +377,24 @@ async fn take(common: &Common, slot: &mut Slot<Copy>, answer: Answer) -> Option<
             skips: std::mem::take(&mut copy.skips),
             batches,
         }),
-        Found::Nothing => {
-            copy.place.turn(State::Following);
+        FetchedData::Nothing => {
+            copy.place.set_state(State::Following);
             None
         }
-        Found::MoreRoom => None,
-        Found::Wrong(wrong) => {
+        FetchedData::MoreRoom => None,
+        FetchedData::Wrong(wrong) => {
             halt(slot, &wrong);
             return None;
         }
     };
-    if common.follow_log_start && !(begins && delivery.is_some()) {
+    if context.follow_log_start && !(begins && delivery.is_some()) {
         follow_log_start(slot, fetched.log_start_offset).await;
     }
     delivery
 }
 
 /// Advances the copy's log start to the source's.
-async fn follow_log_start(slot: &mut Slot<Copy>, start: i64) {
+async fn follow_log_start(slot: &mut Slot<MirroredPartition>, start: i64) {
     let copy = &mut slot.sink;
     if start <= copy.log_start {
         return;
@@ -394,39 +404,39 @@ async fn follow_log_start(slot: &mut Slot<Copy>, start: i64) {
         Err(error) if error.is_retriable() => {
             debug!(topic = %copy.topic, partition = copy.partition, %error, "cannot advance the log start offset");
         }
-        Err(error) => halt(slot, &Halt::Target(error)),
+        Err(error) => halt(slot, &PartitionError::Target(error)),
     }
 }
 
-pub(crate) fn halt(slot: &mut Slot<Copy>, halt: &Halt) {
+pub(crate) fn halt(slot: &mut Slot<MirroredPartition>, halt: &PartitionError) {
     slot.sink.halt(halt);
-    slot.pause(PAUSE);
+    slot.pause(RETRY_BACKOFF);
 }
 
 /// Fetches as soon as the budget allows. An inbox notification cancels the fetch and discards its response.
 async fn ask(
-    common: &Common,
+    context: &MirrorContext,
     (leader, is_by_name): (&LeaderFetch, bool),
     request: Option<FetchRequest>,
-    inbox: &Hand,
+    inbox: &Mailbox,
     stop: &CancellationToken,
-) -> Heard {
+) -> FetchEvent {
     let Some(request) = request else {
-        return Heard::Nothing;
+        return FetchEvent::Nothing;
     };
     let fetch = async {
-        common.budget.paid().await;
+        context.rate_limit.paid().await;
         let response = match is_by_name {
             true => leader.send_by_name(request).await?,
             false => leader.send(request).await?,
         };
-        common.budget.spend(record_bytes(&response));
+        context.rate_limit.spend(record_bytes(&response));
         Ok(response)
     };
     tokio::select! {
         biased;
-        () = stop.cancelled() => Heard::Stop,
-        fetched = fetch => Heard::Answer(fetched),
-        () = inbox.rung() => Heard::Rung,
+        () = stop.cancelled() => FetchEvent::Stop,
+        fetched = fetch => FetchEvent::Answer(fetched),
+        () = inbox.notified() => FetchEvent::Rung,
     }
 }

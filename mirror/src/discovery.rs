@@ -9,11 +9,11 @@ use broker_client::{Client, TopicMetadata, TopicSetting};
 use broker_client::selection::Selection;
 
 /// Topics per settings request.
-const AT_ONCE: usize = 200;
+const CONFIG_BATCH_SIZE: usize = 200;
 
 /// The topics whose settings are requested.
 #[derive(Debug, Clone)]
-pub(crate) enum Ask {
+pub(crate) enum ConfigScope {
     All,
     /// All topics except these.
     AllBut(Vec<TopicName>),
@@ -21,7 +21,7 @@ pub(crate) enum Ask {
 
 /// A snapshot of the source's metadata.
 #[derive(Debug)]
-pub(crate) struct Look {
+pub(crate) struct SourceMetadata {
     /// The topics to copy.
     pub(crate) chosen: Vec<TopicMetadata>,
     /// Topics for which the source returned an error. They must not be treated as deleted.
@@ -33,11 +33,11 @@ pub(crate) struct Look {
 }
 
 /// Takes the snapshot, within the client's deadlines.
-pub(crate) async fn look(
+pub(crate) async fn discover(
     client: &Client,
     selection: &Selection,
-    ask: Ask,
-) -> broker_client::Result<Look> {
+    ask: ConfigScope,
+) -> broker_client::Result<SourceMetadata> {
     let (mut chosen, mut unclear) = (Vec::new(), Vec::new());
     let topics = client.topics(None).await?;
     let unmet = selection.unmet(&topics);
@@ -50,14 +50,14 @@ pub(crate) async fn look(
     }
     let asked = chosen.iter().map(|topic| &topic.name);
     let asked: Vec<TopicName> = match ask {
-        Ask::All => asked.cloned().collect(),
-        Ask::AllBut(known) => asked
+        ConfigScope::All => asked.cloned().collect(),
+        ConfigScope::AllBut(known) => asked
             .filter(|name| !known.contains(name))
             .cloned()
             .collect(),
     };
     let mut settings = BTreeMap::new();
-    for names in asked.chunks(AT_ONCE) {
+    for names in asked.chunks(CONFIG_BATCH_SIZE) {
         match client.settings_of_topics(names).await {
             Ok(described) => settings.extend(described),
             Err(error) => {
@@ -66,7 +66,7 @@ pub(crate) async fn look(
             }
         }
     }
-    Ok(Look {
+    Ok(SourceMetadata {
         chosen,
         unclear,
         unmet,

@@ -4,45 +4,45 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::copy::Copy;
+use crate::partition::MirroredPartition;
 
 /// A queue of copies. It is bounded by the partition count, since each copy has one owner.
 #[derive(Debug)]
-pub(crate) struct Hand {
-    copies: Mutex<Vec<Copy>>,
-    bell: Notify,
+pub(crate) struct Mailbox {
+    copies: Mutex<Vec<MirroredPartition>>,
+    notify: Notify,
 }
 
-impl Default for Hand {
+impl Default for Mailbox {
     fn default() -> Self {
         Self {
             copies: Mutex::default(),
-            bell: Notify::new(),
+            notify: Notify::new(),
         }
     }
 }
 
-impl Hand {
-    fn lock(&self) -> MutexGuard<'_, Vec<Copy>> {
+impl Mailbox {
+    fn lock(&self) -> MutexGuard<'_, Vec<MirroredPartition>> {
         self.copies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn give(&self, copy: Copy) {
+    pub(crate) fn give(&self, copy: MirroredPartition) {
         self.lock().push(copy);
-        self.ring();
+        self.wake();
     }
 
-    pub(crate) fn take(&self) -> Vec<Copy> {
+    pub(crate) fn take(&self) -> Vec<MirroredPartition> {
         std::mem::take(&mut *self.lock())
     }
 
     /// Wakes the receiver.
-    pub(crate) fn ring(&self) {
-        self.bell.notify_one();
+    pub(crate) fn wake(&self) {
+        self.notify.notify_one();
     }
 
     /// Waits for a wakeup, including one sent earlier. Cancel safe.
-    pub(crate) async fn rung(&self) {
-        self.bell.notified().await;
+    pub(crate) async fn notified(&self) {
+        self.notify.notified().await;
     }
 }
