@@ -1,8 +1,8 @@
 //! Reading configuration: defaults < file < environment < flags. The only module that knows figment.
 
+mod diagnostics;
 mod file;
 mod layers;
-mod mistakes;
 mod variables;
 mod wording;
 
@@ -16,8 +16,8 @@ use broker_server::SecurityProtocol;
 use loader_pipeline::job::JobConfig;
 use serde::{Deserialize, Serialize};
 
+use self::diagnostics::{ValidationError, extract};
 use self::layers::Layers;
-use self::mistakes::{Wrong, extract};
 use crate::failure::Failure;
 use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
 
@@ -115,7 +115,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
             .validate()
             .err()
             .unwrap_or_default();
-        let of_broker = problems.into_iter().map(|problem| Wrong {
+        let of_broker = problems.into_iter().map(|problem| ValidationError {
             key: format!("broker.{}", problem.key),
             what: problem.what,
         });
@@ -124,7 +124,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
             .registry
             .as_ref()
             .map(|registry| TopicName::new(&*registry.topic));
-        let of_registry = topic.and_then(Result::err).map(|problem| Wrong {
+        let of_registry = topic.and_then(Result::err).map(|problem| ValidationError {
             key: "registry.topic".to_owned(),
             what: problem.to_string(),
         });
@@ -142,7 +142,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
 }
 
 /// Returns the tables that the registry's protocol needs and the broker lacks.
-fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
+fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = ValidationError> {
     let protocol = config
         .registry
         .as_ref()
@@ -161,14 +161,14 @@ fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
     tables
         .into_iter()
         .filter(|(is_missing, _)| *is_missing)
-        .map(|(_, table)| Wrong {
+        .map(|(_, table)| ValidationError {
             key: "registry.protocol".to_owned(),
             what: format!("needs {table}, and a listener of the broker that uses it"),
         })
 }
 
 /// Returns the tables that only a single broker can have.
-fn wrong_in_cluster(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
+fn wrong_in_cluster(config: &BrokerFile) -> impl Iterator<Item = ValidationError> {
     let tables = [
         (
             !config.mirror.is_empty(),
@@ -184,7 +184,7 @@ fn wrong_in_cluster(config: &BrokerFile) -> impl Iterator<Item = Wrong> {
     let present = tables
         .into_iter()
         .filter(move |(is_present, _)| in_cluster && *is_present);
-    present.map(|(_, what)| Wrong {
+    present.map(|(_, what)| ValidationError {
         key: "broker.cluster".to_owned(),
         what: what.to_owned(),
     })
@@ -205,9 +205,9 @@ fn with_sizes_in_range(mut broker: broker_server::BrokerConfig) -> broker_server
     broker
 }
 
-fn wrong_in(mirrors: &[MirrorSection]) -> impl Iterator<Item = Wrong> + use<> {
+fn wrong_in(mirrors: &[MirrorSection]) -> impl Iterator<Item = ValidationError> + use<> {
     let problems = mirrors::problems(mirrors).into_iter();
-    problems.map(|(key, what)| Wrong { key, what })
+    problems.map(|(key, what)| ValidationError { key, what })
 }
 
 /// Reads the file of `logferry mirror`; `LOGFERRY__TARGET__BROKERS='["host:9092"]'` and `LOGFERRY__MIRROR` override it.
@@ -221,16 +221,20 @@ pub fn read_mirror(file: &Path) -> Result<MirrorFile, Failure> {
         key == "mirror" || ["target.", "admin."].iter().any(|of| key.starts_with(of))
     });
     extract("mirror", &layers, |file: &MirrorFile| {
-        let of_target = file.target.problems().into_iter().map(|(key, what)| Wrong {
-            key: format!("target.{key}"),
-            what,
-        });
+        let of_target = file
+            .target
+            .problems()
+            .into_iter()
+            .map(|(key, what)| ValidationError {
+                key: format!("target.{key}"),
+                what,
+            });
         let of_admin = file.admin.iter().flat_map(AdminSection::problems);
-        let of_admin = of_admin.map(|(key, what)| Wrong {
+        let of_admin = of_admin.map(|(key, what)| ValidationError {
             key: format!("admin.{key}"),
             what,
         });
-        let none = file.mirror.is_empty().then(|| Wrong {
+        let none = file.mirror.is_empty().then(|| ValidationError {
             key: "mirror".to_owned(),
             what: "names no source; add a [[mirror]] table with brokers and topics".to_owned(),
         });
@@ -283,7 +287,7 @@ pub fn read_job_file(file: &Path) -> Result<JobConfig, Failure> {
     };
     let job = extract("job", &layers, |job: &JobConfig| {
         let problems = named(job).validate().err().unwrap_or_default();
-        let wrong = problems.into_iter().map(|what| Wrong {
+        let wrong = problems.into_iter().map(|what| ValidationError {
             key: String::new(),
             what,
         });

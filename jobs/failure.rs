@@ -3,7 +3,7 @@
 use loader_pipeline::error::Exit;
 
 use crate::stderr;
-use crate::words::printable;
+use crate::text::printable;
 
 /// The separator between the lines of a remedy. Any other line break in a message is somebody's text.
 const NEXT_LINE: &str = "\n     ";

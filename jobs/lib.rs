@@ -14,16 +14,16 @@
 )]
 #![expect(clippy::future_not_send, reason = "commands run on the main thread")]
 
+mod atomic_write;
 pub mod cli;
 pub mod config;
 pub mod failure;
 pub mod mirrors;
 pub mod progress;
 mod released;
-mod replace;
 pub mod shutdown;
 mod stderr;
 pub mod supervisor;
 pub mod telemetry;
+mod text;
 mod textfile;
-mod words;

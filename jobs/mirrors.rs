@@ -37,7 +37,7 @@ const SELDOM: Duration = Duration::from_secs(300);
 
 /// A `[[mirror]]` table and its progress.
 #[derive(Debug)]
-struct Configured {
+struct ConfiguredMirror {
     /// The mirror's name in logs and metrics.
     name: String,
     section: MirrorSection,
@@ -45,7 +45,7 @@ struct Configured {
     started_at: Instant,
 }
 
-impl Configured {
+impl ConfiguredMirror {
     /// Wraps the table at position `index` of the file.
     fn new(index: usize, section: MirrorSection) -> Arc<Self> {
         let board = Board::default();

@@ -13,7 +13,7 @@ use loader_pipeline::error::{Error, chain};
 use loader_pipeline::scan::progress::{Progress, Quiet};
 
 use crate::stderr;
-use crate::words::counted;
+use crate::text::counted;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::for_stderr;
@@ -24,20 +24,20 @@ pub fn on_stderr(json: bool) -> Arc<dyn Progress> {
     if json {
         Arc::new(Quiet)
     } else if std::io::stderr().is_terminal() {
-        Arc::new(Bar::new())
+        Arc::new(BarProgress::new())
     } else {
-        Arc::new(Lines)
+        Arc::new(LineProgress)
     }
 }
 
 /// One bar over all offsets of the plan.
 #[derive(Debug)]
-struct Bar {
+struct BarProgress {
     bar: ProgressBar,
     bytes: AtomicU64,
 }
 
-impl Bar {
+impl BarProgress {
     fn new() -> Self {
         let bar = ProgressBar::new(0);
         let template = "{bar:30} {human_pos}/{human_len} offsets {msg}";
@@ -51,7 +51,7 @@ impl Bar {
     }
 }
 
-impl Progress for Bar {
+impl Progress for BarProgress {
     fn planned(&self, plan: &Plan, _: usize) {
         self.bar.set_length(plan.offsets());
         self.bar.enable_steady_tick(Duration::from_millis(200));
@@ -65,13 +65,13 @@ impl Progress for Bar {
     }
     fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
-        self.bar.suspend(|| Lines.task_retried(task, error));
+        self.bar.suspend(|| LineProgress.task_retried(task, error));
     }
     fn submitted(&self, application: &str) {
-        self.bar.suspend(|| Lines.submitted(application));
+        self.bar.suspend(|| LineProgress.submitted(application));
     }
     fn attempt_failed(&self, reason: &str) {
-        self.bar.suspend(|| Lines.attempt_failed(reason));
+        self.bar.suspend(|| LineProgress.attempt_failed(reason));
     }
     fn assembling(&self) {
         self.bar.set_message("assembling");
@@ -80,15 +80,15 @@ impl Progress for Bar {
         self.bar.finish_and_clear();
     }
     fn column_changed(&self, change: &SchemaChange) {
-        Lines.column_changed(change);
+        LineProgress.column_changed(change);
     }
 }
 
 /// One line per step.
 #[derive(Debug)]
-struct Lines;
+struct LineProgress;
 
-impl Progress for Lines {
+impl Progress for LineProgress {
     fn planned(&self, plan: &Plan, finished: usize) {
         let resumed = match finished {
             0 => String::new(),

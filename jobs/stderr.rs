@@ -4,7 +4,7 @@
 
 use std::io::Write as _;
 
-use crate::words::printable;
+use crate::text::printable;
 
 /// Writes one line.
 pub(crate) fn line(text: &str) {

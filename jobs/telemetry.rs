@@ -13,7 +13,7 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
 
 use crate::stderr;
-use crate::words::printable;
+use crate::text::printable;
 
 /// The variable with the filter.
 const VARIABLE: &str = "LOGFERRY_LOG";

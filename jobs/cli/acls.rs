@@ -11,8 +11,8 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
 use super::Brokers;
-use super::change::Change;
-use super::out::{self, Form};
+use super::change::ExecuteFlag;
+use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome};
 
 /// List, add or remove ACLs.
@@ -25,21 +25,21 @@ pub(super) struct Acls {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<AclsSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum AclsSubcommand {
     /// List all ACLs (the default), or those that apply to some principals and resources, also by a prefix or `*`.
-    List(Scope),
+    List(AclArgs),
     /// Add an ACL for each combination of principal, resource, operation and host.
-    Add(Edit),
+    Add(AclEdit),
     /// Remove the ACLs that `add` creates with the same arguments.
-    Remove(Edit),
+    Remove(AclEdit),
 }
 
 #[derive(Debug, Default, Args)]
-struct Scope {
+struct AclArgs {
     /// `User:NAME`, or `User:*` for everyone; may be repeated.
     #[arg(long, value_parser = principal)]
     principal: Vec<String>,
@@ -59,9 +59,9 @@ struct Scope {
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("resource").required(true).multiple(true).args(["topic", "group", "transactional_id", "cluster"]))]
-struct Edit {
+struct AclEdit {
     #[command(flatten)]
-    scope: Scope,
+    scope: AclArgs,
     /// Operations, separated by commas, such as `Read`, `Write`, `Describe`, `DescribeConfigs`, `Alter` or `All`.
     #[arg(long, required = true, requires = "principal", value_delimiter = ',')]
     operation: Vec<Operation>,
@@ -78,7 +78,7 @@ struct Edit {
     #[arg(long)]
     accept_lockout: bool,
     #[command(flatten)]
-    change: Change,
+    change: ExecuteFlag,
 }
 
 fn principal(text: &str) -> Result<String, &'static str> {
@@ -91,14 +91,14 @@ fn principal(text: &str) -> Result<String, &'static str> {
 impl Acls {
     pub(super) async fn run(self) -> Outcome {
         match &self.what {
-            None => self.list(&Scope::default()).await,
-            Some(What::List(scope)) => self.list(scope).await,
-            Some(What::Add(edit)) => self.edit(edit, true).await,
-            Some(What::Remove(edit)) => self.edit(edit, false).await,
+            None => self.list(&AclArgs::default()).await,
+            Some(AclsSubcommand::List(scope)) => self.list(scope).await,
+            Some(AclsSubcommand::Add(edit)) => self.edit(edit, true).await,
+            Some(AclsSubcommand::Remove(edit)) => self.edit(edit, false).await,
         }
     }
 
-    async fn list(&self, scope: &Scope) -> Outcome {
+    async fn list(&self, scope: &AclArgs) -> Outcome {
         let mut acls = self.brokers.connect().await?.acls().await?;
         acls.retain(|acl| scope.is_subject_to(acl));
         let rows = acls.iter().map(|acl| {
@@ -121,11 +121,12 @@ impl Acls {
             "OPERATION",
             "PERMISSION",
         ];
-        Form::new(self.json, 1).print(&json!({"acls": acls}), || out::table(titles, rows))?;
+        ReportFormat::new(self.json, 1)
+            .print(&json!({"acls": acls}), || out::table(titles, rows))?;
         Ok(None)
     }
 
-    async fn edit(&self, edit: &Edit, adds: bool) -> Outcome {
+    async fn edit(&self, edit: &AclEdit, adds: bool) -> Outcome {
         let named = edit.acls();
         if adds {
             named.iter().try_for_each(refuse_ineffective)?;
@@ -167,7 +168,7 @@ impl Acls {
     }
 }
 
-impl Scope {
+impl AclArgs {
     fn resources(&self) -> impl Iterator<Item = (ResourceType, &str)> {
         [
             (ResourceType::Topic, &self.topic),
@@ -191,7 +192,7 @@ impl Scope {
     }
 }
 
-impl Edit {
+impl AclEdit {
     fn acls(&self) -> BTreeSet<Acl> {
         let mut acls = BTreeSet::new();
         for (kind, name) in self.scope.resources() {

@@ -13,13 +13,13 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::job::AuditConfig;
 use loader_pipeline::quantity::Period;
 
-use self::json::{Document, Saved};
+use self::json::{JsonPrinter, SavedReport};
 use self::metrics::Metrics;
 pub(super) use self::text::{print_findings, print_summary, print_topic};
 use super::Brokers;
 use super::ranges::time_or_day;
 use crate::failure::{Failure, Outcome, Worst};
-use crate::{config, replace, shutdown};
+use crate::{atomic_write, config, shutdown};
 
 /// Show whether each hour is complete, from the producers' counts to the dataset.
 ///
@@ -28,7 +28,7 @@ use crate::{config, replace, shutdown};
 #[derive(Debug, Args)]
 pub(super) struct Audit {
     #[command(flatten)]
-    subject: Subject,
+    subject: AuditTarget,
     /// Report on this hour only: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
     #[arg(long, conflicts_with_all = ["from", "to"])]
     hour: Option<String>,
@@ -60,7 +60,7 @@ pub(super) struct Audit {
 
 /// The arguments that name the subject of an audit.
 #[derive(Debug, Args)]
-pub(super) struct Subject {
+pub(super) struct AuditTarget {
     /// Job file. Or a topic or a pattern, which is audited in the cluster of --brokers only.
     #[arg(value_name = "JOB|TOPIC")]
     name: String,
@@ -77,7 +77,7 @@ pub(super) struct Subject {
     state: Option<PathBuf>,
 }
 
-impl Subject {
+impl AuditTarget {
     pub(super) fn open(&self) -> Result<Scope, Failure> {
         if !self.is_job() {
             let config = self.overriding(AuditConfig::default());
@@ -150,8 +150,8 @@ impl Audit {
     }
 
     async fn once(&self, scope: &Scope, question: Question) -> Outcome {
-        let mut document = self.json.then(Document::default);
-        let mut saved = (self.html.is_some() || self.save.is_some()).then(Saved::default);
+        let mut document = self.json.then(JsonPrinter::default);
+        let mut saved = (self.html.is_some() || self.save.is_some()).then(SavedReport::default);
         let mut metrics = self.metrics.as_ref().map(|_| Metrics::new(scope.name()));
         let mut each = |topic: TopicReport| -> io::Result<()> {
             match &mut document {
@@ -200,13 +200,15 @@ pub(super) fn outcome(summary: Summary, mut worst: Worst) -> Outcome {
 }
 
 fn write(flag: &str, file: &Path, text: &str) -> Outcome {
-    replace::file(file, text).map(|()| None).map_err(|error| {
-        Failure::new(Exit::Usage, error)
-            .concerning(format!("cannot write {}", file.display()))
-            .try_this(format!(
-                "give {flag} a file in a directory that this user may write to"
-            ))
-    })
+    atomic_write::file(file, text)
+        .map(|()| None)
+        .map_err(|error| {
+            Failure::new(Exit::Usage, error)
+                .concerning(format!("cannot write {}", file.display()))
+                .try_this(format!(
+                    "give {flag} a file in a directory that this user may write to"
+                ))
+        })
 }
 
 /// Parses the time between two audits.

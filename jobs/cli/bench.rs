@@ -13,7 +13,7 @@ use loader_pipeline::run::targets::at_source;
 
 use super::{load, out};
 use crate::failure::Outcome;
-use crate::words::counted;
+use crate::text::counted;
 use crate::{config, shutdown};
 
 /// Measure the CPU cost of a job's load, stage by stage, against bare decoding and encoding.

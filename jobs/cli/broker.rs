@@ -34,7 +34,7 @@ Environment:
 #[command(after_help = AFTER_HELP, args_conflicts_with_subcommands = true)]
 pub(super) struct BrokerCommand {
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<BrokerSubcommand>,
     /// Configuration file with the tables `[broker]`, `[registry]` and `[[mirror]]` [default: none].
     #[arg(long)]
     config: Option<PathBuf>,
@@ -47,13 +47,13 @@ pub(super) struct BrokerCommand {
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum BrokerSubcommand {
     User(UserCommand),
 }
 
 impl BrokerCommand {
     pub(super) async fn run(self) -> Outcome {
-        if let Some(What::User(command)) = &self.what {
+        if let Some(BrokerSubcommand::User(command)) = &self.what {
             return command.run();
         }
         let flags = BrokerFlags {

@@ -20,12 +20,12 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use super::avro::{Decoder, SchemaSource};
 use super::out::Out;
-use super::ranges::Ranges;
+use super::ranges::RangeArgs;
 use super::topics::topic_name;
 use super::{Brokers, splits, warn};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
-use crate::words::{counted, is_visible};
+use crate::text::{counted, is_visible};
 
 /// The size limit of a decompressed batch.
 const MAX_DECOMPRESSED: usize = 256 << 20;
@@ -45,7 +45,7 @@ pub(super) struct Cat {
     #[arg(long, conflicts_with_all = ["topic", "partition", "follow"])]
     split: bool,
     #[command(flatten)]
-    ranges: Ranges,
+    ranges: RangeArgs,
     /// Keep printing new records until interrupted.
     #[arg(long, short, conflicts_with = "to")]
     follow: bool,
@@ -54,7 +54,7 @@ pub(super) struct Cat {
     count: Option<u64>,
     /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
     #[arg(long, default_value = "raw")]
-    output: Output,
+    output: OutputFormat,
     /// Decode Avro values and print them as JSON. --registry, --framing and --schema imply it.
     #[arg(long)]
     avro: bool,
@@ -68,7 +68,7 @@ pub(super) struct Cat {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Output {
+enum OutputFormat {
     Raw,
     Json,
 }
@@ -159,12 +159,12 @@ impl Cat {
                 prefetch_bytes: None,
             };
             let fetch = client.fetch_range(topic.clone(), partition, range.clone(), options);
-            let part = Part {
+            let part = PartitionRange {
                 topic: topic.clone(),
                 partition,
                 range,
             };
-            fetches.push(next(Reading { part, fetch }));
+            fetches.push(next(OpenRange { part, fetch }));
         }
         while let Some((reading, fetched)) = fetches.next().await {
             let Some(fetched) = fetched? else { continue };
@@ -180,27 +180,27 @@ impl Cat {
 }
 
 /// The offsets of a partition that are to be printed.
-struct Part {
+struct PartitionRange {
     topic: TopicName,
     partition: i32,
     range: Range<i64>,
 }
 
-struct Reading {
-    part: Part,
+struct OpenRange {
+    part: PartitionRange,
     fetch: RangeFetch,
 }
 
-type Fetched = Result<Option<broker_client::FetchedBatch>, broker_client::Error>;
+type FetchResult = Result<Option<broker_client::FetchedBatch>, broker_client::Error>;
 
-async fn next(mut reading: Reading) -> (Reading, Fetched) {
+async fn next(mut reading: OpenRange) -> (OpenRange, FetchResult) {
     let fetched = reading.fetch.next().await;
     (reading, fetched)
 }
 
 struct Printer {
     out: Out,
-    output: Output,
+    output: OutputFormat,
     is_terminal: bool,
     /// The timestamps to print, if they matter.
     record_times: Option<Range<i64>>,
@@ -216,7 +216,7 @@ struct Printer {
 
 impl Printer {
     /// Prints a batch. Returns false if the count, a closed pipe or an undecodable record ends the output.
-    async fn print(&mut self, part: &Part, batch: &RecordBatch) -> Result<bool, Failure> {
+    async fn print(&mut self, part: &PartitionRange, batch: &RecordBatch) -> Result<bool, Failure> {
         let damaged = |source: record::Error| {
             Failure::from(broker_client::Error::CorruptBatch {
                 topic: part.topic.clone(),
@@ -229,7 +229,8 @@ impl Printer {
         if let Some(decoder) = &mut self.decoder {
             decoder.learn(&part.topic, &records).await?;
         }
-        let is_plain = self.output == Output::Raw && self.decoder.is_none() && !self.is_terminal;
+        let is_plain =
+            self.output == OutputFormat::Raw && self.decoder.is_none() && !self.is_terminal;
         for record in &records {
             let record = record.map_err(damaged)?;
             if !part.range.contains(&record.offset) {
@@ -259,8 +260,12 @@ impl Printer {
     }
 
     /// Prints a record that needs decoding, JSON or escapes. Returns false if the output ends before it.
-    fn print_converted(&mut self, part: &Part, record: &Record<'_>) -> Result<bool, Failure> {
-        let Part {
+    fn print_converted(
+        &mut self,
+        part: &PartitionRange,
+        record: &Record<'_>,
+    ) -> Result<bool, Failure> {
+        let PartitionRange {
             topic, partition, ..
         } = part;
         let avro = self.decoder.as_ref().zip(record.value);
@@ -280,9 +285,9 @@ impl Printer {
         };
         let json;
         let line = match (self.output, &decoded) {
-            (Output::Raw, Some(decoded)) => decoded.as_bytes(),
-            (Output::Raw, None) => record.value.unwrap_or_default(),
-            (Output::Json, _) => {
+            (OutputFormat::Raw, Some(decoded)) => decoded.as_bytes(),
+            (OutputFormat::Raw, None) => record.value.unwrap_or_default(),
+            (OutputFormat::Json, _) => {
                 json = serde_json::to_vec(&JsonRecord::new(
                     topic,
                     *partition,
@@ -302,13 +307,13 @@ impl Printer {
 }
 
 /// Escapes everything that a terminal would obey or hide, except tabs. JSON stays valid JSON.
-fn for_terminal(line: &[u8], output: Output) -> String {
+fn for_terminal(line: &[u8], output: OutputFormat) -> String {
     let mut shown = String::with_capacity(line.len());
     for chunk in line.utf8_chunks() {
         for c in chunk.valid().chars() {
             if c == '\t' || is_visible(c) {
                 shown.push(c);
-            } else if output == Output::Json {
+            } else if output == OutputFormat::Json {
                 for unit in c.encode_utf16(&mut [0; 2]) {
                     shown.push_str(&format!("\\u{unit:04x}"));
                 }
@@ -331,12 +336,12 @@ struct JsonRecord<'a> {
     timestamp: i64,
     key: Value,
     headers: Vec<[Value; 2]>,
-    value: Content<'a>,
+    value: PrintedValue<'a>,
 }
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Content<'a> {
+enum PrintedValue<'a> {
     Text(Value),
     Json(Box<RawValue>),
     Decoded(&'a RawValue),
@@ -351,10 +356,10 @@ impl<'a> JsonRecord<'a> {
     ) -> serde_json::Result<Self> {
         let headers = record.headers.iter();
         let value = match decoded {
-            Some(decoded) => Content::Decoded(serde_json::from_str(decoded)?),
+            Some(decoded) => PrintedValue::Decoded(serde_json::from_str(decoded)?),
             None => match record.value.and_then(compact_json) {
-                Some(json) => Content::Json(json),
-                None => Content::Text(text(record.value)),
+                Some(json) => PrintedValue::Json(json),
+                None => PrintedValue::Text(text(record.value)),
             },
         };
         Ok(Self {

@@ -9,20 +9,20 @@ use super::out;
 
 /// The argument that confirms a change.
 #[derive(Debug, Clone, Copy, Args)]
-pub(super) struct Change {
+pub(super) struct ExecuteFlag {
     /// Make the change. Without this, the command only shows what it would do.
     #[arg(long)]
     pub(super) execute: bool,
 }
 
 #[derive(Serialize)]
-struct Report<T> {
+struct ChangeReport<T> {
     dry_run: bool,
     #[serde(flatten)]
     change: T,
 }
 
-impl Change {
+impl ExecuteFlag {
     /// Prints the object `change` as JSON, or else a line for each item, after a verb such as `["add", "added"]`.
     pub(super) fn report(
         self,
@@ -32,7 +32,7 @@ impl Change {
         items: impl IntoIterator<Item = String>,
     ) -> io::Result<()> {
         if json {
-            return out::json(&Report {
+            return out::json(&ChangeReport {
                 dry_run: !self.execute,
                 change,
             });

@@ -17,11 +17,11 @@ use loader_pipeline::source::infer::dropped_field_warnings_of_plan;
 use loader_store::Patience;
 use serde::Serialize;
 
-use super::load::{self, On};
+use super::load::{self, EngineChoice};
 use super::out;
 use crate::config;
 use crate::failure::{Failure, Outcome, Worst};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Check everything that a job's loads need, and publish nothing.
 ///
@@ -36,7 +36,7 @@ pub(super) struct Check {
     every: Period,
     /// The place where the tasks will run [default: yarn if the job has `[yarn]`].
     #[arg(long, value_name = "ENGINE")]
-    on: Option<On>,
+    on: Option<EngineChoice>,
     /// Print each finding as a line of JSON.
     #[arg(long)]
     json: bool,
@@ -44,7 +44,7 @@ pub(super) struct Check {
 
 /// The result of a check that did not fail.
 #[derive(Debug)]
-enum Found {
+enum CheckResult {
     Fine(String),
     Doubtful(String),
     /// The job does not use the thing.
@@ -69,11 +69,11 @@ struct Finding<'a> {
 
 impl Findings {
     /// Prints one finding. Returns false for a failure.
-    fn add(&mut self, check: &str, found: Result<Found, Failure>) -> bool {
+    fn add(&mut self, check: &str, found: Result<CheckResult, Failure>) -> bool {
         let (result, text, remedy) = match &found {
-            Ok(Found::Unused) => return true,
-            Ok(Found::Fine(text)) => ("ok", text.clone(), None),
-            Ok(Found::Doubtful(text)) => ("warning", text.clone(), None),
+            Ok(CheckResult::Unused) => return true,
+            Ok(CheckResult::Fine(text)) => ("ok", text.clone(), None),
+            Ok(CheckResult::Doubtful(text)) => ("warning", text.clone(), None),
             Err(failure) => ("failed", failure.line(), failure.remedy()),
         };
         let exit = found.as_ref().err().map(Failure::exit);
@@ -109,7 +109,10 @@ impl Check {
         };
         findings.add(
             "job",
-            Ok(Found::Fine(format!("{} is valid", self.job.display()))),
+            Ok(CheckResult::Fine(format!(
+                "{} is valid",
+                self.job.display()
+            ))),
         );
         let has_store = store::connection(&session, &mut findings).await;
         let has_source = findings.add("brokers", source::brokers(&session).await);
@@ -128,7 +131,7 @@ impl Check {
         }
         if self
             .on
-            .map_or_else(|| job.yarn.is_some(), |on| on == On::Yarn)
+            .map_or_else(|| job.yarn.is_some(), |on| on == EngineChoice::Yarn)
         {
             findings.add("yarn", yarn(&session).await);
         }
@@ -136,7 +139,7 @@ impl Check {
             let probed = load::metrics::probe(file);
             findings.add(
                 "metrics",
-                probed.map(|()| Found::Fine(format!("{} can be written", file.display()))),
+                probed.map(|()| CheckResult::Fine(format!("{} can be written", file.display()))),
             );
         }
         findings.worst.outcome()
@@ -178,11 +181,11 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             counted(plan.offsets(), "offset")
         );
         let found = match plan.left_out.first() {
-            Some(left) => Found::Doubtful(format!(
+            Some(left) => CheckResult::Doubtful(format!(
                 "{text}; {}-{} is left out: {}",
                 left.topic, left.partition, left.reason
             )),
-            None => Found::Fine(text),
+            None => CheckResult::Fine(text),
         };
         let client = session.client().await?;
         let warnings = dropped_field_warnings_of_plan(&client, session.job(), &place, &plan).await;
@@ -198,16 +201,16 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             for warning in warnings {
                 findings.add(
                     "columns",
-                    Ok(Found::Doubtful(format!("{location}: {warning}"))),
+                    Ok(CheckResult::Doubtful(format!("{location}: {warning}"))),
                 );
             }
             let table = shape.check(session).await.map_err(Failure::from);
-            let table = table.map(|text| text.map_or(Found::Unused, Found::Fine));
+            let table = table.map(|text| text.map_or(CheckResult::Unused, CheckResult::Fine));
             if findings.add("hive", table) {
                 match shape.hive3_warnings(session).await {
                     Ok(warnings) => {
                         for warning in warnings {
-                            findings.add("hive", Ok(Found::Doubtful(warning)));
+                            findings.add("hive", Ok(CheckResult::Doubtful(warning)));
                         }
                     }
                     Err(error) => drop(findings.add("hive", Err(error.into()))),
@@ -215,7 +218,7 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             }
         }
         Err(waiting @ Error::NoRecords { .. }) => {
-            findings.add("plan", Ok(Found::Fine(waiting.to_string())));
+            findings.add("plan", Ok(CheckResult::Fine(waiting.to_string())));
         }
         Err(error) => drop(findings.add(
             "plan",
@@ -225,7 +228,7 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
 }
 
 /// Runs YARN's client.
-async fn yarn(session: &Session) -> Result<Found, Failure> {
+async fn yarn(session: &Session) -> Result<CheckResult, Failure> {
     let yarn = session.job().yarn.clone().unwrap_or_default();
     session.clone().on_yarn()?;
     if let Some(missing) = yarn
@@ -246,7 +249,7 @@ async fn yarn(session: &Session) -> Result<Found, Failure> {
         match tokio::time::timeout(std::time::Duration::from_secs(60), version.output()).await {
             Ok(Ok(output)) if output.status.success() => {
                 let version = String::from_utf8_lossy(&output.stdout);
-                return Ok(Found::Fine(format!(
+                return Ok(CheckResult::Fine(format!(
                     "{mapred} is {}",
                     version.lines().next().unwrap_or_default()
                 )));

@@ -15,7 +15,7 @@ use super::topics::{existing, topic_name};
 use super::{Brokers, out};
 use crate::config::{self, BrokerFlags};
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 mod status;
 
@@ -26,11 +26,11 @@ pub(super) struct ClusterCommand {
     #[command(flatten)]
     brokers: Brokers,
     #[command(subcommand)]
-    what: What,
+    what: ClusterSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum ClusterSubcommand {
     /// Show the brokers, and the partitions that lack a leader or a replica.
     ///
     /// Exits with 0 if every replica is in sync, 76 if some are not, a broker has a full disk or a damaged batch, there is no
@@ -95,14 +95,16 @@ struct Reassign {
 impl ClusterCommand {
     pub(super) async fn run(self) -> Outcome {
         match self.what {
-            What::Status { json } => {
+            ClusterSubcommand::Status { json } => {
                 return status::run(&self.brokers.connect().await?, json).await;
             }
-            What::Replicas { topic } => {
+            ClusterSubcommand::Replicas { topic } => {
                 list(&self.brokers.connect().await?, &topic_name(&topic)?).await?;
             }
-            What::Reassign(reassign) => reassign.run(&self.brokers.connect().await?).await?,
-            What::Elect {
+            ClusterSubcommand::Reassign(reassign) => {
+                reassign.run(&self.brokers.connect().await?).await?;
+            }
+            ClusterSubcommand::Elect {
                 topic, partition, ..
             } => {
                 elect(
@@ -112,7 +114,7 @@ impl ClusterCommand {
                 )
                 .await?;
             }
-            What::Join { config, rebuild } => join(config, rebuild).await?,
+            ClusterSubcommand::Join { config, rebuild } => join(config, rebuild).await?,
         }
         Ok(None)
     }

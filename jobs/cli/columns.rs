@@ -4,7 +4,7 @@ use loader_pipeline::columns::TableSchema;
 use loader_pipeline::untaken::Untaken;
 
 use super::out;
-use crate::words::is_visible;
+use crate::text::is_visible;
 
 /// Returns the `[schema]` table of a job file with these columns.
 pub(super) fn as_toml(schema: &TableSchema) -> String {

@@ -11,13 +11,13 @@ use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{self, Target};
 use loader_store::Patience;
 
-use super::out::Form;
+use super::out::ReportFormat;
 use crate::config;
 use crate::failure::Failure;
 
 /// The arguments that select datasets.
 #[derive(Debug, Args)]
-pub(super) struct Datasets {
+pub(super) struct DatasetArgs {
     /// Job file that names the datasets.
     #[arg(required_unless_present = "dataset")]
     job: Option<PathBuf>,
@@ -28,15 +28,15 @@ pub(super) struct Datasets {
 
 /// The selected datasets.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenedDatasets {
     /// Their job, unless a location selected them.
     pub(super) session: Option<Session>,
     /// Each dataset with its location as the user wrote it.
     pub(super) places: Vec<(String, DatasetLocation)>,
 }
 
-impl Datasets {
-    pub(super) async fn open(&self) -> Result<Opened, Failure> {
+impl DatasetArgs {
+    pub(super) async fn open(&self) -> Result<OpenedDatasets, Failure> {
         let Some(job) = &self.job else {
             let location = self.dataset.clone().unwrap_or_default();
             let (store, root) =
@@ -45,7 +45,7 @@ impl Datasets {
                 store,
                 layout: Layout::new(root),
             };
-            return Ok(Opened {
+            return Ok(OpenedDatasets {
                 session: None,
                 places: vec![(location, place)],
             });
@@ -56,18 +56,18 @@ impl Datasets {
             let place = session.locate(&location).await?;
             places.push((location, place));
         }
-        Ok(Opened {
+        Ok(OpenedDatasets {
             session: Some(session),
             places,
         })
     }
 }
 
-impl Opened {
-    pub(super) fn form(&self, json: bool) -> Form {
+impl OpenedDatasets {
+    pub(super) fn form(&self, json: bool) -> ReportFormat {
         match &self.session {
-            Some(session) => Form::of_job(json, session.job(), self.places.len()),
-            None => Form::new(json, 1),
+            Some(session) => ReportFormat::of_job(json, session.job(), self.places.len()),
+            None => ReportFormat::new(json, 1),
         }
     }
 }

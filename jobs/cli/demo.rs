@@ -28,7 +28,7 @@ use super::topics::topic_name;
 use super::{columns, load, out};
 use crate::config;
 use crate::failure::{Failure, Outcome};
-use crate::words::shell_quoted;
+use crate::text::shell_quoted;
 
 const TOPIC: &str = "page_views";
 const JOB_FILE: &str = "page_views.toml";

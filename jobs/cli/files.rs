@@ -9,7 +9,7 @@ use loader_dataset::manifest::{FileKind, PublishedFile};
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 
-use super::dataset::{Datasets, Opened};
+use super::dataset::{DatasetArgs, OpenedDatasets};
 use super::out::Out;
 use super::rewind::run_number;
 use crate::failure::{Failure, Outcome, Worst};
@@ -18,7 +18,7 @@ use crate::failure::{Failure, Outcome, Worst};
 #[derive(Debug, Args)]
 pub(super) struct Files {
     #[command(flatten)]
-    datasets: Datasets,
+    datasets: DatasetArgs,
     /// List only the runs after this one. Exits with 66 if it was rewound, or if a later run was pruned.
     #[arg(long, value_name = "RUN", value_parser = run_number)]
     since_run: Option<RunNumber>,
@@ -34,7 +34,7 @@ pub(super) struct Files {
 }
 
 #[derive(Debug, Serialize)]
-struct File<'a> {
+struct FileRow<'a> {
     dataset: &'a str,
     run: RunNumber,
     path: String,
@@ -44,7 +44,7 @@ struct File<'a> {
 
 impl Files {
     pub(super) async fn run(self) -> Outcome {
-        let Opened {
+        let OpenedDatasets {
             session,
             mut places,
         } = self.datasets.open().await?;
@@ -88,7 +88,7 @@ impl Files {
                 .into_iter()
                 .filter(|file| file.kind == kind)
             {
-                let file = File {
+                let file = FileRow {
                     dataset: location,
                     run,
                     path: format!("{directory}/{path}"),

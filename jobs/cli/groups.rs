@@ -10,11 +10,11 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::Brokers;
-use super::change::Change;
+use super::change::ExecuteFlag;
 use super::omissions::Omissions;
-use super::out::{self, Form, cell};
+use super::out::{self, ReportFormat, cell};
 use crate::failure::{Failure, Outcome};
-use crate::words::{counted, shell_quoted};
+use crate::text::{counted, shell_quoted};
 
 /// As in Kafka's tool, a log ends at its high watermark, and no open transaction delays the answer.
 const ISOLATION: IsolationLevel = IsolationLevel::ReadUncommitted;
@@ -28,11 +28,11 @@ pub(super) struct Groups {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<GroupsSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum GroupsSubcommand {
     /// List the groups (the default).
     List,
     /// Show a group's position, lag and consumer in each partition of its topics.
@@ -51,18 +51,22 @@ enum What {
         /// Group.
         group: String,
         #[command(flatten)]
-        change: Change,
+        change: ExecuteFlag,
     },
 }
 
 impl Groups {
     pub(super) async fn run(self) -> Outcome {
         let client = &self.brokers.connect().await?;
-        match self.what.unwrap_or(What::List) {
-            What::List => list(client, self.json).await,
-            What::Lag { group, topic } => lag::run(client, &group, topic, self.json).await,
-            What::Reset(reset) => reset.run(client, self.json).await,
-            What::Delete { group, change } => delete(client, &group, change, self.json).await,
+        match self.what.unwrap_or(GroupsSubcommand::List) {
+            GroupsSubcommand::List => list(client, self.json).await,
+            GroupsSubcommand::Lag { group, topic } => {
+                lag::run(client, &group, topic, self.json).await
+            }
+            GroupsSubcommand::Reset(reset) => reset.run(client, self.json).await,
+            GroupsSubcommand::Delete { group, change } => {
+                delete(client, &group, change, self.json).await
+            }
         }
     }
 }
@@ -79,11 +83,11 @@ async fn list(client: &Client, json: bool) -> Outcome {
         .iter()
         .map(|one| [one.group.clone(), cell(one.state.as_ref())]);
     let report = json!({"groups": groups, "incomplete": omissions});
-    Form::new(json, 1).print(&report, || out::table(["GROUP", "STATE"], rows))?;
+    ReportFormat::new(json, 1).print(&report, || out::table(["GROUP", "STATE"], rows))?;
     omissions.outcome()
 }
 
-async fn delete(client: &Client, group: &str, change: Change, json: bool) -> Outcome {
+async fn delete(client: &Client, group: &str, change: ExecuteFlag, json: bool) -> Outcome {
     refuse_members(group, &existing(client, group).await?)?;
     let offsets = client.group_offsets_at(group, ISOLATION).await?;
     let mut omissions = Omissions::default();

@@ -7,16 +7,16 @@ use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, OffsetCounts};
 use serde::Serialize;
 
-use super::dataset::Datasets;
+use super::dataset::DatasetArgs;
 use super::out;
 use crate::failure::{Outcome, Worst};
-use crate::words::{counted, time};
+use crate::text::{counted, time};
 
 /// List the runs of a job's datasets, oldest first.
 #[derive(Debug, Args)]
 pub(super) struct History {
     #[command(flatten)]
-    datasets: Datasets,
+    datasets: DatasetArgs,
     /// List only this many of the newest runs.
     #[arg(long, value_name = "N")]
     last: Option<usize>,
@@ -26,7 +26,7 @@ pub(super) struct History {
 }
 
 #[derive(Debug, Serialize)]
-struct Run<'a> {
+struct RunRow<'a> {
     dataset: &'a str,
     run: RunNumber,
     state: RunState,
@@ -57,7 +57,7 @@ impl History {
         while self.last.is_none_or(|last| listed.len() < last)
             && let Some((manifest, state)) = runs.next_after(RunNumber(0)).await?
         {
-            listed.push(Run::new(location, manifest, state));
+            listed.push(RunRow::new(location, manifest, state));
         }
         if !self.json {
             out::line(&format!("{location}: {}", counted(total, "run")))?;
@@ -73,7 +73,7 @@ impl History {
     }
 }
 
-impl<'a> Run<'a> {
+impl<'a> RunRow<'a> {
     fn new(dataset: &'a str, manifest: Manifest, state: RunState) -> Self {
         Self {
             dataset,

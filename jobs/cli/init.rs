@@ -19,7 +19,7 @@ use super::avro::registry_config;
 use super::columns::{as_toml, quoted};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
-use crate::words::{counted, shell_quoted};
+use crate::text::{counted, shell_quoted};
 
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]

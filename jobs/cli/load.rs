@@ -21,14 +21,12 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::report::{Ended, Summary};
-use super::out;
-use super::out::Form;
+use self::report::{FinishedLoad, Summary};
+use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::progress::{self, SideBySide};
-use crate::stderr;
-use crate::words::shell_quoted;
-use crate::{config, shutdown};
+use crate::text::shell_quoted;
+use crate::{config, shutdown, stderr};
 
 /// Load new records into the job's dataset: one run, published with its offsets by one rename.
 #[derive(Debug, Args)]
@@ -63,7 +61,7 @@ pub(super) struct LoadCommand {
         default_value = "local",
         conflicts_with = "plan_only"
     )]
-    on: On,
+    on: EngineChoice,
     /// Print the result as JSON, and no progress.
     #[arg(long)]
     json: bool,
@@ -77,7 +75,7 @@ enum TaskCommand {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum On {
+pub(super) enum EngineChoice {
     /// The cores of this machine.
     Local,
     /// Containers of a Hadoop cluster, through its `mapred streaming`.
@@ -92,7 +90,7 @@ impl LoadCommand {
         let job = config::read_job_file(self.job.as_deref().unwrap_or_else(|| Path::new("")))?;
         let stop = shutdown::on_signal()?;
         let mut session = Session::new(&job, store_patience(&job.engine, &stop));
-        if self.on == On::Yarn {
+        if self.on == EngineChoice::Yarn {
             session = session.on_yarn()?;
         }
         let (mut worst, mut summary, started) =
@@ -175,7 +173,7 @@ impl LoadCommand {
     }
 
     async fn plan_all(&self, session: &Session, loads: &[Load], worst: &mut Worst) {
-        let form = Form::of_job(self.json, session.job(), loads.len());
+        let form = ReportFormat::of_job(self.json, session.job(), loads.len());
         for load in loads {
             if load.stop.is_cancelled() {
                 worst.add(Err(Error::Stopped.into()));
@@ -189,7 +187,7 @@ impl LoadCommand {
         }
     }
 
-    async fn plan(&self, session: &Session, load: &Load, form: Form) -> Outcome {
+    async fn plan(&self, session: &Session, load: &Load, form: ReportFormat) -> Outcome {
         if self.dry_run {
             let plan = match load.dry_run(session).await {
                 Err(Error::NoRecords { .. }) => return Ok(None),
@@ -216,7 +214,7 @@ impl LoadCommand {
         summary: &mut Summary,
         worst: &mut Worst,
     ) {
-        let form = Form::of_job(self.json, session.job(), loads.len());
+        let form = ReportFormat::of_job(self.json, session.job(), loads.len());
         let several = (loads.len() > 1).then(|| SideBySide::new(self.json, loads.len()));
         let turns = Arc::new(Semaphore::new(session.datasets_at_once()));
         let mut running = Vec::new();
@@ -246,7 +244,7 @@ impl LoadCommand {
 }
 
 /// Loads one dataset, then brings its Hive table up to date.
-async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -> Ended {
+async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -> FinishedLoad {
     let _turn = turns.acquire().await;
     load.now_ms = now_ms();
     let loaded = match load.stop.is_cancelled() {
@@ -265,7 +263,7 @@ async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -
         Err(_) => Ok(register(&session, &load).await.ok().flatten()),
         Ok(_) => register(&session, &load).await,
     };
-    Ended {
+    FinishedLoad {
         load,
         loaded,
         registered,

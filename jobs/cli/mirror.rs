@@ -54,34 +54,34 @@ Environment:
 )]
 pub(super) struct MirrorCommand {
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<MirrorSubcommand>,
     /// Configuration file with a `[target]` table and `[[mirror]]` tables.
     file: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
-    Check(check::Check),
-    Status(status::Status),
+enum MirrorSubcommand {
+    Check(check::MirrorCheck),
+    Status(status::MirrorStatus),
     Pause(pause::Pause),
     Resume(pause::Resume),
     Promote(promote::Promote),
     Recover(recover::Recover),
     Demote(demote::Demote),
-    Verify(verify::Verify),
+    Verify(verify::MirrorVerify),
 }
 
 impl MirrorCommand {
     pub(super) async fn run(self) -> Outcome {
         match (self.what, self.file) {
-            (Some(What::Check(command)), _) => command.run().await,
-            (Some(What::Status(command)), _) => command.run().await,
-            (Some(What::Pause(command)), _) => command.run().await,
-            (Some(What::Resume(command)), _) => command.run().await,
-            (Some(What::Promote(command)), _) => command.run().await,
-            (Some(What::Recover(command)), _) => command.run().await,
-            (Some(What::Demote(command)), _) => command.run().await,
-            (Some(What::Verify(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Check(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Status(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Pause(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Resume(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Promote(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Recover(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Demote(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::Verify(command)), _) => command.run().await,
             (None, Some(file)) => run(config::read_mirror(&file)?).await,
             (None, None) => Err(Failure::usage("name a configuration file")),
         }
@@ -119,7 +119,7 @@ async fn run(file: MirrorFile) -> Outcome {
     let Some(reached) = reach(&target, &stop).await? else {
         return Ok(None);
     };
-    let Reached {
+    let TargetCluster {
         client,
         cluster_id,
         is_logferry,
@@ -152,7 +152,7 @@ async fn run(file: MirrorFile) -> Outcome {
 }
 
 /// The target cluster.
-struct Reached {
+struct TargetCluster {
     client: Client,
     cluster_id: String,
     /// True if the target accepts batches at their source offsets.
@@ -166,7 +166,7 @@ struct Reached {
 async fn reach(
     target: &TargetSection,
     stop: &CancellationToken,
-) -> Result<Option<Reached>, Failure> {
+) -> Result<Option<TargetCluster>, Failure> {
     let mut last_logged = None;
     loop {
         let reached = tokio::select! {
@@ -192,7 +192,7 @@ async fn reach(
 }
 
 /// Connects once.
-async fn connect(target: &TargetSection) -> Result<Reached, Failure> {
+async fn connect(target: &TargetSection) -> Result<TargetCluster, Failure> {
     let client = Client::connect(target.client_config()).await?;
     let is_logferry = match client.takes_mirrors().await {
         Ok(()) => true,
@@ -200,7 +200,7 @@ async fn connect(target: &TargetSection) -> Result<Reached, Failure> {
         Err(error) => return Err(error.into()),
     };
     let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
-    Ok(Reached {
+    Ok(TargetCluster {
         client,
         cluster_id,
         is_logferry,

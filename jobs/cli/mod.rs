@@ -51,7 +51,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::config::{self, ClientFile};
 use crate::failure::{Failure, Outcome};
 use crate::telemetry::{self, Lines};
-use crate::words::is_visible;
+use crate::text::is_visible;
 use crate::{shutdown, stderr};
 
 /// A log broker that speaks Kafka's protocol, and a loader that publishes topics to HDFS exactly once.

@@ -8,7 +8,7 @@ use loader_pipeline::job::JobConfig;
 use loader_pipeline::job::placeholders::placeholder;
 use serde::Serialize;
 
-use crate::words::printable;
+use crate::text::printable;
 
 /// Buffered standard output.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ pub(super) fn json(value: &impl Serialize) -> io::Result<()> {
 
 /// The form of a command's report on each dataset.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Form {
+pub(super) enum ReportFormat {
     Text,
     /// Indented JSON, for a single dataset.
     Json,
@@ -123,7 +123,7 @@ pub(super) enum Form {
     JsonLines,
 }
 
-impl Form {
+impl ReportFormat {
     pub(super) const fn new(json: bool, datasets: usize) -> Self {
         match (json, datasets) {
             (false, _) => Self::Text,
@@ -132,7 +132,7 @@ impl Form {
         }
     }
 
-    /// [`Form::new`] for a job. With patterns the form stays the same, however many datasets they select.
+    /// [`ReportFormat::new`] for a job. With patterns the form stays the same, however many datasets they select.
     pub(super) fn of_job(json: bool, job: &JobConfig, datasets: usize) -> Self {
         let may_vary = job.source.has_patterns() && placeholder(job).is_some();
         Self::new(json, if may_vary { usize::MAX } else { datasets })

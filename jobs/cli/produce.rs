@@ -24,13 +24,13 @@ use self::deliveries::Deliveries;
 use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
-use self::transaction::Transactional;
+use self::transaction::TransactionArgs;
 use super::avro::{Encoder, SchemaSource};
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
-use crate::words::counted;
+use crate::text::counted;
 
 /// Produce one record per line from a file or standard input.
 ///
@@ -47,7 +47,7 @@ pub(super) struct Produce {
     file: Option<PathBuf>,
     /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped.
     #[arg(long, default_value = "lines")]
-    format: Format,
+    format: InputFormat,
     /// With `json`: the field whose value is the record's key. Same keys go to the same partition.
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     key: Option<String>,
@@ -87,7 +87,7 @@ pub(super) struct Produce {
     #[arg(long, value_name = "PERIOD", requires = "audit")]
     audit_window: Option<Period>,
     #[command(flatten)]
-    transactional: Transactional,
+    transactional: TransactionArgs,
     #[command(flatten)]
     schemas: SchemaSource,
     #[arg(skip)]
@@ -95,20 +95,20 @@ pub(super) struct Produce {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Format {
+enum InputFormat {
     Lines,
     Json,
 }
 
 /// Lines that were skipped, or sent with a warning.
 #[derive(Debug, Default)]
-struct Notes {
+struct LineWarnings {
     blank: u64,
     keyless: u64,
     expired: u64,
 }
 
-impl Notes {
+impl LineWarnings {
     /// Counts a line, and warns of the first of its kind at once: a stream may never end.
     fn count(kind: &mut u64, warning: impl FnOnce() -> String) {
         if *kind == 0 {
@@ -136,13 +136,13 @@ impl Notes {
 impl Produce {
     pub(super) async fn run(mut self) -> Outcome {
         match self.schema {
-            Some(_) => self.format = Format::Json,
+            Some(_) => self.format = InputFormat::Json,
             None if self.schemas.is_given() => {
                 return Err(Failure::usage("--registry and --framing need --schema"));
             }
             None => {}
         }
-        if self.format == Format::Lines && (self.key.is_some() || self.timestamp.is_some()) {
+        if self.format == InputFormat::Lines && (self.key.is_some() || self.timestamp.is_some()) {
             return Err(Failure::usage("--key and --timestamp need --format json"));
         }
         self.key_separator.take_if(|separator| separator.is_empty());
@@ -177,7 +177,7 @@ impl Produce {
             Some(transaction) => transaction.producer(),
             None => self.producer(&client, &topic, config).await?,
         });
-        let mut notes = Notes::default();
+        let mut notes = LineWarnings::default();
         let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
         // An audited producer must send its closing count, and a transaction must end, also after a signal.
         let stop = match self.audit || transaction.is_some() {
@@ -236,12 +236,12 @@ impl Produce {
         rules: &TopicRules,
         input: &mut Input,
         deliveries: &mut Deliveries,
-        notes: &mut Notes,
+        notes: &mut LineWarnings,
     ) -> Result<(), Failure> {
         let mut buffer = Vec::new();
         while !deliveries.has_failed() && input.read_line(&mut buffer).await? {
             let number = input.line_number();
-            let is_json = self.format == Format::Json;
+            let is_json = self.format == InputFormat::Json;
             // Files joined by `cat` have byte-order marks in the middle too.
             let line = if is_json || number == 1 {
                 bytes_without_bom(&buffer)
@@ -254,12 +254,12 @@ impl Produce {
             }
             let record = self.record(topic, line).map_err(|bad| bad.at(number))?;
             if self.key_separator.is_some() && record.key.is_none() {
-                Notes::count(&mut notes.keyless, || {
+                LineWarnings::count(&mut notes.keyless, || {
                     format!("line {number} has no key separator: its record gets no key")
                 });
             }
             if let Some(retention_ms) = rules.retention_exceeded_by(&record) {
-                Notes::count(&mut notes.expired, || {
+                LineWarnings::count(&mut notes.expired, || {
                     format!(
                         "line {number} is older than topic {topic} keeps records (retention.ms={retention_ms}): \
                          the broker may delete it within minutes; raise retention.ms, or leave out --timestamp"
@@ -284,7 +284,7 @@ impl Produce {
         let mut record = ProducerRecord::new(topic.clone(), value.to_vec());
         record.partition = self.partition;
         record.key = key.map(|key| key.to_vec().into());
-        if self.format == Format::Lines {
+        if self.format == InputFormat::Lines {
             return Ok(record);
         }
         if let Some(encoder) = &self.encoder {

@@ -10,18 +10,18 @@ use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
 use serde::Serialize;
 
-use super::dataset::Datasets;
-use super::out::Form;
-use super::{load, out};
+use super::dataset::DatasetArgs;
+use super::load;
+use super::out::{self, ReportFormat};
 use crate::failure::{Outcome, Worst};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Delete the data of old runs; their manifests stay, and loads continue as before.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than"]))]
 pub(super) struct Prune {
     #[command(flatten)]
-    datasets: Datasets,
+    datasets: DatasetArgs,
     /// Keep this many of the newest runs (at least 1).
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     keep_runs: Option<u64>,
@@ -37,7 +37,7 @@ pub(super) struct Prune {
 }
 
 #[derive(Debug, Serialize)]
-struct Pruned<'a> {
+struct PruneOutput<'a> {
     dataset: &'a str,
     dry_run: bool,
     #[serde(flatten)]
@@ -63,7 +63,7 @@ impl Prune {
         session: Option<&Session>,
         location: &str,
         place: &DatasetLocation,
-        form: Form,
+        form: ReportFormat,
     ) -> Outcome {
         let runs = usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX);
         let age = self
@@ -80,7 +80,7 @@ impl Prune {
             Some(session) => hive::prune(session, place, options).await?,
             None => prune(place, options).await?,
         };
-        let pruned = Pruned {
+        let pruned = PruneOutput {
             dataset: location,
             dry_run: self.dry_run,
             report: &report,

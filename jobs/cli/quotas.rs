@@ -9,8 +9,8 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::Brokers;
-use super::change::Change;
-use super::out::{self, Form};
+use super::change::ExecuteFlag;
+use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome};
 
 /// List, set or remove the quotas of users and client ids.
@@ -22,11 +22,11 @@ pub(super) struct Quotas {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<QuotasSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum QuotasSubcommand {
     /// List the quotas (the default).
     List,
     /// Set limits, which hold on each broker.
@@ -35,24 +35,24 @@ enum What {
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = limit)]
         limits: Vec<(String, f64)>,
         #[command(flatten)]
-        entity: Entity,
+        entity: EntityArgs,
         #[command(flatten)]
-        change: Change,
+        change: ExecuteFlag,
     },
     /// Remove limits.
     Remove {
         /// Keys of the limits [default: all].
         keys: Vec<String>,
         #[command(flatten)]
-        entity: Entity,
+        entity: EntityArgs,
         #[command(flatten)]
-        change: Change,
+        change: ExecuteFlag,
     },
 }
 
 #[derive(Debug, Args)]
 #[group(required = true)]
-struct Entity {
+struct EntityArgs {
     /// Name of the user, without `User:`.
     #[arg(long, value_name = "NAME", value_parser = super::users::user_name)]
     user: Option<String>,
@@ -67,8 +67,8 @@ struct Entity {
     default_client_id: bool,
 }
 
-impl From<Entity> for QuotaEntity {
-    fn from(entity: Entity) -> Self {
+impl From<EntityArgs> for QuotaEntity {
+    fn from(entity: EntityArgs) -> Self {
         [
             ("user", entity.user, entity.default_user),
             ("client-id", entity.client_id, entity.default_client_id),
@@ -98,9 +98,9 @@ fn limit(text: &str) -> Result<(String, f64), &'static str> {
 impl Quotas {
     pub(super) async fn run(self) -> Outcome {
         let client = &self.brokers.connect().await?;
-        match self.what.unwrap_or(What::List) {
-            What::List => list(client, self.json).await,
-            What::Set {
+        match self.what.unwrap_or(QuotasSubcommand::List) {
+            QuotasSubcommand::List => list(client, self.json).await,
+            QuotasSubcommand::Set {
                 limits,
                 entity,
                 change,
@@ -108,7 +108,7 @@ impl Quotas {
                 let limits = limits.into_iter().map(|(key, value)| (key, Some(value)));
                 alter(client, &entity.into(), limits.collect(), change, self.json).await
             }
-            What::Remove {
+            QuotasSubcommand::Remove {
                 keys,
                 entity,
                 change,
@@ -128,7 +128,7 @@ async fn list(client: &Client, json: bool) -> Outcome {
             .iter()
             .map(|(key, value)| [in_words(&quota.entity), key.clone(), value.to_string()])
     });
-    Form::new(json, 1).print(&json!({"quotas": quotas}), || {
+    ReportFormat::new(json, 1).print(&json!({"quotas": quotas}), || {
         out::table(["ENTITY", "KEY", "LIMIT"], rows)
     })?;
     Ok(None)
@@ -139,7 +139,7 @@ async fn alter(
     client: &Client,
     entity: &QuotaEntity,
     mut limits: BTreeMap<String, Option<f64>>,
-    change: Change,
+    change: ExecuteFlag,
     json: bool,
 ) -> Outcome {
     let known = client

@@ -17,7 +17,7 @@ use crate::stderr;
 
 /// The arguments that select ranges.
 #[derive(Debug, Args)]
-pub(super) struct Ranges {
+pub(super) struct RangeArgs {
     /// Read only this partition; may be repeated.
     #[arg(long, short)]
     partition: Vec<i32>,
@@ -100,7 +100,7 @@ pub(super) fn time_or_day(text: &str) -> Result<jiff::Timestamp, String> {
         .ok_or_else(|| format!("expected {TIMES}"))
 }
 
-impl Ranges {
+impl RangeArgs {
     /// Returns the timestamps that --by-record-time selects.
     pub(super) fn record_times(&self) -> Result<Option<Range<i64>>, Failure> {
         match (self.by_record_time, self.from.time_ms(), self.to.time_ms()) {

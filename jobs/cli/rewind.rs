@@ -11,11 +11,11 @@ use loader_pipeline::run::session::Session;
 use loader_store::Patience;
 use serde::Serialize;
 
-use super::out::Form;
-use super::{dataset, load, out};
+use super::out::{self, ReportFormat};
+use super::{dataset, load};
 use crate::config;
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Undo the newest runs: their data is deleted, and the next load reads their offsets again.
 ///
@@ -45,7 +45,7 @@ pub(super) struct RewindCommand {
 }
 
 #[derive(Debug, Serialize)]
-struct Rewound<'a> {
+struct RewindOutput<'a> {
     dataset: &'a str,
     dry_run: bool,
     #[serde(flatten)]
@@ -89,12 +89,12 @@ impl RewindCommand {
             }
             other => other.into(),
         })?;
-        let rewound = Rewound {
+        let rewound = RewindOutput {
             dataset,
             dry_run: self.dry_run,
             report,
         };
-        Form::new(self.json, 1).print(&rewound, || print(dataset, report))?;
+        ReportFormat::new(self.json, 1).print(&rewound, || print(dataset, report))?;
         Ok(None)
     }
 

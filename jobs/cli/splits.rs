@@ -8,7 +8,7 @@ use loader_pipeline::error::Exit;
 
 use super::Brokers;
 use super::out::Out;
-use super::ranges::Ranges;
+use super::ranges::RangeArgs;
 use super::topics::topic_name;
 use crate::failure::{Failure, Outcome};
 use crate::stderr;
@@ -24,7 +24,7 @@ pub(super) struct Splits {
     /// Topic.
     topic: String,
     #[command(flatten)]
-    ranges: Ranges,
+    ranges: RangeArgs,
     /// Maximum number of offsets in a range.
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(i64).range(1..))]
     records: i64,

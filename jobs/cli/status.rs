@@ -14,11 +14,11 @@ use loader_pipeline::run::targets::{Target, at_source};
 use loader_store::Patience;
 
 use self::limits::Limits;
-use super::out::Form;
-use super::{columns, dataset, out};
+use super::out::{self, ReportFormat};
+use super::{columns, dataset};
 use crate::config;
 use crate::failure::{Outcome, Worst};
-use crate::words::{counted, time};
+use crate::text::{counted, time};
 
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ impl StatusCommand {
             }
         }
         let (form, mut worst) = (
-            Form::of_job(self.json, session.job(), targets.len()),
+            ReportFormat::of_job(self.json, session.job(), targets.len()),
             Worst::default(),
         );
         for target in &targets {

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use serde_json::json;
 
-use super::out::{self, Form, cell};
+use super::out::{self, ReportFormat, cell};
 use super::{Brokers, avro};
 use crate::failure::{Failure, Outcome};
 
@@ -27,11 +27,11 @@ pub(super) struct Subjects {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<SubjectsSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum SubjectsSubcommand {
     /// List the subjects (the default).
     List,
     /// Show a subject's versions, its compatibility level and one schema.
@@ -63,20 +63,20 @@ impl Subjects {
             Failure::usage("no schema registry is named")
                 .try_this("add --registry URL, or `[registry]` to the file of --client-config")
         })?;
-        let form = Form::new(self.json, 1);
-        match self.what.unwrap_or(What::List) {
-            What::List => {
+        let form = ReportFormat::new(self.json, 1);
+        match self.what.unwrap_or(SubjectsSubcommand::List) {
+            SubjectsSubcommand::List => {
                 let names = registry.subjects().await?;
                 form.print(&json!({"subjects": names}), || out::lines(&names))?;
             }
-            What::Show {
+            SubjectsSubcommand::Show {
                 subject,
                 schema_version,
             } => {
                 let found = registry.describe(&subject, schema_version).await?;
                 form.print(&found, || show(&found))?;
             }
-            What::Check {
+            SubjectsSubcommand::Check {
                 subject,
                 file,
                 schema_version,

@@ -12,7 +12,7 @@ use super::omissions::Omissions;
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 use crate::stderr;
-use crate::words::counted;
+use crate::text::counted;
 
 /// List, describe, create, change and delete topics.
 #[derive(Debug, Args)]
@@ -23,11 +23,11 @@ pub(super) struct Topics {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<TopicsSubcommand>,
 }
 
 #[derive(Debug, Clone, Subcommand)]
-enum What {
+enum TopicsSubcommand {
     /// List topics (the default).
     List,
     /// Show a topic's partitions with their leaders and offsets.
@@ -100,10 +100,12 @@ struct Offsets {
 impl Topics {
     pub(super) async fn run(self) -> Outcome {
         let client = self.brokers.connect().await?;
-        match self.what.clone().unwrap_or(What::List) {
-            What::List => list(&client, self.json).await?,
-            What::Describe { topic } => describe(&client, &topic_name(&topic)?, self.json).await?,
-            What::Create {
+        match self.what.clone().unwrap_or(TopicsSubcommand::List) {
+            TopicsSubcommand::List => list(&client, self.json).await?,
+            TopicsSubcommand::Describe { topic } => {
+                describe(&client, &topic_name(&topic)?, self.json).await?;
+            }
+            TopicsSubcommand::Create {
                 topic,
                 partitions,
                 replication_factor,
@@ -127,7 +129,7 @@ impl Topics {
                     &json!({"topic": topic, "action": "created", "partition_count": partitions}),
                 )?;
             }
-            What::Grow { topic, partitions } => {
+            TopicsSubcommand::Grow { topic, partitions } => {
                 let name = topic_name(&topic)?;
                 check_more(&client, &name, partitions).await?;
                 client.create_partitions(&name, partitions).await?;
@@ -136,7 +138,7 @@ impl Topics {
                     &json!({"topic": topic, "action": "grown", "partition_count": partitions}),
                 )?;
             }
-            What::Delete { topic } => {
+            TopicsSubcommand::Delete { topic } => {
                 let name = topic_name(&topic)?;
                 client.delete_topic(&name).await?;
                 self.done(
@@ -144,7 +146,7 @@ impl Topics {
                     &json!({"topic": topic, "action": "deleted"}),
                 )?;
             }
-            What::Config { topic, set, unset } => {
+            TopicsSubcommand::Config { topic, set, unset } => {
                 let name = topic_name(&topic)?;
                 if set.is_empty() && unset.is_empty() {
                     settings(&client, &name, self.json).await?;

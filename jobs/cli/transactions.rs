@@ -12,11 +12,11 @@ use futures::{StreamExt as _, stream};
 use serde_json::json;
 
 use super::Brokers;
-use super::change::Change;
+use super::change::ExecuteFlag;
 use super::omissions::Omissions;
-use super::out::{self, Form};
+use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome};
-use crate::words::time;
+use crate::text::time;
 
 /// The number of requests in flight at once.
 const TOGETHER: usize = 64;
@@ -30,11 +30,11 @@ pub(super) struct Transactions {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<TransactionsSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum TransactionsSubcommand {
     /// List the transactions that coordinators have in progress (the default).
     List {
         /// Also list the transactional ids whose last transaction has ended.
@@ -56,18 +56,25 @@ enum What {
         /// Transactional id.
         id: String,
         #[command(flatten)]
-        change: Change,
+        change: ExecuteFlag,
     },
 }
 
 impl Transactions {
     pub(super) async fn run(self) -> Outcome {
         let client = &self.brokers.connect().await?;
-        match self.what.unwrap_or(What::List { all: false }) {
-            What::List { all } => list(client, all, self.json).await,
-            What::Hanging { topic } => hanging::list(client, &topic, self.json).await,
-            What::Abort(abort) => abort.run(client, self.json).await,
-            What::Terminate { id, change } => terminate(client, &id, change, self.json).await,
+        match self
+            .what
+            .unwrap_or(TransactionsSubcommand::List { all: false })
+        {
+            TransactionsSubcommand::List { all } => list(client, all, self.json).await,
+            TransactionsSubcommand::Hanging { topic } => {
+                hanging::list(client, &topic, self.json).await
+            }
+            TransactionsSubcommand::Abort(abort) => abort.run(client, self.json).await,
+            TransactionsSubcommand::Terminate { id, change } => {
+                terminate(client, &id, change, self.json).await
+            }
         }
     }
 }
@@ -110,13 +117,13 @@ async fn list(client: &Client, all: bool, json: bool) -> Outcome {
         ]
     });
     let report = json!({"transactions": found, "incomplete": omissions});
-    Form::new(json, 1).print(&report, || {
+    ReportFormat::new(json, 1).print(&report, || {
         out::table(["ID", "PRODUCER", "STATE", "STARTED", "PARTITIONS"], rows)
     })?;
     omissions.outcome()
 }
 
-async fn terminate(client: &Client, id: &str, change: Change, json: bool) -> Outcome {
+async fn terminate(client: &Client, id: &str, change: ExecuteFlag, json: bool) -> Outcome {
     let refusal = |problem: &str| {
         Failure::usage(format!("transactional id `{id}` {problem}"))
             .try_this("see `logferry transactions` and `logferry transactions hanging`")

@@ -5,8 +5,8 @@ use broker_client::{Client, Mechanism};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::change::Change;
-use super::out::{self, Form};
+use super::change::ExecuteFlag;
+use super::out::{self, ReportFormat};
 use super::{Brokers, user};
 use crate::failure::{Failure, Outcome};
 
@@ -21,17 +21,17 @@ pub(super) struct Users {
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
-    what: Option<What>,
+    what: Option<UsersSubcommand>,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum UsersSubcommand {
     /// List the users and their mechanisms (the default).
     List,
     /// Create a user or replace its password, which --execute reads from standard input.
-    Set(Set),
+    Set(SetUser),
     /// Delete a user's credentials. Its ACLs and quotas stay.
-    Delete(Delete),
+    Delete(DeleteUser),
 }
 
 /// Refuses the spellings that ACLs use, which would name nobody here.
@@ -46,7 +46,7 @@ pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Debug, Args)]
-struct Set {
+struct SetUser {
     /// Name of the user.
     #[arg(value_parser = user_name)]
     name: String,
@@ -57,11 +57,11 @@ struct Set {
     #[arg(long, default_value_t = 4096, value_name = "N", value_parser = clap::value_parser!(u16).range(4096..=16384))]
     iterations: u16,
     #[command(flatten)]
-    change: Change,
+    change: ExecuteFlag,
 }
 
 #[derive(Debug, Args)]
-struct Delete {
+struct DeleteUser {
     /// Name of the user.
     name: String,
     /// Delete only the credential for this mechanism [default: all].
@@ -71,7 +71,7 @@ struct Delete {
     #[arg(long)]
     accept_lockout: bool,
     #[command(flatten)]
-    change: Change,
+    change: ExecuteFlag,
 }
 
 fn scram(text: &str) -> Result<Mechanism, &'static str> {
@@ -86,7 +86,7 @@ impl Users {
         let client = &self.brokers.connect().await?;
         let stored = client.scram_credentials().await?;
         match &self.what {
-            None | Some(What::List) => {
+            None | Some(UsersSubcommand::List) => {
                 let rows = stored.iter().map(|one| {
                     [
                         one.user.clone(),
@@ -94,12 +94,12 @@ impl Users {
                         one.iterations.to_string(),
                     ]
                 });
-                Form::new(self.json, 1).print(&as_json(&stored), || {
+                ReportFormat::new(self.json, 1).print(&as_json(&stored), || {
                     out::table(["USER", "MECHANISM", "ITERATIONS"], rows)
                 })?;
             }
-            Some(What::Set(set)) => self.set(client, set, &stored).await?,
-            Some(What::Delete(delete)) => self.delete(client, delete, stored).await?,
+            Some(UsersSubcommand::Set(set)) => self.set(client, set, &stored).await?,
+            Some(UsersSubcommand::Delete(delete)) => self.delete(client, delete, stored).await?,
         }
         Ok(None)
     }
@@ -107,10 +107,10 @@ impl Users {
     async fn set(
         &self,
         client: &Client,
-        set: &Set,
+        set: &SetUser,
         stored: &[ScramCredential],
     ) -> Result<(), Failure> {
-        let Set {
+        let SetUser {
             name,
             mechanism,
             iterations,
@@ -152,7 +152,7 @@ impl Users {
     async fn delete(
         &self,
         client: &Client,
-        delete: &Delete,
+        delete: &DeleteUser,
         mut stored: Vec<ScramCredential>,
     ) -> Result<(), Failure> {
         let name = &delete.name;

@@ -6,17 +6,17 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::maintenance::verify::{VerifyOptions, VerifyReport, verify};
 use serde::Serialize;
 
-use super::dataset::Datasets;
-use super::out::Form;
-use super::{columns, out};
+use super::columns;
+use super::dataset::DatasetArgs;
+use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome, Worst};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Prove from the stored files that a dataset has no missing or duplicate records.
 #[derive(Debug, Args)]
 pub(super) struct Verify {
     #[command(flatten)]
-    datasets: Datasets,
+    datasets: DatasetArgs,
     /// Check only the newest run, and that it continues the previous one.
     #[arg(long)]
     newest: bool,
@@ -29,7 +29,7 @@ pub(super) struct Verify {
 }
 
 #[derive(Debug, Serialize)]
-struct Verified<'a> {
+struct VerifyOutput<'a> {
     dataset: &'a str,
     #[serde(flatten)]
     report: &'a VerifyReport,
@@ -46,14 +46,14 @@ impl Verify {
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &DatasetLocation, form: Form) -> Outcome {
+    async fn one(&self, location: &str, place: &DatasetLocation, form: ReportFormat) -> Outcome {
         let options = VerifyOptions {
             newest_only: self.newest,
             without_data: self.without_data,
             threads: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         };
         let report = verify(place, options).await?;
-        let verified = Verified {
+        let verified = VerifyOutput {
             dataset: location,
             report: &report,
         };

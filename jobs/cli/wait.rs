@@ -8,13 +8,13 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::audit::{Subject, interval, outcome, print_findings, print_summary};
+use super::audit::{AuditTarget, interval, outcome, print_findings, print_summary};
 use crate::failure::{Failure, Outcome, Worst};
 
 /// The time by which an audit that is under way may exceed the deadline.
 const OVERTIME: Duration = Duration::from_secs(120);
 /// The incomplete topics whose findings are printed.
-const MOST_TOPICS: usize = 20;
+const MAX_TOPICS: usize = 20;
 
 /// Wait until the audit finds an hour complete, or a deadline passes.
 ///
@@ -22,7 +22,7 @@ const MOST_TOPICS: usize = 20;
 #[derive(Debug, Args)]
 pub(super) struct Wait {
     #[command(flatten)]
-    subject: Subject,
+    subject: AuditTarget,
     /// The hour: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
     #[arg(long, value_name = "HOUR")]
     complete: String,
@@ -71,7 +71,7 @@ impl Wait {
 async fn look(scope: &Scope, question: Question) -> Result<(Summary, Vec<TopicReport>), Failure> {
     let mut incomplete = Vec::new();
     let mut each = |topic: TopicReport| {
-        if topic.total.verdict != Verdict::Complete && incomplete.len() < MOST_TOPICS {
+        if topic.total.verdict != Verdict::Complete && incomplete.len() < MAX_TOPICS {
             incomplete.push(topic);
         }
         Ok(())

@@ -12,7 +12,7 @@ use loader_pipeline::error::Exit;
 use tracing::warn;
 
 use crate::failure::Failure;
-use crate::words::{is_visible, shell_quoted};
+use crate::text::{is_visible, shell_quoted};
 
 /// Largest configuration file in MiB: room for 10,000 columns of 400 bytes each.
 const MAX_MIB: usize = 4;

@@ -8,7 +8,7 @@ use mirror_targets::{Embedded, Renaming};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{Configured, MirrorSection};
+use super::{ConfiguredMirror, MirrorSection};
 
 /// Runs the mirrors of a broker until `stop`. `target` creates the write handle for a named mirror.
 pub async fn run(
@@ -18,7 +18,7 @@ pub async fn run(
 ) {
     let mut running = JoinSet::new();
     for (index, section) in sections.into_iter().enumerate() {
-        let mirror = Configured::new(index, section);
+        let mirror = ConfiguredMirror::new(index, section);
         let target = target(mirror.name.clone());
         let watched = Arc::clone(&mirror);
         target.watch(move |now_ms| watched.report(now_ms));

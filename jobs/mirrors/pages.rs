@@ -10,7 +10,7 @@ use broker_server::{MirrorReport, Pages, mirror_metrics};
 use mirror::State;
 use tokio::time::Instant;
 
-use super::Configured;
+use super::ConfiguredMirror;
 
 /// Pause between two checks that the target responds.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub struct MirrorPages {
     is_ready: AtomicBool,
     /// The reason that the target does not respond, and the start of the outage.
     outage: Mutex<Option<(String, Instant)>>,
-    mirrors: Mutex<Vec<Arc<Configured>>>,
+    mirrors: Mutex<Vec<Arc<ConfiguredMirror>>>,
 }
 
 impl MirrorPages {
@@ -42,7 +42,7 @@ impl MirrorPages {
         self.is_ready.store(true, Ordering::Release);
     }
 
-    pub(super) fn add(&self, mirror: &Arc<Configured>) {
+    pub(super) fn add(&self, mirror: &Arc<ConfiguredMirror>) {
         let mut mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner);
         mirrors.push(Arc::clone(mirror));
     }

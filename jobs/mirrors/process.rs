@@ -7,7 +7,7 @@ use mirror::Target;
 use mirror_targets::Ends;
 use tokio::task::JoinSet;
 
-use super::{Configured, MirrorPages, MirrorSection};
+use super::{ConfiguredMirror, MirrorPages, MirrorSection};
 
 /// The time that writes in flight may take after a shutdown request.
 const LAST_TRY: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ pub(super) async fn run<T: Target>(
 ) {
     let mut running = JoinSet::new();
     for (index, section) in sections.into_iter().enumerate() {
-        let mirror = Configured::new(index, section);
+        let mirror = ConfiguredMirror::new(index, section);
         pages.add(&mirror);
         let (target, stop) = (target.clone(), ends.stop.clone());
         running.spawn(async move {

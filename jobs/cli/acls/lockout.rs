@@ -9,7 +9,7 @@ use broker_client::manage::{Acl, Operation, Permission, ResourceType};
 use broker_client::{ClientConfig, SaslMechanism};
 
 use crate::failure::Failure;
-use crate::words::shell_quoted;
+use crate::text::shell_quoted;
 
 const EVERYONE: &str = "User:*";
 

@@ -11,22 +11,22 @@ use serde::Serialize;
 use crate::cli::out::Out;
 
 /// The topics on the page.
-const MOST_TOPICS: usize = 500;
+const MAX_TOPICS: usize = 500;
 /// The size of their JSON, which leaves a broker room for several reports.
-const MOST_BYTES: usize = MAX_AUDIT_BYTES / 4;
+const MAX_BYTES: usize = MAX_AUDIT_BYTES / 4;
 /// The findings per topic on the page.
-const MOST_FINDINGS: usize = 200;
+const MAX_FINDINGS: usize = 200;
 
 /// Prints a report topic by topic, so that it is never in memory as a whole.
 #[derive(Debug, Default)]
-pub(super) struct Document {
+pub(super) struct JsonPrinter {
     has_begun: bool,
     buffer: Vec<u8>,
 }
 
 /// Keeps the worst topics of a report.
 #[derive(Debug, Default)]
-pub(super) struct Saved {
+pub(super) struct SavedReport {
     topics: BTreeMap<(Reverse<Verdict>, String), String>,
     bytes: usize,
     left_out: usize,
@@ -50,7 +50,7 @@ fn end(summary: &Summary, topics_left_out: usize) -> io::Result<String> {
     Ok(object.replacen('{', "],", 1))
 }
 
-impl Document {
+impl JsonPrinter {
     pub(super) fn print_topic(&mut self, topic: &TopicReport) -> io::Result<()> {
         self.buffer.clear();
         match std::mem::replace(&mut self.has_begun, true) {
@@ -73,7 +73,7 @@ impl Document {
     }
 }
 
-impl Saved {
+impl SavedReport {
     pub(super) fn add(&mut self, mut topic: TopicReport) -> io::Result<()> {
         let key = (Reverse(topic.total.verdict), topic.topic.clone());
         if self.left_out > 0
@@ -86,8 +86,8 @@ impl Saved {
             return Ok(());
         }
         topic.windows.clear();
-        topic.findings_left_out += topic.findings.len().saturating_sub(MOST_FINDINGS);
-        topic.findings.truncate(MOST_FINDINGS);
+        topic.findings_left_out += topic.findings.len().saturating_sub(MAX_FINDINGS);
+        topic.findings.truncate(MAX_FINDINGS);
         // The page shows only the sentences.
         for finding in &mut topic.findings {
             (finding.servers, finding.offsets) = Default::default();
@@ -95,7 +95,7 @@ impl Saved {
         let json = serde_json::to_string(&topic)?;
         self.bytes += json.len();
         self.topics.insert(key, json);
-        while (self.topics.len() > MOST_TOPICS || self.bytes > MOST_BYTES)
+        while (self.topics.len() > MAX_TOPICS || self.bytes > MAX_BYTES)
             && let Some((_, best)) = self.topics.pop_last()
         {
             self.bytes -= best.len();

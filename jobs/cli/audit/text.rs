@@ -5,10 +5,10 @@ use std::io;
 use loader_audit::{Delay, Finding, Span, Summary, TopicReport};
 
 use crate::cli::{out, warn};
-use crate::words::{counted, time};
+use crate::text::{counted, time};
 
 /// The findings that are printed for a topic.
-const MOST_FINDINGS: usize = 30;
+const MAX_FINDINGS: usize = 30;
 
 pub(in crate::cli) fn print_topic(topic: &TopicReport) -> io::Result<()> {
     let mut lines = vec![format!("{}: {}", topic.topic, headline(&topic.total))];
@@ -111,12 +111,12 @@ fn findings(topic: &TopicReport) -> impl Iterator<Item = String> {
         let time = span(finding.from_ms, finding.to_ms);
         format!("  {:8}  {time}  {}", finding.kind.to_string(), finding.text)
     };
-    let more = topic.findings.len().saturating_sub(MOST_FINDINGS) + topic.findings_left_out;
+    let more = topic.findings.len().saturating_sub(MAX_FINDINGS) + topic.findings_left_out;
     let more = (more > 0).then(|| format!("  and {more} more; see --json, or --hour"));
     topic
         .findings
         .iter()
-        .take(MOST_FINDINGS)
+        .take(MAX_FINDINGS)
         .map(line)
         .chain(more)
 }

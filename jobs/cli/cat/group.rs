@@ -10,7 +10,7 @@ use clap::Args;
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
-use super::{Brokers, Part, Printer};
+use super::{Brokers, PartitionRange, Printer};
 use crate::failure::Failure;
 
 /// The arguments that make `cat` a member of a group.
@@ -92,7 +92,7 @@ async fn print_share(
     while printer.left != Some(0)
         && let Some(batch) = consumer.next().await.map_err(failure)?
     {
-        let part = Part {
+        let part = PartitionRange {
             topic: topic.clone(),
             partition: batch.partition,
             range: batch.offsets.clone(),

@@ -11,30 +11,30 @@ use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
 
-use super::{Findings, Found};
+use super::{CheckResult, Findings};
 use crate::failure::Failure;
-use crate::words::counted;
+use crate::text::counted;
 
 /// The outage that a topic's retention should cover beyond the interval between loads.
 const OUTAGE: Period = Period::days(1);
 
-pub(super) async fn brokers(session: &Session) -> Result<Found, Failure> {
+pub(super) async fn brokers(session: &Session) -> Result<CheckResult, Failure> {
     let cluster = session.client().await?.cluster().await?;
     let id = cluster.cluster_id.unwrap_or_default();
-    Ok(Found::Fine(format!(
+    Ok(CheckResult::Fine(format!(
         "cluster {id} has {}",
         counted(cluster.brokers.len(), "broker")
     )))
 }
 
-pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
+pub(super) async fn registry(job: &JobConfig) -> Result<CheckResult, Failure> {
     let config = job
         .source
         .registry
         .as_ref()
         .filter(|config| config.url.is_some());
     let Some(config) = config else {
-        return Ok(Found::Unused);
+        return Ok(CheckResult::Unused);
     };
     let request = job.source.request_timeout.as_duration();
     let registry = RegistryClient::new(
@@ -46,7 +46,7 @@ pub(super) async fn registry(job: &JobConfig) -> Result<Found, Failure> {
     );
     // An unknown id is an answer too.
     drop(registry.fetch(SchemaId::Number(1), &[]).await?);
-    Ok(Found::Fine("the registry responds".to_owned()))
+    Ok(CheckResult::Fine("the registry responds".to_owned()))
 }
 
 /// Reports each topic whose records may expire before they are loaded, and the others in one line.
@@ -63,7 +63,7 @@ pub(super) async fn retention(
     for topic in targets.iter().flat_map(|target| &target.topics) {
         match doubt(&client, topic, every).await.transpose() {
             None => fine += 1,
-            Some(found) => drop(findings.add("retention", found.map(Found::Doubtful))),
+            Some(found) => drop(findings.add("retention", found.map(CheckResult::Doubtful))),
         }
     }
     if fine > 0 {
@@ -71,7 +71,7 @@ pub(super) async fn retention(
             "the records of {} outlast loads every {every} and an outage of {OUTAGE}",
             counted(fine, "topic")
         );
-        findings.add("retention", Ok(Found::Fine(text)));
+        findings.add("retention", Ok(CheckResult::Fine(text)));
     }
 }
 

@@ -10,7 +10,7 @@ use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
 use loader_store::{HdfsStore, Login, StorePath, Usage};
 
-use super::{Findings, Found};
+use super::{CheckResult, Findings};
 use crate::failure::Failure;
 
 /// The share of a quota, in percent, from which it is reported as nearly used up.
@@ -46,11 +46,11 @@ pub(super) async fn connection(session: &Session, findings: &mut Findings) -> bo
     let active = hdfs.active_namenode().await.map_err(Failure::from);
     findings.add(
         "namenode",
-        active.map(|address| Found::Fine(format!("{address} is active"))),
+        active.map(|address| CheckResult::Fine(format!("{address} is active"))),
     )
 }
 
-async fn ticket(login: Login) -> Result<Found, Failure> {
+async fn ticket(login: Login) -> Result<CheckResult, Failure> {
     let has_keytab = login.keytab.is_some() || std::env::var_os("KRB5_CLIENT_KTNAME").is_some();
     let ticket = tokio::task::spawn_blocking(move || login.ticket())
         .await
@@ -70,11 +70,11 @@ async fn ticket(login: Login) -> Result<Found, Failure> {
     let text = format!(
         "{} until {}",
         ticket.principal,
-        crate::words::time(end.checked_mul(1000))
+        crate::text::time(end.checked_mul(1000))
     );
     Ok(match has_keytab {
-        true => Found::Fine(format!("{text}, renewed from the keytab")),
-        false => Found::Doubtful(format!(
+        true => CheckResult::Fine(format!("{text}, renewed from the keytab")),
+        false => CheckResult::Doubtful(format!(
             "{text}; scheduled loads fail after that unless `hadoop.keytab` is set"
         )),
     })
@@ -128,7 +128,7 @@ async fn nearest(place: &DatasetLocation) -> Result<StorePath, Failure> {
 }
 
 /// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
-async fn probe(place: &DatasetLocation, directory: &StorePath) -> Result<Found, Failure> {
+async fn probe(place: &DatasetLocation, directory: &StorePath) -> Result<CheckResult, Failure> {
     let (store, id) = (&place.store, uuid::Uuid::new_v4());
     let [first, second] =
         ["a", "b"].map(|name| directory.join(&format!(".logferry-check-{id}-{name}")));
@@ -150,19 +150,19 @@ async fn probe(place: &DatasetLocation, directory: &StorePath) -> Result<Found, 
     removed
         .into_iter()
         .try_for_each(|removed| removed.map(drop))?;
-    Ok(Found::Fine(format!(
+    Ok(CheckResult::Fine(format!(
         "wrote, renamed and read a file in {}",
         store.uri(directory)
     )))
 }
 
-async fn quota(hdfs: &HdfsStore, directory: &StorePath) -> Result<Found, Failure> {
+async fn quota(hdfs: &HdfsStore, directory: &StorePath) -> Result<CheckResult, Failure> {
     let quota = match hdfs.quota(directory).await {
         Ok(quota) => quota,
         // The probe has shown whether a quota that this user cannot see is used up.
-        Err(loader_store::Error::PermissionDenied { .. }) => return Ok(Found::Unused),
+        Err(loader_store::Error::PermissionDenied { .. }) => return Ok(CheckResult::Unused),
         Err(error) => {
-            return Ok(Found::Doubtful(format!(
+            return Ok(CheckResult::Doubtful(format!(
                 "the quota of {directory} is unknown: {error}"
             )));
         }
@@ -181,8 +181,8 @@ async fn quota(hdfs: &HdfsStore, directory: &StorePath) -> Result<Found, Failure
         .iter()
         .any(|(used, limit, _)| used.saturating_mul(100) >= limit.saturating_mul(NEARLY_FULL));
     Ok(match limits[..] {
-        [] => Found::Unused,
-        _ if is_nearly_full => Found::Doubtful(text),
-        _ => Found::Fine(text),
+        [] => CheckResult::Unused,
+        _ if is_nearly_full => CheckResult::Doubtful(text),
+        _ => CheckResult::Fine(text),
     })
 }

@@ -10,13 +10,13 @@ use serde::Serialize;
 use super::out;
 use crate::cli::omissions::Omissions;
 use crate::failure::Outcome;
-use crate::words::counted;
+use crate::text::counted;
 
 /// The most partitions that the text lists.
 const LISTED: usize = 20;
 
 #[derive(Debug, Serialize)]
-struct Status {
+struct ClusterStatus {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: Vec<BrokerRow>,
@@ -24,7 +24,7 @@ struct Status {
     faults: Vec<String>,
     partition_count: usize,
     /// The partitions that lack a leader or a replica, the former first.
-    ailing: Vec<Ailing>,
+    ailing: Vec<UnhealthyPartition>,
     /// The reasons that partitions may be missing.
     incomplete: Omissions,
 }
@@ -40,7 +40,7 @@ struct BrokerRow {
 }
 
 #[derive(Debug, Serialize)]
-struct Ailing {
+struct UnhealthyPartition {
     topic: String,
     partition: i32,
     leader: Option<i32>,
@@ -51,7 +51,7 @@ struct Ailing {
 }
 
 pub(super) async fn run(client: &Client, json: bool) -> Outcome {
-    let mut status = Status::of(client.cluster().await?, &client.replicas().await?);
+    let mut status = ClusterStatus::of(client.cluster().await?, &client.replicas().await?);
     status
         .incomplete
         .check_rights(client, Listing::Topics)
@@ -68,7 +68,7 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
     Ok(status.exit().or(status.incomplete.outcome()?))
 }
 
-impl Status {
+impl ClusterStatus {
     fn exit(&self) -> Option<Exit> {
         match self.ailing.first() {
             Some(worst) if worst.leader.is_none() => Some(Exit::Unavailable),
@@ -107,9 +107,9 @@ impl Status {
                         .count(),
                 }
             });
-        let mut ailing: Vec<Ailing> = partitions
+        let mut ailing: Vec<UnhealthyPartition> = partitions
             .iter()
-            .filter_map(|one| Ailing::of(one, &live))
+            .filter_map(|one| UnhealthyPartition::of(one, &live))
             .collect();
         ailing.sort_by_key(|one| (one.leader.is_some(), one.topic.starts_with("__")));
         Self {
@@ -194,7 +194,7 @@ impl Status {
     }
 }
 
-impl Ailing {
+impl UnhealthyPartition {
     fn of(partition: &Replicas, live: &BTreeSet<i32>) -> Option<Self> {
         let brokers = partition.brokers.iter();
         let (behind, down): (Vec<i32>, Vec<i32>) = brokers

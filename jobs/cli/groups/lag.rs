@@ -11,22 +11,22 @@ use serde::Serialize;
 
 use super::ISOLATION;
 use crate::cli::omissions::Omissions;
-use crate::cli::out::{self, Form, cell};
+use crate::cli::out::{self, ReportFormat, cell};
 use crate::cli::topics;
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 #[derive(Debug, Serialize)]
-struct Report<'a> {
+struct LagReport<'a> {
     group: &'a str,
     #[serde(flatten)]
     described: GroupDescription,
-    partitions: Vec<Row>,
+    partitions: Vec<LagRow>,
     incomplete: Omissions,
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct LagRow {
     topic: String,
     partition: i32,
     /// Null without a commit.
@@ -68,7 +68,7 @@ pub(super) async fn run(
             let lag = committed
                 .zip(log.as_ref())
                 .map(|(at, log)| log.end.saturating_sub(at.max(log.start)));
-            partitions.push(Row {
+            partitions.push(LagRow {
                 topic: topic.to_string(),
                 partition,
                 committed,
@@ -78,13 +78,13 @@ pub(super) async fn run(
             });
         }
     }
-    let report = Report {
+    let report = LagReport {
         group,
         described,
         partitions,
         incomplete: omissions,
     };
-    Form::new(json, 1).print(&report, || report.print())?;
+    ReportFormat::new(json, 1).print(&report, || report.print())?;
     report.incomplete.outcome()
 }
 
@@ -111,7 +111,7 @@ pub(super) async fn logs(
     Ok(logs)
 }
 
-impl Report<'_> {
+impl LagReport<'_> {
     fn print(&self) -> io::Result<()> {
         let GroupDescription { state, members, .. } = &self.described;
         out::line(&format!(
@@ -150,7 +150,7 @@ impl Report<'_> {
     }
 }
 
-impl Row {
+impl LagRow {
     fn lag_in_words(&self) -> String {
         match (self.committed, self.log_start_offset, self.lag) {
             (None, ..) => "no commit".to_owned(),

@@ -9,7 +9,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::{ISOLATION, lag, refuse_members, unknown};
-use crate::cli::change::Change;
+use crate::cli::change::ExecuteFlag;
 use crate::cli::omissions::Omissions;
 use crate::cli::ranges::Position;
 use crate::cli::warn;
@@ -31,7 +31,7 @@ pub(super) struct Reset {
     #[arg(long, short, requires = "topic")]
     partition: Vec<i32>,
     #[command(flatten)]
-    change: Change,
+    change: ExecuteFlag,
 }
 
 impl Reset {

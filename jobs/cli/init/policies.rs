@@ -3,7 +3,7 @@
 use loader_pipeline::source::infer::JobProposal;
 
 use crate::cli::columns::quoted;
-use crate::words::counted;
+use crate::text::counted;
 
 const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;

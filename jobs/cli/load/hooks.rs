@@ -8,11 +8,11 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
-use super::report::{Kind, Summary};
+use super::report::{OutcomeKind, Summary};
 use crate::failure::{Failure, Worst};
 
 /// The length limit of `LOAD_ERROR`. Linux refuses a variable above 128 KiB.
-const MOST_CHARACTERS: usize = 4000;
+const MAX_CHARACTERS: usize = 4000;
 
 /// Runs the command that fits the load's exit status, if there is one. The results reach it as variables and on
 /// standard input, never as a part of the command's text.
@@ -38,13 +38,16 @@ pub(super) async fn run(
         .map(Failure::line)
         .unwrap_or_default()
         .chars()
-        .take(MOST_CHARACTERS)
+        .take(MAX_CHARACTERS)
         .collect();
     let child = Command::new("/bin/sh")
         .args(["-c", command])
         .env("LOAD_JOB", job)
         .env("LOAD_EXIT", worst.exit().map_or(0, Exit::code).to_string())
-        .env("LOAD_PUBLISHED", summary.count(Kind::Published).to_string())
+        .env(
+            "LOAD_PUBLISHED",
+            summary.count(OutcomeKind::Published).to_string(),
+        )
         .env("LOAD_SUMMARY", summary.to_string())
         .env("LOAD_ERROR", error)
         .stdin(Stdio::piped())

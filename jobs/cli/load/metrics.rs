@@ -10,8 +10,8 @@ use loader_pipeline::error::Exit;
 
 use super::now_ms;
 use super::report::Summary;
+use crate::atomic_write;
 use crate::failure::Failure;
-use crate::replace;
 use crate::textfile::{Gauge, Textfile, series};
 
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
@@ -69,12 +69,12 @@ pub(super) fn write(
 ) -> Result<(), Failure> {
     let before = std::fs::read_to_string(file).unwrap_or_default();
     let text = render(&before, job, summary, exit, took);
-    replace::file(file, &text).map_err(|error| unwritable(file, error))
+    atomic_write::file(file, &text).map_err(|error| unwritable(file, error))
 }
 
 /// Checks that [`write`] can create its temporary file.
 pub(in crate::cli) fn probe(file: &Path) -> Result<(), Failure> {
-    replace::probe(file).map_err(|error| unwritable(file, error))
+    atomic_write::probe(file).map_err(|error| unwritable(file, error))
 }
 
 fn unwritable(file: &Path, error: std::io::Error) -> Failure {

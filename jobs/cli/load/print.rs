@@ -6,7 +6,7 @@ use loader_pipeline::columns::TableSchema;
 use loader_pipeline::run::load::{Load, Outcome as Loaded};
 
 use crate::cli::{columns, out};
-use crate::words::counted;
+use crate::text::counted;
 
 fn gap_line(gap: &AcceptedGap) -> String {
     format!(

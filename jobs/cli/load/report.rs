@@ -7,13 +7,13 @@ use loader_pipeline::run::load::{Load, Outcome as Loaded};
 use serde::Serialize;
 
 use super::print::print_loaded;
-use crate::cli::out::{self, Form};
+use crate::cli::out::{self, ReportFormat};
 use crate::failure::{Failure, Worst};
-use crate::words::counted;
+use crate::text::counted;
 
 /// A load that has ended.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct FinishedLoad {
     pub(super) load: Load,
     pub(super) loaded: Result<Loaded, Error>,
     pub(super) registered: Result<Option<Registered>, Error>,
@@ -21,7 +21,7 @@ pub(super) struct Ended {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Kind {
+pub(super) enum OutcomeKind {
     Published,
     Nothing,
     OutOfTime,
@@ -32,7 +32,7 @@ pub(super) enum Kind {
 #[derive(Debug, Serialize)]
 pub(super) struct DatasetResult {
     pub(super) dataset: String,
-    pub(super) outcome: Kind,
+    pub(super) outcome: OutcomeKind,
     pub(super) exit: u8,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) run: Option<u64>,
@@ -54,9 +54,9 @@ struct LoadReport<'a> {
     manifest: Option<&'a Manifest>,
 }
 
-impl Ended {
+impl FinishedLoad {
     /// Prints the result, and adds it to the summary and to the exit status.
-    pub(super) fn report(self, form: Form, summary: &mut Summary, worst: &mut Worst) {
+    pub(super) fn report(self, form: ReportFormat, summary: &mut Summary, worst: &mut Worst) {
         let result = self.result();
         let report = LoadReport {
             result: &result,
@@ -95,10 +95,10 @@ impl Ended {
 
     fn result(&self) -> DatasetResult {
         let outcome = match &self.loaded {
-            Ok(Loaded::Published(_)) => Kind::Published,
-            Ok(Loaded::OutOfTime) => Kind::OutOfTime,
-            Ok(_) => Kind::Nothing,
-            Err(_) => Kind::Failed,
+            Ok(Loaded::Published(_)) => OutcomeKind::Published,
+            Ok(Loaded::OutOfTime) => OutcomeKind::OutOfTime,
+            Ok(_) => OutcomeKind::Nothing,
+            Err(_) => OutcomeKind::Failed,
         };
         let exit = self
             .loaded
@@ -154,7 +154,7 @@ pub(super) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn count(&self, outcome: Kind) -> usize {
+    pub(super) fn count(&self, outcome: OutcomeKind) -> usize {
         self.datasets
             .iter()
             .filter(|dataset| dataset.outcome == outcome)
@@ -171,9 +171,9 @@ impl std::fmt::Display for Summary {
             f,
             "{}: {} published, {} with nothing to do, {} failed",
             counted(self.datasets.len(), "dataset"),
-            self.count(Kind::Published),
-            self.count(Kind::Nothing),
-            self.count(Kind::Failed),
+            self.count(OutcomeKind::Published),
+            self.count(OutcomeKind::Nothing),
+            self.count(OutcomeKind::Failed),
         )?;
         let partial = self
             .datasets

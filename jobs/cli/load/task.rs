@@ -19,7 +19,7 @@ use crate::stderr;
 const PROCESS: u64 = 128 << 20;
 /// The memory of the JVM that shares a MapReduce container with the task.
 const JVM: u64 = 256 << 20;
-const LEAST_MEMORY: u64 = 64 << 20;
+const MIN_MEMORY: u64 = 64 << 20;
 /// MapReduce kills a task that has been silent for ten minutes.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
@@ -48,7 +48,7 @@ impl Task {
         if let Some(room) = room() {
             engine.memory = engine
                 .memory
-                .min(ByteSize(room.saturating_sub(PROCESS).max(LEAST_MEMORY)));
+                .min(ByteSize(room.saturating_sub(PROCESS).max(MIN_MEMORY)));
         }
         tracing::info!(memory = %engine.memory, "running tasks");
         let patience = store_patience(&engine, &CancellationToken::new());
@@ -151,7 +151,7 @@ fn cgroup_limit(groups: &str, mount: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::words::shell_quoted;
+    use crate::text::shell_quoted;
 
     #[test]
     fn a_printed_task_is_read_back_also_after_hadoops_key() {

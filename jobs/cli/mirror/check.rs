@@ -10,38 +10,38 @@ use loader_pipeline::error::Exit;
 use mirror::{Selection, SourceTopic, refuse_circles};
 use mirror_targets::Naming as _;
 
-use super::{Reached, connect};
+use super::{TargetCluster, connect};
 use crate::cli::out;
 use crate::config::{self, MirrorFile};
 use crate::failure::{Failure, Outcome};
 use crate::mirrors::MirrorSection;
 use crate::mirrors::kafka::Kafka;
-use crate::words::counted;
+use crate::text::counted;
 
 /// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
 ///
 /// Connects to the target and every source. Exits with 2 if a topic cannot be copied or a named topic does
 /// not exist, and with 69 if a cluster is unreachable.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Check {
+pub(in crate::cli) struct MirrorCheck {
     /// Configuration file of `logferry mirror`.
     file: PathBuf,
 }
 
 /// The action that a mirror would take on a topic.
-enum Fate {
+enum PlannedAction {
     Copied(String),
     Not(String),
 }
 
 /// The names of the copies so far, with their source clusters.
-struct Taken {
+struct UsedNames {
     /// True for Kafka, where names collide if they differ only in `.` and `_`.
     has_alike: bool,
     by_key: BTreeMap<String, (TopicName, String)>,
 }
 
-impl Taken {
+impl UsedNames {
     fn key(&self, name: &TopicName) -> String {
         let name = name.as_str();
         if self.has_alike {
@@ -64,11 +64,11 @@ impl Taken {
     }
 }
 
-impl Check {
+impl MirrorCheck {
     pub(super) async fn run(self) -> Outcome {
         let MirrorFile { target, mirror, .. } = config::read_mirror(&self.file)?;
         let target = connect(&target).await?;
-        let mut taken = Taken {
+        let mut taken = UsedNames {
             has_alike: !target.is_logferry,
             by_key: BTreeMap::new(),
         };
@@ -88,10 +88,10 @@ impl Check {
 /// Prints the fate of each topic of a source, and returns the number that cannot be copied.
 async fn of_source(
     section: &MirrorSection,
-    target: &Reached,
-    taken: &mut Taken,
+    target: &TargetCluster,
+    taken: &mut UsedNames,
 ) -> Result<usize, Failure> {
-    let source = Source::reach(section, &target.cluster_id).await?;
+    let source = ConnectedSource::reach(section, &target.cluster_id).await?;
     let (chosen, unmet) = source.chosen(section).await?;
     out::line(&format!(
         "source {} (cluster {}): {}",
@@ -107,12 +107,12 @@ async fn of_source(
     }
     for topic in chosen {
         let fate = match section.name_of_copy(&topic.name) {
-            Err(error) => Fate::Not(error.to_string()),
+            Err(error) => PlannedAction::Not(error.to_string()),
             Ok(name) => match taken.clash(&name) {
-                Some(why) => Fate::Not(why),
+                Some(why) => PlannedAction::Not(why),
                 None => {
                     let fate = source.fate((&topic, &name), target, section).await?;
-                    if let Fate::Copied(_) = fate {
+                    if let PlannedAction::Copied(_) = fate {
                         let key = taken.key(&name);
                         taken.by_key.insert(key, (name, source.cluster_id.clone()));
                     }
@@ -121,8 +121,8 @@ async fn of_source(
             },
         };
         let what = match fate {
-            Fate::Copied(how) => how,
-            Fate::Not(why) => {
+            PlannedAction::Copied(how) => how,
+            PlannedAction::Not(why) => {
                 refused += 1;
                 format!("not copied: {why}")
             }
@@ -134,12 +134,12 @@ async fn of_source(
 }
 
 /// A connected source.
-struct Source {
+struct ConnectedSource {
     client: Client,
     cluster_id: String,
 }
 
-impl Source {
+impl ConnectedSource {
     async fn reach(section: &MirrorSection, target_id: &str) -> Result<Self, Failure> {
         let client = Client::connect(section.client_config()).await?;
         let cluster_id = client.cluster().await?.cluster_id;
@@ -173,11 +173,11 @@ impl Source {
     async fn fate(
         &self,
         (topic, copy): (&TopicMetadata, &TopicName),
-        target: &Reached,
+        target: &TargetCluster,
         section: &MirrorSection,
-    ) -> Result<Fate, Failure> {
+    ) -> Result<PlannedAction, Failure> {
         if let Some(code) = topic.error {
-            return Ok(Fate::Not(format!("the source returned {code}")));
+            return Ok(PlannedAction::Not(format!("the source returned {code}")));
         }
         let derived = TopicId::derived(&self.cluster_id, &topic.name);
         let found = target
@@ -193,7 +193,7 @@ impl Source {
         match refuse_circles(&self.client, &target.cluster_id, name, partitions).await {
             Ok(()) => {}
             Err(why) if why.is_retriable() => return Err(Failure::new(Exit::Unavailable, why)),
-            Err(why) => return Ok(Fate::Not(why.to_string())),
+            Err(why) => return Ok(PlannedAction::Not(why.to_string())),
         }
         if !target.is_logferry {
             let wanted = SourceTopic {
@@ -205,9 +205,9 @@ impl Source {
             };
             let kafka = Kafka::new(&target.client, &target.cluster_id, &self.client, section);
             return match kafka.check(&wanted).await {
-                Ok(how) => Ok(Fate::Copied(how)),
+                Ok(how) => Ok(PlannedAction::Copied(how)),
                 Err(why) if why.is_retriable() => Err(Failure::new(Exit::Unavailable, why)),
-                Err(why) => Ok(Fate::Not(why.to_string())),
+                Err(why) => Ok(PlannedAction::Not(why.to_string())),
             };
         }
         let wanted = MirrorTopic {
@@ -220,7 +220,7 @@ impl Source {
         };
         let begun = match target.client.mirror_begin(&wanted, true).await? {
             Ok(begun) => begun,
-            Err(refusal) => return Ok(Fate::Not(refusal.message)),
+            Err(refusal) => return Ok(PlannedAction::Not(refusal.message)),
         };
         let named = if copy == name {
             String::new()
@@ -228,10 +228,12 @@ impl Source {
             format!(" as {copy}")
         };
         if begun.partitions.is_empty() {
-            return Ok(Fate::Copied(format!("would be created{named}")));
+            return Ok(PlannedAction::Copied(format!("would be created{named}")));
         }
         if let Some(Err(refusal)) = begun.partitions.iter().find(|at| at.is_err()) {
-            return Ok(Fate::Not(format!("some of its partitions: {refusal}")));
+            return Ok(PlannedAction::Not(format!(
+                "some of its partitions: {refusal}"
+            )));
         }
         let ends = begun.partitions.into_iter().flatten();
         let records: i64 = ends
@@ -239,9 +241,9 @@ impl Source {
             .sum();
         if records == 0 {
             // A cluster reports every partition as empty here.
-            return Ok(Fate::Copied(format!("would continue{named}")));
+            return Ok(PlannedAction::Copied(format!("would continue{named}")));
         }
-        Ok(Fate::Copied(format!(
+        Ok(PlannedAction::Copied(format!(
             "would continue{named}, with {} at the target",
             counted(records, "offset")
         )))

@@ -8,11 +8,11 @@ use mirror::Selection;
 
 use crate::cli::Brokers;
 use crate::failure::Failure;
-use crate::words::shell_quoted;
+use crate::text::shell_quoted;
 
 /// The arguments that select mirrored topics in a logferry cluster.
 #[derive(Debug, Args)]
-pub(super) struct Copies {
+pub(super) struct CopyArgs {
     /// Mirrored topics in the logferry cluster at `--brokers`; `*` matches any characters.
     #[arg(required = true)]
     topics: Vec<String>,
@@ -20,7 +20,7 @@ pub(super) struct Copies {
     brokers: Brokers,
 }
 
-impl Copies {
+impl CopyArgs {
     /// Connects to the cluster and returns the matching names, in order.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
 use mirror::{LARGEST_BATCH, checksum_at};
 
-use super::source::Source;
+use super::source::SourceArgs;
 use crate::cli::topics::{existing, topic_name};
 use crate::cli::{Brokers, out};
 use crate::failure::{Failure, Outcome};
@@ -23,7 +23,7 @@ pub(super) struct Demote {
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
-    source: Source,
+    source: SourceArgs,
 }
 
 impl Demote {

@@ -4,7 +4,7 @@
 use broker_client::protocol::topic_settings::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED};
 use clap::Args;
 
-use super::copies::Copies;
+use super::copies::CopyArgs;
 use crate::cli::out;
 use crate::failure::Outcome;
 
@@ -14,14 +14,14 @@ use crate::failure::Outcome;
 #[derive(Debug, Args)]
 pub(super) struct Pause {
     #[command(flatten)]
-    copies: Copies,
+    copies: CopyArgs,
 }
 
 /// Resume paused topics from the end of each copy.
 #[derive(Debug, Args)]
 pub(super) struct Resume {
     #[command(flatten)]
-    copies: Copies,
+    copies: CopyArgs,
     /// Continue even if the source deleted records before they were copied; the copy will lack them. Applies
     /// until the next `resume` without this flag.
     #[arg(long)]
@@ -49,7 +49,7 @@ impl Resume {
 }
 
 /// Resolves all names, then changes the settings of each copy.
-async fn set(copies: &Copies, changes: &[(&str, Option<&str>)], done: &str) -> Outcome {
+async fn set(copies: &CopyArgs, changes: &[(&str, Option<&str>)], done: &str) -> Outcome {
     let (client, topics) = copies.find().await?;
     for topic in &topics {
         client.alter_topic_config(topic, changes).await?;

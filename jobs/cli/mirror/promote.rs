@@ -9,11 +9,11 @@ use broker_client::{Client, IsolationLevel, OffsetSpec};
 use clap::Args;
 use tokio::time::timeout;
 
-use super::copies::Copies;
+use super::copies::CopyArgs;
 use crate::cli::topics::existing;
 use crate::cli::{out, warn};
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 /// The limit of a lookup that is only for information.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +28,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub(super) struct Promote {
     #[command(flatten)]
-    copies: Copies,
+    copies: CopyArgs,
 }
 
 impl Promote {

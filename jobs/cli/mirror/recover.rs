@@ -5,11 +5,11 @@ use clap::Args;
 use loader_pipeline::error::Exit;
 use mirror::{LARGEST_BATCH, Recovery, RecoveryError};
 
-use super::source::Source;
+use super::source::SourceArgs;
 use crate::cli::topics::{existing, topic_name};
 use crate::cli::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Append to a promoted copy the committed records that only its source has.
 ///
@@ -22,7 +22,7 @@ pub(super) struct Recover {
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
-    source: Source,
+    source: SourceArgs,
     /// The offsets that `promote` printed. Without them, the whole copy is compared.
     #[arg(long, value_name = "PARTITION:OFFSET", value_delimiter = ',', value_parser = start)]
     from: Vec<(i32, i64)>,

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 
 /// The arguments that name a source cluster.
 #[derive(Debug, Args)]
-pub(super) struct Source {
+pub(super) struct SourceArgs {
     /// Bootstrap brokers of the source, `host:port`, separated by commas.
     #[arg(long, value_name = "BROKERS")]
     source: String,
@@ -21,7 +21,7 @@ pub(super) struct Source {
     source_client_config: Option<PathBuf>,
 }
 
-impl Source {
+impl SourceArgs {
     /// Connects a client that can read the largest mirrored batch.
     pub(super) async fn connect(&self) -> Result<Client, Failure> {
         let brokers = Brokers {

@@ -13,22 +13,22 @@ use crate::config;
 use crate::failure::{Failure, Outcome};
 
 /// The timeout for the mirror process's response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Show the progress of each partition, and the reason if one has stalled.
 ///
 /// Queries the broker or `logferry mirror` process at the file's admin address (`broker.admin_listen` or
 /// `admin.listen`). Exits with 69 if the process does not respond.
 #[derive(Debug, Args)]
-pub(super) struct Status {
+pub(super) struct MirrorStatus {
     /// Configuration file of the running process.
     file: PathBuf,
 }
 
-impl Status {
+impl MirrorStatus {
     pub(super) async fn run(self) -> Outcome {
         let address = config::read_admin_address(&self.file)?;
-        let answered = timeout(PATIENCE, get(&address)).await;
+        let answered = timeout(REQUEST_TIMEOUT, get(&address)).await;
         let answered = answered.map_err(anyhow::Error::from).flatten();
         let (is_ready, text) = answered.map_err(|error| {
             let what = format!("the mirror process does not respond at {address}");

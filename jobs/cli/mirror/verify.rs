@@ -9,31 +9,31 @@ use loader_pipeline::error::Exit;
 use mirror::{LARGEST_BATCH, PartitionReport, VerifyError};
 use serde::Serialize;
 
-use super::source::Source;
+use super::source::SourceArgs;
 use crate::cli::omissions::Omissions;
 use crate::cli::topics::topic_name;
 use crate::cli::{Brokers, out};
 use crate::failure::{Failure, Outcome};
-use crate::words::counted;
+use crate::text::counted;
 
 /// Compare copies with their source, offset by offset.
 ///
 /// Reads both sides up to the end of the copy, and decompresses only batches that differ. Exits with 65 if a
 /// record is missing, duplicated, altered or unreadable. `--brokers` names the cluster with the copies.
 #[derive(Debug, Args)]
-pub(super) struct Verify {
+pub(super) struct MirrorVerify {
     /// Topics to compare. Default: all copies of the source's cluster, with exit code 76 if ACLs may hide some.
     topics: Vec<String>,
     #[command(flatten)]
     copy: Brokers,
     #[command(flatten)]
-    source: Source,
+    source: SourceArgs,
     /// Print one line of JSON per partition.
     #[arg(long)]
     json: bool,
 }
 
-impl Verify {
+impl MirrorVerify {
     pub(super) async fn run(self) -> Outcome {
         let copy = self.copy.connect_for(LARGEST_BATCH).await?;
         let source = self.source.connect().await?;
@@ -82,7 +82,7 @@ impl Verify {
 
     fn print(&self, report: &PartitionReport) -> std::io::Result<()> {
         if self.json {
-            return out::json_line(&Row::from(report));
+            return out::json_line(&PartitionRow::from(report));
         }
         out::line(&sentence(report))?;
         for difference in &report.compared.differences {
@@ -147,7 +147,7 @@ fn sentence(report: &PartitionReport) -> String {
 
 /// A partition in JSON. `…_end` are exclusive.
 #[derive(Debug, Serialize)]
-struct Row {
+struct PartitionRow {
     topic: String,
     partition: i32,
     same: bool,
@@ -163,7 +163,7 @@ struct Row {
     more_differences: u64,
 }
 
-impl From<&PartitionReport> for Row {
+impl From<&PartitionReport> for PartitionRow {
     fn from(report: &PartitionReport) -> Self {
         let compared = &report.compared;
         let differences = compared.differences.iter();

@@ -9,10 +9,10 @@ use futures::FutureExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::transaction::{Open, UNCOMMITTED, explained};
+use super::transaction::{OpenTransaction, UNCOMMITTED, explained};
 use crate::cli::warn;
 use crate::failure::Failure;
-use crate::words::counted;
+use crate::text::counted;
 
 /// The maximum number of unconfirmed records.
 const MAX_WAITING: usize = 10_000;
@@ -107,7 +107,7 @@ impl Deliveries {
     /// returns true if `stop` has aborted the transaction.
     pub(super) async fn finish_in(
         mut self,
-        transaction: &Open,
+        transaction: &OpenTransaction,
         stop: &CancellationToken,
         unsent: Option<(u64, Failure)>,
     ) -> Result<(u64, bool), Failure> {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
 use crate::failure::Failure;
-use crate::words::{counted, shell_quoted};
+use crate::text::{counted, shell_quoted};
 
 /// The length limit of a line.
 const MAX_LINE_BYTES: usize = 64 << 20;

@@ -8,7 +8,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Clock as _, ProducerRecord, SystemClock, TopicSetting};
 
 /// Time for the broker to describe the topic.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size limit assumed for a topic that this user may not describe.
 const ASSUMED_LIMIT: usize = 512 << 10;
 /// Most bytes that the headers of a batch, a record and a codec add.
@@ -30,7 +30,7 @@ impl TopicRules {
     /// Asks once. A failure is no error: producing needs no right to describe the topic.
     pub(super) async fn ask(client: &Client, topic: &TopicName) -> Self {
         let asked = client.settings_of_topics(std::slice::from_ref(topic));
-        let answer = tokio::time::timeout(PATIENCE, asked).await.ok();
+        let answer = tokio::time::timeout(DESCRIBE_TIMEOUT, asked).await.ok();
         let settings = answer.and_then(|answer| answer.ok()?.remove(topic)?.ok());
         Self::of(&settings.unwrap_or_default())
     }

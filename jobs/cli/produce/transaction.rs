@@ -24,7 +24,7 @@ const FENCED_REMEDY: &str = "raise --transaction-timeout if the run took longer;
 
 /// The flags of a transaction.
 #[derive(Debug, Args)]
-pub(super) struct Transactional {
+pub(super) struct TransactionArgs {
     /// Produce the whole input in one transaction: `read_committed` consumers get all of it or nothing.
     #[arg(long, conflicts_with = "audit")]
     transactional: bool,
@@ -36,13 +36,13 @@ pub(super) struct Transactional {
     transaction_timeout: Option<Period>,
 }
 
-impl Transactional {
+impl TransactionArgs {
     pub(super) async fn begin(
         &self,
         client: &Client,
         topic: &TopicName,
         config: ProducerConfig,
-    ) -> Result<Option<Open>, Failure> {
+    ) -> Result<Option<OpenTransaction>, Failure> {
         if !self.transactional {
             return Ok(None);
         }
@@ -56,7 +56,7 @@ impl Transactional {
         let topic_id = client.topic_id(topic).await?;
         let begun = client.transaction(&id, timeout, config).await;
         let open = |transaction| {
-            Some(Open {
+            Some(OpenTransaction {
                 transaction,
                 client: client.clone(),
                 topic: topic.clone(),
@@ -77,7 +77,7 @@ impl Transactional {
 }
 
 /// A transaction that writes to one topic.
-pub(super) struct Open {
+pub(super) struct OpenTransaction {
     transaction: Transaction,
     client: Client,
     topic: TopicName,
@@ -85,7 +85,7 @@ pub(super) struct Open {
     topic_id: Option<TopicId>,
 }
 
-impl Open {
+impl OpenTransaction {
     pub(super) fn producer(&self) -> Producer {
         self.transaction.producer().clone()
     }

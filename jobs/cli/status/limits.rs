@@ -9,7 +9,7 @@ use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
 use crate::cli::{load, out};
 use crate::failure::{Failure, Outcome};
-use crate::words::{counted, time};
+use crate::text::{counted, time};
 
 /// The status whose code, 2, means CRITICAL to a monitor.
 const CRITICAL: Exit = Exit::Usage;
@@ -32,7 +32,7 @@ impl Limits {
 
     /// Judges the datasets that the next load would fill, and prints the verdict.
     pub(super) async fn judge(&self, session: Result<Session, Failure>) -> Outcome {
-        let mut verdict = Verdict::new(self, load::now_ms());
+        let mut verdict = LimitsVerdict::new(self, load::now_ms());
         if let Err(failure) = async { verdict.add_job(&session?).await }.await {
             verdict.problems.push(failure.line());
         }
@@ -42,7 +42,7 @@ impl Limits {
 
 /// The comparison of all datasets with the limits.
 #[derive(Debug)]
-struct Verdict<'a> {
+struct LimitsVerdict<'a> {
     limits: &'a Limits,
     now_ms: i64,
     datasets: usize,
@@ -51,7 +51,7 @@ struct Verdict<'a> {
     problems: Vec<String>,
 }
 
-impl<'a> Verdict<'a> {
+impl<'a> LimitsVerdict<'a> {
     const fn new(limits: &'a Limits, now_ms: i64) -> Self {
         Self {
             limits,

@@ -15,12 +15,12 @@ use loader_pipeline::error::Exit;
 use serde_json::{Value, json};
 
 use super::{TOGETHER, coordinated};
-use crate::cli::change::Change;
+use crate::cli::change::ExecuteFlag;
 use crate::cli::omissions::Omissions;
-use crate::cli::out::{self, Form};
+use crate::cli::out::{self, ReportFormat};
 use crate::cli::topics::existing;
 use crate::failure::{Failure, Outcome};
-use crate::words::shell_quoted;
+use crate::text::shell_quoted;
 
 /// The time between two listings. While a coordinator moves, neither broker lists its transactions.
 const HAND_OVER: Duration = Duration::from_secs(2);
@@ -37,10 +37,10 @@ pub(super) struct Abort {
     #[arg(long, value_name = "OFFSET")]
     start_offset: i64,
     #[command(flatten)]
-    change: Change,
+    change: ExecuteFlag,
 }
 
-enum Verdict<'a> {
+enum TransactionVerdict<'a> {
     Hangs,
     HasEnded,
     /// The topic is a mirror's copy, and the coordinator is at its source.
@@ -66,23 +66,23 @@ async fn judge<'a>(
     client: &Client,
     open: &OpenTransaction,
     known: &'a [TransactionDescription],
-) -> Result<Verdict<'a>, Error> {
+) -> Result<TransactionVerdict<'a>, Error> {
     let place = (open.topic.to_string(), open.partition);
     let owner = known
         .iter()
         .find(|one| one.listed.producer_id == open.producer_id && one.partitions.contains(&place));
     Ok(if let Some(owner) = owner {
-        Verdict::Coordinated(&owner.listed.transactional_id)
+        TransactionVerdict::Coordinated(&owner.listed.transactional_id)
     } else if !client
         .open_transactions(&open.topic, open.partition)
         .await?
         .contains(open)
     {
-        Verdict::HasEnded
+        TransactionVerdict::HasEnded
     } else if client.topic_config(&open.topic, MIRROR).await?.is_some() {
-        Verdict::Mirrored
+        TransactionVerdict::Mirrored
     } else {
-        Verdict::Hangs
+        TransactionVerdict::Hangs
     })
 }
 
@@ -124,7 +124,9 @@ pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> O
         && let Some(known) = omissions.note(all_coordinated(client).await)
     {
         for one in open {
-            if let Some(Verdict::Hangs) = omissions.note(judge(client, &one, &known).await) {
+            if let Some(TransactionVerdict::Hangs) =
+                omissions.note(judge(client, &one, &known).await)
+            {
                 hanging.push(one);
             }
         }
@@ -139,7 +141,7 @@ pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> O
     let lines = lines.chain(is_well.then(|| "no transaction hangs".to_owned()));
     let report =
         json!({"hanging": Value::from_iter(hanging.iter().map(as_json)), "incomplete": omissions});
-    Form::new(json, 1).print(&report, || out::lines(lines))?;
+    ReportFormat::new(json, 1).print(&report, || out::lines(lines))?;
     omissions.warn();
     Ok((!is_well).then_some(Exit::Partial))
 }
@@ -166,13 +168,13 @@ impl Abort {
         let refusal =
             |reason| Failure::usage(format!("{} does not hang: {reason}", in_words(open)));
         match judge(client, open, &all_coordinated(client).await?).await? {
-            Verdict::Hangs => {}
-            Verdict::HasEnded => return Err(absent()),
-            Verdict::Mirrored => {
+            TransactionVerdict::Hangs => {}
+            TransactionVerdict::HasEnded => return Err(absent()),
+            TransactionVerdict::Mirrored => {
                 return Err(refusal("the topic is a mirror's copy")
                     .try_this("end the transaction at the source"));
             }
-            Verdict::Coordinated(id) => {
+            TransactionVerdict::Coordinated(id) => {
                 return Err(refusal("its coordinator may still commit it").try_this(format!(
                     "wait for its timeout, or abort all of it with `logferry transactions terminate {}`", shell_quoted(id)
                 )));

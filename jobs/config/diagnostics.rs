@@ -15,7 +15,7 @@ const MOST: usize = 50;
 
 /// A mistake that validation found in a well-formed value.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct ValidationError {
     /// The dotted key; empty if the mistake involves several keys.
     pub(super) key: String,
     /// The mistake and its remedy.
@@ -30,7 +30,7 @@ pub(super) struct Wrong {
 pub(super) fn extract<T: DeserializeOwned>(
     subject: &str,
     layers: &Layers,
-    validate: impl Fn(&T) -> Vec<Wrong>,
+    validate: impl Fn(&T) -> Vec<ValidationError>,
 ) -> Result<T, Failure> {
     let mut values = layers.merged();
     let (example, manual) = help_for(subject);
@@ -68,7 +68,7 @@ pub(super) fn extract<T: DeserializeOwned>(
         let mut keys = error.path.iter().rev();
         left_out.extend(keys.find(|part| part.parse::<usize>().is_err()).cloned());
     };
-    for Wrong { key, what } in read.iter().flat_map(validate) {
+    for ValidationError { key, what } in read.iter().flat_map(validate) {
         // The default that replaces an unreadable key is not a second mistake.
         let is_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
         let mut words = key.split('.').chain(what.split(|letter| !is_word(letter)));
