@@ -151,11 +151,7 @@ impl PartitionResponse {
     }
 
     /// The batches of the response, from `position` to `end` (exclusive).
-    pub(crate) fn batches(
-        self,
-        place: FetchPosition,
-        isolation: IsolationLevel,
-    ) -> AnsweredBatches {
+    pub(crate) fn batches(self, place: ReadPosition, isolation: IsolationLevel) -> AnsweredBatches {
         let aborted = match isolation {
             IsolationLevel::ReadUncommitted => AbortedTransactions::default(),
             IsolationLevel::ReadCommitted => AbortedTransactions::new(
@@ -177,7 +173,7 @@ impl PartitionResponse {
 
 /// A reader's position and limits.
 #[derive(Debug, Clone)]
-pub(crate) struct FetchPosition {
+pub(crate) struct ReadPosition {
     pub(crate) topic: TopicName,
     pub(crate) partition: i32,
     /// Next offset to read.
@@ -188,7 +184,7 @@ pub(crate) struct FetchPosition {
     pub(crate) max_batch_bytes: usize,
 }
 
-impl FetchPosition {
+impl ReadPosition {
     fn corrupt(&self, offset: i64, fault: impl Into<BatchFault>) -> Error {
         Error::CorruptBatch {
             topic: self.topic.clone(),
@@ -212,7 +208,7 @@ impl FetchPosition {
 /// Validates and classifies each batch, and advances the position by its header.
 #[derive(Debug)]
 pub(crate) struct AnsweredBatches {
-    place: FetchPosition,
+    place: ReadPosition,
     batches: Batches,
     aborted: AbortedTransactions,
     found: bool,

@@ -14,7 +14,7 @@ use tracing::debug;
 use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::fetch::{FetchParams, FetchPosition, PartitionResponse};
+use crate::fetch::{FetchParams, PartitionResponse, ReadPosition};
 use crate::offsets::IsolationLevel;
 
 /// Open transactions must not hide the record.
@@ -177,7 +177,7 @@ impl Client {
             partition: Some(partition),
             offset: Some(offset),
         };
-        let place = FetchPosition {
+        let place = ReadPosition {
             topic: topic.clone(),
             partition,
             position: offset,

@@ -26,7 +26,7 @@ use crate::backoff::{RetryContext, RetryDelays, WarnThrottle, worth_retrying};
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
-use crate::fetch::{FetchParams, FetchPosition, FetchedBatch, PartitionResponse};
+use crate::fetch::{FetchParams, FetchedBatch, PartitionResponse, ReadPosition};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 
@@ -89,7 +89,7 @@ impl Client {
         let (sender, chunks) = mpsc::channel(CHUNKS);
         let budget = options.prefetch_bytes.unwrap_or(config.prefetch_bytes);
         let budget = budget.clamp(1, u32::MAX as usize);
-        let place = FetchPosition {
+        let place = ReadPosition {
             topic,
             partition,
             position: range.start,
@@ -183,7 +183,7 @@ impl Drop for RangeFetch {
 /// The background task of one range.
 struct RangeFetcher {
     client: Client,
-    place: FetchPosition,
+    place: ReadPosition,
     isolation: IsolationLevel,
     budget: Arc<Semaphore>,
     budget_bytes: usize,

@@ -40,11 +40,11 @@ const MAX_BYTES: usize = 300 << 20;
 const VERSION: &str = "0";
 
 /// Offsets by partition, as the per-directory checkpoints hold them.
-pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+pub(crate) type PartitionOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Reads a per-directory checkpoint; an absent file is an empty one.
-pub(crate) fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Offsets> {
-    let mut offsets = Offsets::new();
+pub(crate) fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<PartitionOffsets> {
+    let mut offsets = PartitionOffsets::new();
     read_lines(disk, path, |fields| match fields {
         [topic, partition, offset] => {
             let topic = TopicName::new(*topic).ok()?;
@@ -59,7 +59,11 @@ pub(crate) fn read_offsets(disk: &dyn Disk, path: &Path) -> Result<Offsets> {
 }
 
 /// Replaces a per-directory checkpoint durably.
-pub(crate) fn write_offsets(disk: &dyn Disk, path: &Path, offsets: &Offsets) -> Result<()> {
+pub(crate) fn write_offsets(
+    disk: &dyn Disk,
+    path: &Path,
+    offsets: &PartitionOffsets,
+) -> Result<()> {
     let lines = offsets
         .iter()
         .map(|(id, offset)| format!("{} {} {offset}", id.topic, id.partition));
@@ -209,7 +213,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(RECOVERY_POINTS);
         assert!(read_offsets(&RealDisk, &path).unwrap().is_empty());
-        let offsets = Offsets::from([(id("orders", 3), 1042), (id("a-b", 0), 0)]);
+        let offsets = PartitionOffsets::from([(id("orders", 3), 1042), (id("a-b", 0), 0)]);
         write_offsets(&RealDisk, &path, &offsets).unwrap();
         assert_eq!(
             fs::read_to_string(&path).unwrap(),

@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tracing::warn;
 
-use crate::checkpoint::{self, CLEAN_SHUTDOWN, CLEANED_TO, LOG_STARTS, Offsets, RECOVERY_POINTS};
+use crate::checkpoint::{
+    self, CLEAN_SHUTDOWN, CLEANED_TO, LOG_STARTS, PartitionOffsets, RECOVERY_POINTS,
+};
 use crate::disk::Disk;
 use crate::error::{Error, Result};
 use crate::reserve::Reserve;
@@ -45,9 +47,9 @@ struct OffsetTables {
 /// Offsets by partition.
 #[derive(Debug)]
 struct OffsetTable {
-    offsets: Offsets,
+    offsets: PartitionOffsets,
     /// The file's contents. `None` if it is unreadable or the last write failed.
-    written: Option<Offsets>,
+    written: Option<PartitionOffsets>,
 }
 
 /// One of the tables, and its file.
@@ -297,7 +299,7 @@ fn read(disk: &dyn Disk, path: &Path, warnings: &mut Vec<String>) -> Result<Offs
             );
             warnings.push(format!("{error}; ignoring it"));
             Ok(OffsetTable {
-                offsets: Offsets::new(),
+                offsets: PartitionOffsets::new(),
                 written: None,
             })
         }

@@ -82,7 +82,7 @@ impl MirrorVerify {
 
     fn print(&self, report: &PartitionReport) -> std::io::Result<()> {
         if self.json {
-            return out::json_line(&PartitionRow::from(report));
+            return out::json_line(&ComparisonRow::from(report));
         }
         out::line(&sentence(report))?;
         for difference in &report.compared.differences {
@@ -147,7 +147,7 @@ fn sentence(report: &PartitionReport) -> String {
 
 /// A partition in JSON. `…_end` are exclusive.
 #[derive(Debug, Serialize)]
-struct PartitionRow {
+struct ComparisonRow {
     topic: String,
     partition: i32,
     same: bool,
@@ -163,7 +163,7 @@ struct PartitionRow {
     more_differences: u64,
 }
 
-impl From<&PartitionReport> for PartitionRow {
+impl From<&PartitionReport> for ComparisonRow {
     fn from(report: &PartitionReport) -> Self {
         let compared = &report.compared;
         let differences = compared.differences.iter();

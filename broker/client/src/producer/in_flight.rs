@@ -21,7 +21,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::audit_headers::AuditHeaders;
-use super::queue::{Batch, DeliverySender, RecordData};
+use super::queue::{DeliverySender, ProducerBatch, RecordData};
 use crate::error::{Error, ErrorKind};
 
 /// The id and epoch of an idempotent producer.
@@ -224,7 +224,7 @@ impl InFlightBatches {
     }
 
     /// Adds a batch, or returns it as failed if it has expired.
-    pub(crate) fn push(&mut self, batch: Batch, now: Instant) -> Option<CompletedBatch> {
+    pub(crate) fn push(&mut self, batch: ProducerBatch, now: Instant) -> Option<CompletedBatch> {
         let batch = OpenBatch {
             records: Arc::new(batch.records),
             replies: batch.replies,

@@ -31,7 +31,7 @@ pub(crate) struct DeliverySender {
 
 /// Records that are sent together.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct ProducerBatch {
     pub(crate) records: Vec<RecordData>,
     pub(crate) replies: Vec<DeliverySender>,
     pub(crate) size: usize,
@@ -55,7 +55,7 @@ enum Readiness {
 
 #[derive(Debug, Default)]
 struct QueueState {
-    batches: VecDeque<Batch>,
+    batches: VecDeque<ProducerBatch>,
     /// The total number of records enqueued.
     enqueued: u64,
     /// The total number of records dequeued.
@@ -88,7 +88,7 @@ impl QueueState {
             }
             _ => {
                 let (records, replies) = (vec![record], vec![reply]);
-                self.batches.push_back(Batch {
+                self.batches.push_back(ProducerBatch {
                     records,
                     replies,
                     size,
@@ -112,7 +112,7 @@ impl QueueState {
         }
     }
 
-    fn take(&mut self, limits: BatchLimits, now: Instant) -> Option<Batch> {
+    fn take(&mut self, limits: BatchLimits, now: Instant) -> Option<ProducerBatch> {
         if self.readiness(limits, now) != Readiness::Ready {
             return None;
         }
@@ -205,7 +205,7 @@ impl PartitionQueue {
         }
     }
 
-    pub(crate) fn take(&self) -> Option<Batch> {
+    pub(crate) fn take(&self) -> Option<ProducerBatch> {
         self.state().take(self.limits, Instant::now())
     }
 

@@ -65,7 +65,7 @@ fn window(counts: &[usize]) -> InFlightBatches {
             confirmed: oneshot::channel().0,
             _buffer: None,
         };
-        let batch = Batch {
+        let batch = ProducerBatch {
             records: vec![record; count],
             replies: (0..count).map(|_| reply()).collect(),
             size: count * 10,

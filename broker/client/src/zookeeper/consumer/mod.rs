@@ -34,7 +34,7 @@ pub use self::assignment::Batch;
 pub use self::config::{ConsumerConfig, Position};
 pub use self::error::Error;
 use self::error::Result;
-use self::nodes::TopicOrigin;
+use self::nodes::TopicNode;
 use self::registry::{GroupRegistry, MembersWatch, each};
 use crate::backoff::{RetryContext, retry};
 use crate::client::Client;
@@ -240,7 +240,7 @@ impl Consumer {
             self.registry.release().await?;
             return Err(error);
         }
-        let present = TopicOrigin {
+        let present = TopicNode {
             // If the offsets vanish under a running group, `start` must not skip records: all partitions count as new.
             partitions: if self.has_begun { 0 } else { partitions.len() },
             topic_id: topic.topic_id.map(|id| id.to_string()),

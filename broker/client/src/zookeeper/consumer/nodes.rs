@@ -19,7 +19,7 @@ struct Registration {
 
 /// The topic as the group first found it, in `offsets/<topic>`. Apache Kafka leaves that node empty.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct TopicOrigin {
+pub(super) struct TopicNode {
     pub(super) partitions: usize,
     pub(super) topic_id: Option<String>,
 }
@@ -63,7 +63,7 @@ pub(super) fn offset(data: &[u8]) -> Result<i64, String> {
 }
 
 /// Parses `offsets/<topic>`.
-pub(super) fn origin(data: &[u8]) -> Result<Option<TopicOrigin>, String> {
+pub(super) fn origin(data: &[u8]) -> Result<Option<TopicNode>, String> {
     if data.is_empty() {
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::config::ConsumerConfig;
 use super::error::{Error, Result};
-use super::nodes::{self, TopicOrigin};
+use super::nodes::{self, TopicNode};
 use crate::config::{Clock as _, SystemClock};
 use crate::zookeeper::api::{self, CreateMode, MultiWriteError, Stat};
 use crate::zookeeper::{ConnectError, Ensemble};
@@ -223,7 +223,7 @@ impl GroupRegistry {
     }
 
     /// Returns the topic as the group first found it, or `None` if that is unknown. A new group stores `present`.
-    pub(super) async fn origin(&self, present: TopicOrigin) -> Result<Option<TopicOrigin>> {
+    pub(super) async fn origin(&self, present: TopicNode) -> Result<Option<TopicNode>> {
         let path = &self.offsets;
         let origin = match self.read(path).await? {
             Some((data, _)) => nodes::origin(&data).map_err(|e| self.junk(path, e))?,

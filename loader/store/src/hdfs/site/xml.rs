@@ -17,7 +17,7 @@ const MAX_ENTITIES: usize = 64;
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// One `<property>`.
-pub(super) struct Property {
+pub(super) struct SiteProperty {
     pub(super) name: String,
     /// None for an empty `<value>`, which leaves an earlier value in place.
     pub(super) value: Option<String>,
@@ -27,7 +27,7 @@ pub(super) struct Property {
 /// Collects the properties of the files of one directory.
 pub(super) struct SiteReader<'a> {
     dir: &'a Path,
-    pub(super) properties: Vec<Property>,
+    pub(super) properties: Vec<SiteProperty>,
 }
 
 impl<'a> SiteReader<'a> {
@@ -104,14 +104,14 @@ impl<'a> SiteReader<'a> {
 }
 
 /// Reads the long form (child elements) and the short form (attributes).
-fn property(node: Node<'_, '_>) -> Option<Property> {
+fn property(node: Node<'_, '_>) -> Option<SiteProperty> {
     let field = |name| {
         let text = child(node, name)
             .map(text_of)
             .filter(|text| !text.is_empty());
         text.or_else(|| node.attribute(name).map(str::to_owned))
     };
-    Some(Property {
+    Some(SiteProperty {
         name: field("name")?.trim_ascii().to_owned(),
         value: field("value"),
         is_final: field("final").is_some_and(|text| text == "true"),
