@@ -225,6 +225,15 @@ impl Default for BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// Returns the number of partitions with which `__consumer_offsets` is created.
+    pub(crate) fn offsets_partitions(&self) -> usize {
+        let in_cluster = self
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.offsets_partitions);
+        in_cluster.unwrap_or(self.groups.offsets_partitions)
+    }
+
     /// Validates each value and the constraints between values.
     ///
     /// # Errors

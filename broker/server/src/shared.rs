@@ -51,14 +51,7 @@ impl Shared {
         plan: &descriptors::DescriptorBudget,
     ) -> Result<Self, Error> {
         let config = &node.config;
-        let groups = Arc::new(GroupCoordinator::new(
-            Arc::clone(config),
-            Arc::clone(&node.clock),
-            Arc::clone(&node.topics),
-            node.member.clone(),
-            node.pool.clone(),
-            node.work.clone(),
-        ));
+        let groups = Arc::new(GroupCoordinator::new(Arc::clone(&node)));
         Ok(Self {
             request_memory: RequestMemory::new(config),
             fetch_budget: budget(config.fetch_bytes_in_flight.as_u64()),

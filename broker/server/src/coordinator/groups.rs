@@ -20,7 +20,7 @@ use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot},
     time::{Instant, sleep_until},
 };
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::{
@@ -35,12 +35,8 @@ use super::{
     state_topic::PendingAck,
 };
 use crate::{
-    clock::Clock,
-    cluster::{member::Member, topics::Topics},
-    config::groups::Config,
-    pool::BlockingPool,
-    rate_limited::warn_rate_limited,
-    replica::partition::VerificationGuard,
+    clock::Clock, cluster::node::Node, config::groups::Config, pool::budget,
+    rate_limited::warn_rate_limited, replica::partition::VerificationGuard,
 };
 
 mod moving;
@@ -51,10 +47,7 @@ mod transactional;
 /// The coordinator of all groups.
 #[derive(Debug)]
 pub(crate) struct GroupCoordinator {
-    config: Arc<crate::BrokerConfig>,
-    clock: Arc<dyn Clock>,
-    pool: BlockingPool,
-    tasks: TaskTracker,
+    node: Arc<Node>,
     topic: Arc<OffsetsTopic>,
     loaded: AtomicBool,
     /// True in a cluster while a loaded group may have offsets of a deleted topic.
@@ -106,43 +99,34 @@ impl GroupCell {
 }
 
 impl GroupCoordinator {
-    pub(crate) fn new(
-        config: Arc<crate::BrokerConfig>,
-        clock: Arc<dyn Clock>,
-        topics: Arc<Topics>,
-        member: Option<Arc<Member>>,
-        pool: BlockingPool,
-        tasks: TaskTracker,
-    ) -> Self {
-        let partitions = config.groups.offsets_partitions;
-        let topic = OffsetsTopic::new(topics, Arc::clone(&clock), partitions, member);
-        let members_bytes = config.groups.max_members_bytes.as_u64();
-        let members_bytes = usize::try_from(members_bytes).unwrap_or(usize::MAX);
-        let members_bytes = Semaphore::new(members_bytes.min(Semaphore::MAX_PERMITS));
+    pub(crate) fn new(node: Arc<Node>) -> Self {
         Self {
-            config,
-            clock,
-            pool,
-            tasks,
-            topic: Arc::new(topic),
+            topic: Arc::new(OffsetsTopic::new(&node)),
             loaded: AtomicBool::new(false),
             unswept: AtomicBool::new(false),
             gone: Mutex::default(),
             stop: CancellationToken::new(),
             groups: RwLock::default(),
-            members_bytes: Arc::new(members_bytes),
+            members_bytes: budget(node.config.groups.max_members_bytes.as_u64()),
             staged: Mutex::default(),
+            node,
         }
     }
 
     fn config(&self) -> &Config {
-        &self.config.groups
+        &self.node.config.groups
     }
 
     /// Loads the persisted groups. Until then, requests get a retriable error.
     pub(crate) async fn load(self: &Arc<Self>) {
         let this = Arc::clone(self);
-        if self.pool.run(move || this.load_blocking()).await.is_err() {
+        if self
+            .node
+            .pool
+            .run(move || this.load_blocking())
+            .await
+            .is_err()
+        {
             warn!("internal error while loading groups; group requests are not served");
         }
     }
@@ -156,7 +140,7 @@ impl GroupCoordinator {
         for (producer_id, entry) in &undecided {
             self.note_staged(*producer_id, &entry.key().group().into());
         }
-        let groups = restore(entries, undecided, self.config(), self.clock.now_ms());
+        let groups = restore(entries, undecided, self.config(), self.node.clock.now_ms());
         let cells = groups.map(|group| {
             let (id, cell) = (group.id.clone(), GroupCell::new(group));
             self.write_groups().insert(id, Arc::clone(&cell));
@@ -266,7 +250,7 @@ impl GroupCoordinator {
             return Err(ErrorCode::PolicyViolation);
         }
         let id = own(id);
-        let cell = GroupCell::new(Group::new(id.clone(), self.clock.now_ms()));
+        let cell = GroupCell::new(Group::new(id.clone(), self.node.clock.now_ms()));
         groups.insert(id, Arc::clone(&cell));
         Ok(cell)
     }
@@ -291,7 +275,7 @@ impl GroupCoordinator {
         let journal = self.topic.of_group(inner.group.id.clone(), pass);
         let at = GroupContext {
             now: Instant::now(),
-            wall_ms: self.clock.now_ms(),
+            wall_ms: self.node.clock.now_ms(),
             config: self.config(),
             journal: &journal,
             topics: &*self.topic,
@@ -310,7 +294,9 @@ impl GroupCoordinator {
         let Some(pending_ack) = pending_ack else {
             return Ok(());
         };
-        pending_ack.settle(&self.pool, &*self.clock).await?;
+        pending_ack
+            .settle(&self.node.pool, &*self.node.clock)
+            .await?;
         cell.lock()
             .pending_ack
             .take_if(|later| later.is(&pending_ack));
@@ -330,7 +316,9 @@ impl GroupCoordinator {
         inner.timed = true;
         drop(inner);
         let (this, cell) = (Arc::clone(self), Arc::clone(cell));
-        self.tasks.spawn(async move { this.keep_time(&cell).await });
+        self.node
+            .work
+            .spawn(async move { this.keep_time(&cell).await });
     }
 
     async fn keep_time(&self, cell: &GroupCell) {
@@ -352,7 +340,7 @@ impl GroupCoordinator {
     /// # Errors
     /// The topic cannot be created; clients retry.
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
-        self.topic.state.make(&self.pool, &self.config).await
+        self.topic.state.make().await
     }
 
     /// Reserves `bytes` for a member's protocols.

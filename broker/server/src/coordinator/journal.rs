@@ -24,7 +24,7 @@ use super::{
 use crate::{
     clock::Clock,
     cluster::{
-        member::Member,
+        node::Node,
         topic_config::CONSUMER_OFFSETS as TOPIC,
         topics::{Topic, Topics},
     },
@@ -41,27 +41,15 @@ pub(crate) struct OffsetsTopic {
 }
 
 impl OffsetsTopic {
-    pub(crate) fn new(
-        topics: Arc<Topics>,
-        clock: Arc<dyn Clock>,
-        partitions: usize,
-        member: Option<Arc<Member>>,
-    ) -> Self {
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
         let definition = StateTopicSpec {
             name: TOPIC,
-            partitions: member
-                .as_ref()
-                .map_or(partitions, |member| member.settings().offsets_partitions),
+            partitions: node.config.offsets_partitions(),
             settings: state_topic_settings(),
         };
         Self {
-            state: Arc::new(StateTopic::new(
-                definition,
-                Arc::clone(&topics),
-                clock,
-                member,
-            )),
-            topics,
+            state: Arc::new(StateTopic::new(definition, Arc::clone(node))),
+            topics: Arc::clone(&node.topics),
             unread: Mutex::default(),
         }
     }
@@ -149,7 +137,7 @@ impl OffsetsTopic {
             if !self.unread().contains(&(topic.topic_id, index)) {
                 let flushed = topic
                     .partition(index)?
-                    .flush_blocking(self.state.clock.monotonic());
+                    .flush_blocking(self.state.node.clock.monotonic());
                 flushed.map_err(|error| error.error_code())?;
             }
         }

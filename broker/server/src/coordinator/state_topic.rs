@@ -22,8 +22,9 @@ use crate::{
     cluster::{
         changes::{ReplicaAssignment, TopicSpec, create_in_cluster},
         member::Member,
+        node::Node,
         topic_config::Overrides,
-        topics::{Topic, Topics},
+        topics::Topic,
     },
     error::change::ChangeError,
     pool::BlockingPool,
@@ -164,60 +165,46 @@ impl PendingAck {
 #[derive(Debug)]
 pub(super) struct StateTopic {
     definition: StateTopicSpec,
-    topics: Arc<Topics>,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(super) node: Arc<Node>,
     /// Serializes creation of the topic.
     making: Mutex<()>,
-    /// `None` on a single broker.
-    member: Option<Arc<Member>>,
     /// In a cluster, the partitions whose state is loaded, each with the leader epoch in which that happened.
     held: Mutex<BTreeMap<i32, i32>>,
 }
 
 impl StateTopic {
-    pub(super) fn new(
-        definition: StateTopicSpec,
-        topics: Arc<Topics>,
-        clock: Arc<dyn Clock>,
-        member: Option<Arc<Member>>,
-    ) -> Self {
+    pub(super) fn new(definition: StateTopicSpec, node: Arc<Node>) -> Self {
         Self {
             definition,
-            topics,
-            clock,
+            node,
             making: Mutex::new(()),
-            member,
             held: Mutex::default(),
         }
     }
 
     /// Returns the topic, if it has been created.
     pub(super) fn existing(&self) -> Option<Arc<Topic>> {
-        self.topics.get(self.definition.name)
+        self.node.topics.get(self.definition.name)
     }
 
     /// Returns the membership in a cluster, if any.
     pub(super) fn member(&self) -> Option<&Member> {
-        self.member.as_deref()
+        self.node.member.as_deref()
     }
 
     /// Creates the topic if it is missing, off the runtime's threads.
     ///
     /// # Errors
     /// The topic cannot be created; clients retry.
-    pub(super) async fn make(
-        self: &Arc<Self>,
-        pool: &BlockingPool,
-        config: &crate::BrokerConfig,
-    ) -> Result<(), ErrorCode> {
+    pub(super) async fn make(self: &Arc<Self>) -> Result<(), ErrorCode> {
         if self.existing().is_some() {
             return Ok(());
         }
-        if let Some(member) = &self.member {
-            return Box::pin(self.make_in_cluster(member, config)).await;
+        if let Some(member) = &self.node.member {
+            return Box::pin(self.make_in_cluster(member)).await;
         }
         let this = Arc::clone(self);
-        let made = pool.run(move || this.make_alone()).await;
+        let made = self.node.pool.run(move || this.make_alone()).await;
         made.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 
@@ -232,6 +219,7 @@ impl StateTopic {
             settings,
         } = &self.definition;
         let created = self
+            .node
             .topics
             .create(&self.name()?, *partitions, settings.clone());
         created.map(drop).map_err(|error| {
@@ -244,11 +232,7 @@ impl StateTopic {
     }
 
     /// Creates the topic in a cluster, unless another broker does.
-    async fn make_in_cluster(
-        &self,
-        member: &Member,
-        config: &crate::BrokerConfig,
-    ) -> Result<(), ErrorCode> {
+    async fn make_in_cluster(&self, member: &Member) -> Result<(), ErrorCode> {
         let StateTopicSpec {
             name,
             partitions,
@@ -263,7 +247,7 @@ impl StateTopic {
             overrides: settings.clone(),
             validate_only: false,
         };
-        match create_in_cluster(member, config, spec).await {
+        match create_in_cluster(member, &self.node.config, spec).await {
             Ok(_) | Err(ChangeError::Exists { .. }) => Ok(()),
             Err(error) => {
                 warn_rate_limited!(%error, "cannot create {name}; its coordinator serves nothing until it exists");
@@ -288,7 +272,7 @@ impl StateTopic {
     /// Returns the epoch of a key's coordinator: the leader epoch in which it has loaded the key, or −1.
     pub(super) fn epoch_of(&self, key: &str) -> i32 {
         let index = self.partition_for(key);
-        let epoch = match &self.member {
+        let epoch = match &self.node.member {
             Some(_) => self.held_in(index),
             None => self
                 .existing()
@@ -332,7 +316,7 @@ impl StateTopic {
 
     /// Warns about settings that would lose state, which a topic created by a client may have.
     pub(super) fn warn_of_settings(&self, topic: &Topic) {
-        if let Err(problem) = self.topics.check_settings(topic) {
+        if let Err(problem) = self.node.topics.check_settings(topic) {
             let name = self.definition.name;
             warn!(
                 problem,
@@ -353,7 +337,7 @@ impl StateTopic {
 
     /// Returns the partitions that this broker leads in a cluster and does not hold yet.
     pub(super) fn unloaded(&self) -> Vec<Arc<Partition>> {
-        let Some(topic) = self.existing().filter(|_| self.member.is_some()) else {
+        let Some(topic) = self.existing().filter(|_| self.node.member.is_some()) else {
             return Vec::new();
         };
         let held = self.held().clone();
@@ -406,8 +390,8 @@ impl StateTopic {
         options: AppendOptions<'_>,
     ) -> Result<Option<PendingAck>, AppendError> {
         let now = AppendTime {
-            wall_ms: self.clock.now_ms(),
-            monotonic: self.clock.monotonic(),
+            wall_ms: self.node.clock.now_ms(),
+            monotonic: self.node.clock.monotonic(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
         if let Some(VerificationGuard { producer, .. }) = options.pass {
@@ -439,7 +423,7 @@ impl StateTopic {
 
     fn writable(&self, index: i32, held: Option<i32>) -> Result<Arc<Partition>, ErrorCode> {
         let topic = self.existing().ok_or(ErrorCode::CoordinatorNotAvailable)?;
-        if self.member.is_some() && (held.is_none() || topic.led(index).is_err()) {
+        if self.node.member.is_some() && (held.is_none() || topic.led(index).is_err()) {
             return Err(ErrorCode::NotCoordinator);
         }
         let partition = topic.partition(index)?;

@@ -24,7 +24,7 @@ impl GroupCoordinator {
         member.shows(|_| true).await;
         self.loaded.store(true, Ordering::Release);
         let this = Arc::clone(self);
-        follow_leaderships(member, &self.pool, move || this.take_over()).await;
+        follow_leaderships(member, &self.node.pool, move || this.take_over()).await;
     }
 
     /// Returns the time after which a partition needs another look. Blocks on the disk.

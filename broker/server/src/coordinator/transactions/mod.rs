@@ -194,25 +194,14 @@ fn duration(milliseconds: i64) -> Duration {
 impl Transactions {
     pub(crate) fn new(node: Arc<Node>, groups: Arc<GroupCoordinator>) -> Self {
         let config = &node.config;
-        let (topics, clock) = (Arc::clone(&node.topics), Arc::clone(&node.clock));
-        let like_offsets = config
-            .cluster
-            .as_ref()
-            .map_or(config.groups.offsets_partitions, |cluster| {
-                cluster.offsets_partitions
-            });
+        let like_offsets = config.offsets_partitions();
         let definition = StateTopicSpec {
             name: TRANSACTION_STATE,
             partitions: config.transactions.state_partitions.unwrap_or(like_offsets),
             settings: state_topic_settings(),
         };
         Self {
-            topic: Arc::new(StateTopic::new(
-                definition,
-                topics,
-                clock,
-                node.member.clone(),
-            )),
+            topic: Arc::new(StateTopic::new(definition, Arc::clone(&node))),
             cells: RwLock::default(),
             loaded: AtomicBool::new(false),
             unread: Mutex::default(),
@@ -228,7 +217,7 @@ impl Transactions {
     /// # Errors
     /// The topic cannot be created; clients retry.
     pub(crate) async fn make_topic(&self) -> Result<(), ErrorCode> {
-        self.topic.make(&self.node.pool, &self.node.config).await
+        self.topic.make().await
     }
 
     /// Returns the partition of `__transaction_state` whose leader coordinates an id.
