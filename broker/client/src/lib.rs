@@ -10,7 +10,7 @@
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
 //!    ├─ producer ─► Producer: a task per partition that batches, sends and retries
-//!    ├─ audited_producer ─► the same, and marks and counts for the audit
+//!    ├─ audited_producer ─► the same, with headers and counts for the audit
 //!    ├─ transaction ─► a Producer whose records are committed or aborted together
 //!    └─ transactional_writer ─► whole batches and a group's offset, atomically
 //! ```

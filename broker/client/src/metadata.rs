@@ -18,8 +18,8 @@ use crate::config::join_address;
 use crate::error::{Error, Result};
 use crate::single_flight::SingleFlight;
 
-/// The first version of `MetadataCache` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader refuses
-/// requests with an outdated one.
+/// The first version of `MetadataCache` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader
+/// refuses requests with an outdated one.
 const RELIABLE_EPOCHS: i16 = 9;
 
 /// A description of the cluster.
@@ -99,7 +99,6 @@ struct CachedMetadata {
     preferred: Option<Arc<str>>,
 }
 
-/// The cache.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataCache {
     cached: Mutex<CachedMetadata>,

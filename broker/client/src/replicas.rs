@@ -1,4 +1,4 @@
-//! The replicas of partitions: their places, reassignments, and elections by an operator.
+//! The replicas of partitions: their placement, reassignments, and elections by an operator.
 
 use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;

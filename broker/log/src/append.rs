@@ -2,7 +2,7 @@
 //! vectored write.
 //!
 //! ```text
-//! batches ──judge──► Rejected (CRC, counts, size, sequence)        nothing written
+//! batches ──check──► Rejected (CRC, counts, size, sequence)        nothing written
 //!    │    └────────► duplicate of one of the last five             nothing written, old offsets returned
 //!    └─ stage: [61 stamped bytes][the batch's own bytes from 61 on] ──pwritev──► segment ──► indexes ──► publish
 //! ```
@@ -71,7 +71,8 @@ impl PartitionLog {
     /// segment. Nothing is fsynced; readers see the batches when this returns.
     ///
     /// Checked per batch: CRC-32C, record format 2, record count against offsets, that uncompressed records fill it,
-    /// `max.message.bytes`, no control batch, producer epoch and sequence. `now_ms` is the broker's clock, for log append time and the age of segments.
+    /// `max.message.bytes`, no control batch, producer epoch and sequence. `now_ms` is the broker's clock, for log
+    /// append time and the age of segments.
     ///
     /// # Errors
     /// [`Error::Offline`]; [`Error::DiskFull`] or [`Error::Io`] if the write fails, in which case no batch is

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `recovery-point-offset-checkpoint` | below it everything has been synced | periodically |
 //! | `log-start-offset-checkpoint` | below it records are deleted | before segments are removed |
-//! | `cleaner-offset-checkpoint` | below it the log is compacted; only for compacted partitions | after each compaction |
+//! | `cleaner-offset-checkpoint` | below it the log is compacted; compacted partitions only | after each compaction |
 //! | `max-timestamp-offset-checkpoint` | below it every batch has its max timestamp set | periodically |
 //!
 //! An entry that outlived its partition would apply to the next partition with that name: the new log would

@@ -4,12 +4,12 @@
 //!            LogDir::open ──► PartitionLog (one owner, &mut)      PartitionReader (any number, Clone)
 //!                                  │ append(batches)                 │ slice / read(offset)
 //!                                  ▼                                 ▼
-//!      Rejected ◄── judge ──► stamp header copy ──► pwritev ──► segment.log ◄── pread / sendfile
+//!      Rejected ◄── check ──► stamp header copy ──► pwritev ──► segment.log ◄── pread / sendfile
 //!                                                                 │ .index .timeindex (derived)
 //!                                  flush ──► fsync ──► recovery point ──► checkpoint files
 //! ```
 //! - [`LogDir`]: the directory, its lock, checkpoints, clean shutdown; creates and deletes partitions.
-//! - [`PartitionLog`]: append (as leader, or replicated at given offsets), truncate, advance the log start, roll, flush.
+//! - [`PartitionLog`]: append (as leader or replicated at given offsets), truncate, advance the log start, roll, flush.
 //! - [`PartitionReader`]: whole batches from an offset, offsets by timestamp, ends of leader epochs.
 //! - [`RecoveryReport`]: the data that crash recovery truncated, and the reason.
 //! - [`disk`]: the only interface to the file system.

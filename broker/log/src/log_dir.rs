@@ -86,8 +86,8 @@ impl LogDir {
     /// its recovery point.
     ///
     /// # Errors
-    /// [`Error::InUse`] if another process (or this one) has it open; [`Error::Io`], [`Error::DiskFull`] for the directory
-    /// itself. Errors of single partitions are in [`Opened::failed`].
+    /// [`Error::InUse`] if another process (or this one) has it open; [`Error::Io`], [`Error::DiskFull`] for the
+    /// directory itself. Errors of single partitions are in [`Opened::failed`].
     pub fn open(path: impl Into<PathBuf>, config: LogDirConfig) -> Result<Opened> {
         let path = path.into();
         let disk = Arc::clone(&config.disk);

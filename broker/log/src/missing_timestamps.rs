@@ -1,11 +1,11 @@
 //! Record timestamps that the batch header does not reflect.
 //!
-//! Some producers send -1 as a batch's max timestamp. The server corrects that on arrival, but earlier builds stored such
-//! batches, and a mirror copies them unchanged. The time index misses their records, so lookups by time and retention
-//! also consult a survey of the segment, which is kept in memory.
+//! Some producers send -1 as a batch's max timestamp. The server corrects that on arrival, but earlier builds stored
+//! such batches, and a mirror copies them unchanged. The time index misses their records, so lookups by time and
+//! retention also consult a survey of the segment, which is kept in memory.
 //!
-//! A survey reads every header of its segment. [`UncheckedOffsets`] limits it to the offsets that may hold such a batch, and a
-//! checkpoint carries the start of that range over restarts: a log without such batches is surveyed once.
+//! A survey reads every header of its segment. [`UncheckedOffsets`] limits it to the offsets that may hold such a
+//! batch, and a checkpoint carries the start of that range over restarts: a log without such batches is surveyed once.
 
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -68,12 +68,12 @@ impl UncheckedOffsets {
     }
 }
 
-/// The unstated times of one segment.
+/// The max timestamps that one segment's batch headers omit.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SegmentTimestamps {
     /// Bytes that have been surveyed.
     size: u64,
-    /// The position of a batch, and the largest unstated time from there to the next entry.
+    /// The position of a batch, and the largest omitted timestamp from there to the next entry.
     steps: Vec<(u64, i64)>,
 }
 
@@ -82,7 +82,7 @@ impl SegmentTimestamps {
         self.steps.iter().map(|(_, time_ms)| *time_ms).max()
     }
 
-    /// The position to search from for an unstated time at or after `timestamp_ms`.
+    /// The position to search from for an omitted timestamp at or after `timestamp_ms`.
     pub(crate) fn position_of(&self, timestamp_ms: i64) -> Option<u64> {
         let step = self
             .steps

@@ -218,7 +218,7 @@ pub(crate) struct SharedLog {
 }
 
 impl SharedLog {
-    /// The unstated times in the first `size` bytes of a segment. The first call may read all of them.
+    /// The timestamps that headers omit in the first `size` bytes of a segment. The first call may read all of them.
     pub(crate) fn survey(&self, segment: &Segment, size: u64) -> Result<SegmentTimestamps> {
         if !self.suspect.touches(segment) {
             return Ok(SegmentTimestamps::default());
@@ -321,8 +321,8 @@ impl PartitionReader {
     /// extends past `up_to_offset`, or if its batch exceeds `max_bytes` and `min_one_batch` is false.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] outside `[log start, log end]`, [`Error::Deleted`], [`Error::Corrupt`] where no batch is
-    /// found in the file, [`Error::Io`].
+    /// [`Error::OffsetOutOfRange`] outside `[log start, log end]`, [`Error::Deleted`], [`Error::Corrupt`] where no
+    /// batch is found in the file, [`Error::Io`].
     pub fn slice(&self, offset: i64, limits: ReadLimits) -> Result<LogSlice> {
         self.with_view(|view| self.slice_in(view, offset, limits))
     }
@@ -463,8 +463,8 @@ impl PartitionReader {
         }))
     }
 
-    /// Surveys the segments that may hold batches without a max timestamp, while `go_on` allows, and returns the largest
-    /// time in such batches. Lookups by time and retention reuse the result.
+    /// Surveys the segments that may hold batches without a max timestamp, while `go_on` allows, and returns the
+    /// largest time in such batches. Lookups by time and retention reuse the result.
     ///
     /// # Errors
     /// [`Error::Deleted`], [`Error::Io`].

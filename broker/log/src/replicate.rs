@@ -33,8 +33,8 @@ impl PartitionLog {
         self.append_at_offsets(batches, None, now_ms)
     }
 
-    /// Appends batches at their own offsets for the leader of a replicated copy: every batch gets `leader_epoch` in place
-    /// of its source's.
+    /// Appends batches at their own offsets for the leader of a replicated copy: every batch gets `leader_epoch` in
+    /// place of its source's.
     ///
     /// # Errors
     /// The same as [`PartitionLog::append_replicated`].

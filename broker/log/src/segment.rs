@@ -541,8 +541,8 @@ impl Segment {
         Ok(survey.clone())
     }
 
-    /// The first batch from position `from` on whose largest timestamp is at or after `timestamp_ms`, or, `with_unstated`,
-    /// is missing.
+    /// The first batch from position `from` on whose largest timestamp is at or after `timestamp_ms`, or,
+    /// `with_unstated`, is missing.
     pub(crate) fn find_timestamp(
         &self,
         timestamp_ms: i64,

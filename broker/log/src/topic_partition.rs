@@ -46,8 +46,8 @@ impl TopicPartition {
         })
     }
 
-    /// The name a directory gets before it is removed, as Kafka builds it: `<topic>-<partition>.<32 hex digits>-delete`,
-    /// the topic cut so that the whole fits a file name.
+    /// The name a directory gets before it is removed, as Kafka builds it: `<topic>-<partition>.<32 hex
+    /// digits>-delete`, the topic cut so that the whole fits a file name.
     pub(crate) fn deleted_directory_name(&self, unique: Uuid) -> String {
         let suffix = format!("-{}.{}{DELETE_SUFFIX}", self.partition, unique.simple());
         let mut name = self.topic.as_str().to_owned();

@@ -6,7 +6,7 @@
 //!  ─────────────────────┬─────────────────────────────► offset
 //!                       └ last stable offset: all that lies below is committed or aborted
 //!
-//!  append, recovery ─► producer_state ─► Ended ─► .txnindex of the segment with the marker ─► readers, compaction
+//!  append, recovery ─► producer_state ─► CompletedTxn ─► .txnindex of the marker's segment ─► readers, compaction
 //! ```
 //! A transaction opens with its producer's first transactional batch and ends with a control batch. Batches
 //! of different producers interleave in arrival order. Consumers filter out aborted records using the list of

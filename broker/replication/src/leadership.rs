@@ -1,4 +1,4 @@
-//! A leader's knowledge during one leader epoch: the high watermark (R3) and changes to the in-sync set (R4, R5).
+//! A leader's state during one leader epoch: the high watermark (R3) and changes to the in-sync set (R4, R5).
 //!
 //! Times are readings of one monotonic clock.
 
@@ -119,7 +119,7 @@ impl Leadership {
     }
 
     /// Records a fetch of this leader epoch whose verdict was [`Continue`](crate::Verdict::Continue). Ignores
-    /// brokers that are no followers, and lives older than one that has fetched.
+    /// brokers that are not followers, and incarnations older than one that has fetched.
     pub fn fetched(&mut self, life: Life, end: i64, log_end: i64, now: Duration) {
         let follows =
             self.stored.replicas.contains(&life.broker) && self.stored.leader != Some(life.broker);
@@ -146,7 +146,7 @@ impl Leadership {
     }
 
     /// Returns the offset below which records are committed, or `None` while the high watermark must stand still.
-    /// The caller never lowers its high watermark. `is_live` tells whether a life is registered.
+    /// The caller never lowers its high watermark. `is_live` tells whether an incarnation is registered.
     #[must_use]
     pub fn committed(
         &self,

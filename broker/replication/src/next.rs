@@ -13,7 +13,7 @@ pub enum Event<'a> {
         /// Followers that have fallen behind.
         remove: &'a [BrokerId],
     },
-    /// The controller has read the registrations. It removes the dead, elects, completes reassignments and moves
+    /// The controller has read the registrations. It removes dead brokers, elects, completes reassignments and moves
     /// leaderships (R5, R6, R10, R11).
     Brokers(&'a Brokers),
     /// The controller gives a partition without a leader to the longest log (R7).
@@ -73,8 +73,8 @@ pub fn next(old: &State, event: Event<'_>, min_isr: usize) -> State {
     new
 }
 
-/// Returns true if only a comparison of logs can find a leader: all last members are back, and none is intact (R7).
-/// `state` must be a result of [`Event::Brokers`] with the same `brokers`.
+/// Returns true if only a comparison of logs can find a leader: all eligible replicas are back, and none is intact
+/// (R7). `state` must be a result of [`Event::Brokers`] with the same `brokers`.
 #[must_use]
 pub fn needs_longest_log(state: &State, brokers: &Brokers) -> bool {
     let is_back = |life: &Life| registration_since(brokers, *life).is_some();
@@ -83,8 +83,8 @@ pub fn needs_longest_log(state: &State, brokers: &Brokers) -> bool {
 
 /// Returns the replica that leads after a comparison of logs, or `None` while an answer is missing (R7).
 ///
-/// The longest log of the last members has every committed record that one of them has. Another replica wins only if
-/// its log continues that one: it may end in a later epoch's uncommitted records and still lack committed ones.
+/// The longest log of the eligible replicas has every committed record that one of them has. Another replica wins only
+/// if its log continues that one: it may end in a later epoch's uncommitted records and still lack committed ones.
 /// `until` asks a replica for [`Log::position_until`](crate::Log::position_until) an epoch.
 pub fn longest_log(
     state: &State,
@@ -141,13 +141,13 @@ fn present(brokers: &Brokers, broker: BrokerId) -> Option<Life> {
     Some(Life { broker, epoch })
 }
 
-/// Returns the registration of a life or of a later one. An earlier one is outdated, and says nothing about the life.
+/// Returns the registration of this incarnation or a later one. An earlier one is stale and says nothing about it.
 fn registration_since(brokers: &Brokers, life: Life) -> Option<&Registration> {
     let found = brokers.get(&life.broker);
     found.filter(|found| found.epoch >= life.epoch)
 }
 
-/// Adds a life to an ordered set, in place of another life of its broker.
+/// Adds an incarnation to an ordered set, replacing any other of the same broker.
 fn insert(set: &mut Vec<Life>, life: Life) {
     set.retain(|other| other.broker != life.broker);
     let at = set.partition_point(|other| other.broker < life.broker);
@@ -194,7 +194,7 @@ fn choose_leader(state: &mut State, brokers: &Brokers) {
     }
 }
 
-/// Returns the present life of an eligible broker that has lost nothing since it left the in-sync set.
+/// Returns the current incarnation of an eligible broker that has lost nothing since it left the in-sync set.
 fn intact_candidate(state: &State, brokers: &Brokers) -> Option<Life> {
     let is_intact = |life: &&Life| {
         let found = registration_since(brokers, **life);

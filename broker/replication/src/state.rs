@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// A broker's `node_id`.
 pub type BrokerId = i32;
 
-/// One run of one broker's process.
+/// A broker incarnation: one run of one broker's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
     /// The broker.
@@ -14,7 +14,7 @@ pub struct Life {
     pub epoch: i64,
 }
 
-/// A live broker's statement about itself.
+/// The data that a live broker registers about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Registration {
     /// The present broker epoch.
@@ -54,7 +54,7 @@ impl State {
         self.isr.iter().copied().find(|life| life.broker == broker)
     }
 
-    /// Returns true if this life leads. A later life of the named broker does not (R2).
+    /// Returns true if this incarnation leads. A later incarnation of the named broker does not (R2).
     #[must_use]
     pub fn is_led_by(&self, life: Life) -> bool {
         self.leader == Some(life.broker) && self.isr.contains(&life)

@@ -1,4 +1,4 @@
-//! The tasks that run beside the connections: housekeeping on every broker, and the duties of a cluster's member.
+//! Background tasks: housekeeping and compaction on every broker, and `membership` in a cluster.
 
 use std::time::Duration;
 

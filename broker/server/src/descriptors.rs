@@ -8,7 +8,6 @@ const OTHERS: u64 = 128;
 /// The minimum useful number of connections.
 const FEWEST_CONNECTIONS: u64 = 4;
 
-/// The descriptor budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DescriptorBudget {
     /// Connections that may be open.

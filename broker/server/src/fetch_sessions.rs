@@ -10,8 +10,8 @@
 //! others.
 //!
 //! Each request of a follower confirms the last position of every partition in its session, so the session belongs to
-//! one life of that follower. A follower may have had to discard an answer, so it gets one for each partition that it
-//! names. Followers and consumers share the cache, and both send full requests while it has no room for them.
+//! one incarnation of that follower. A follower may have had to discard an answer, so it gets one for each partition
+//! that it names. Followers and consumers share the cache, and both send full requests while it has no room for them.
 //!
 //! Two requests of one session may be in flight on different connections; the epoch picks the winner. Each
 //! cached partition takes about 300 bytes, up to [`MAX_PARTITIONS`] in total, plus up to 249 bytes per name
@@ -52,10 +52,8 @@ pub(crate) enum TopicRef {
     Id(Uuid),
 }
 
-/// One requested partition.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestedPartition {
-    /// Its topic.
     pub(crate) topic: TopicRef,
     /// The name that a topic id stood for when it was last looked up.
     pub(crate) known_as: Option<TopicName>,
@@ -107,7 +105,6 @@ pub(crate) enum SessionContext {
         id: i32,
         /// The epoch that the next request has.
         next_epoch: i32,
-        /// The session.
         session: Arc<Mutex<FetchSession>>,
     },
 }

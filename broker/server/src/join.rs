@@ -1,7 +1,7 @@
-//! Enters a stopped broker's logs into ZooKeeper, when a single broker founds a cluster or when a member's ZooKeeper
+//! Registers a stopped broker's logs in ZooKeeper, when a single broker founds a cluster or when a member's ZooKeeper
 //! has lost its data.
 //!
-//! Each partition is entered without a leader, with this broker as a replica and as an eligible one. The controller
+//! Each partition is registered without a leader, with this broker as a replica and as an eligible one. The controller
 //! elects once the brokers run. Every step can be repeated, and the directory changes last.
 
 use std::{collections::BTreeMap, fs, sync::Arc};
@@ -38,15 +38,14 @@ const PRODUCER_ID_MARGIN: i64 = 1 << 32;
 pub struct Joined {
     /// The cluster's id, which is the data directory's.
     pub cluster_id: String,
-    /// The number of topics that were entered.
+    /// The number of topics that were registered.
     pub topics: usize,
-    /// The number of partitions that were entered.
+    /// The number of partitions that were registered.
     pub partitions: usize,
     /// True if the directory was a member's, so that the topics' settings could not be restored.
     pub rebuilt: bool,
 }
 
-/// The logs of one topic.
 #[derive(Debug)]
 struct TopicLogs {
     topic_id: Uuid,
@@ -70,9 +69,9 @@ fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
     .into())
 }
 
-/// Enters the logs of the stopped broker that `config` describes into its ZooKeeper. A single broker's directory founds
-/// a cluster with its cluster id. With `rebuild`, a member's directory is entered into an ensemble that has lost its
-/// data. Blocks on the disk.
+/// Registers the logs of the stopped broker that `config` describes in its ZooKeeper. A single broker's directory
+/// founds a cluster with its cluster id. With `rebuild`, a member's directory is registered in an ensemble that has
+/// lost its data. Blocks on the disk.
 ///
 /// # Errors
 /// The directory is in use, the chroot holds another cluster, a broker of the cluster is running, or
@@ -182,7 +181,8 @@ async fn of_single_broker(broker: &Broker) -> Result<DirectoryContent, Error> {
     })
 }
 
-/// Describes a member's logs. Their settings were in ZooKeeper, so the topics keep all records until they are set again.
+/// Describes a member's logs. Their settings were in ZooKeeper, so the topics keep all records until they are set
+/// again.
 fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
     let mut topics = BTreeMap::new();
     for log in logs {
@@ -247,7 +247,11 @@ async fn enter(
     let cannot = |reason: String| Err(ClusterError::CannotJoin { reason });
     session.found(Some(cluster_id)).await?;
     if session.has_had_brokers().await? {
-        return cannot("a broker has already run in this chroot; enter all directories into a new chroot first".to_owned());
+        return cannot(
+            "a broker has already run in this chroot; choose a new chroot, and run \
+             `logferry cluster join --rebuild` on every broker before you start any"
+                .to_owned(),
+        );
     }
     let view = Watches::set(session)
         .await?

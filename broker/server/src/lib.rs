@@ -8,10 +8,10 @@
 //! ```
 //!
 //! The modules form layers, and each imports only those below it. From the top:
-//! - [`Broker`] opens a data directory and serves it. `join` turns it into a cluster's.
+//! - [`Broker`] opens a data directory and serves it. `join` adds the directory to a cluster.
 //! - `wire`: listeners, connections, and the handlers with their supported versions.
 //! - `admin`: health, metrics and the audit page over HTTP.
-//! - `background`: housekeeping, and a member's standing tasks.
+//! - `background`: housekeeping, compaction, and a cluster member's tasks.
 //! - `shared`: all parts of the open broker, for the layers above.
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
 //! - `coordinator`: consumer groups, their offsets, and transactions.

@@ -11,7 +11,8 @@
 //! Within one process, a second mirror is refused instead ([`TopicClaims`]). An unrelated topic with the same name
 //! is never written. Standalone mirrors use the same interface through `remote`.
 //!
-//! A cluster takes only standalone mirrors: `cluster` begins, promotes and demotes its copies, and `leader` writes them.
+//! A cluster takes only standalone mirrors: `cluster` begins, promotes and demotes its copies, and `leader` writes
+//! them.
 
 use std::sync::Arc;
 
@@ -175,7 +176,7 @@ impl MirrorTarget {
     /// mirrors. Returns the partitions in order, once the change is durable.
     ///
     /// A repeated call by the same mirror applies only the differences, and returns equal handles for
-    /// unchanged partitions. It does not raise the epoch, which would fence the mirror's own followers.
+    /// unchanged partitions. It does not raise the epoch, which would fence the mirror's own fetchers.
     ///
     /// Cancel safe: a started change runs to completion.
     ///
@@ -540,8 +541,8 @@ impl FollowRequest<'_> {
     }
 }
 
-/// Checks that a remote mirror's epoch is still current for this copy. Raising the epoch for a stale mirror instead would
-/// make two processes fence each other forever.
+/// Checks that a remote mirror's epoch is still current for this copy. Raising the epoch for a stale mirror instead
+/// would make two processes fence each other forever.
 fn check_holds(what: &impl ToString, holds: Option<i32>, newest: i32) -> Result<(), MirrorError> {
     match holds {
         Some(holds) if holds < newest => Err(MirrorError::Fenced {
@@ -568,7 +569,7 @@ fn overrides(config: &BrokerConfig, settings: &[(String, String)]) -> (Overrides
     (overrides, left_out)
 }
 
-/// Returns the source's settings, together with a copy's own visibility, mirror controls and `more` of its own.
+/// Returns the source's settings, together with a copy's own visibility, mirror controls and the settings in `more`.
 fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) -> Overrides {
     for name in [VISIBILITY, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS]
         .iter()

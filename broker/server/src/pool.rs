@@ -40,7 +40,7 @@ impl BlockingPool {
     /// Runs `work` on a blocking thread once one is free.
     ///
     /// Dropping the future before `work` begins cancels it; afterwards `work` runs to its end unobserved and
-    /// keeps its place in the pool until then.
+    /// keeps its slot in the pool until then.
     pub(crate) async fn run<T, F>(&self, work: F) -> Result<T, JobFailed>
     where
         T: Send + 'static,
@@ -62,7 +62,7 @@ impl BlockingPool {
 /// A user at an address.
 type ClientKey = (String, IpAddr);
 
-/// A pool in which clients take turns. Each has at most as many jobs running or queued as the pool has places, so a
+/// A pool in which clients take turns. Each has at most as many jobs running or queued as the pool has slots, so a
 /// job waits for one round of each other client, however many connections that client has.
 #[derive(Debug)]
 pub(crate) struct FairPool {

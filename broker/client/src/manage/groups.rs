@@ -168,7 +168,8 @@ impl Client {
     }
 }
 
-/// Decodes the part that all versions of a classic consumer's assignment share. A client wrote it, so it may be anything.
+/// Decodes the part that all versions of a classic consumer's assignment share. A client wrote it, so it may be
+/// anything.
 fn assignment(mut bytes: &[u8]) -> Option<BTreeSet<(String, i32)>> {
     let _version = bytes.try_get_i16().ok()?;
     let mut partitions = BTreeSet::new();

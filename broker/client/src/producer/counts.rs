@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 pub(super) const MAX_OPEN_WINDOWS: usize = 4096;
 /// The counts that are kept through an outage. The audit notices the sequences of older ones.
 const MAX_UNSENT: usize = 100_000;
-/// The longest time between two looks at the clock, which may be set, and between two attempts.
+/// The longest time between two readings of the clock, which may be set, and between two attempts.
 const TICK: Duration = Duration::from_secs(1);
 
 /// The state of a producer's audit.

@@ -290,7 +290,7 @@ impl InFlightBatches {
         self.batches.drain(..).map(failed).collect()
     }
 
-    /// Resolves the first batches of the window, given their send outcomes in order.
+    /// Resolves the first batches in flight, given their send outcomes in order.
     pub(crate) fn settle(
         &mut self,
         outcomes: Vec<Result<AppendInfo, Error>>,

@@ -1,12 +1,12 @@
 //! The producer: records are batched per partition and acknowledged individually.
 //!
 //! ```text
-//!  send ─► partitioner ─► queue (per partition) ─► sender task ─► window ─► Produce ─► broker
+//!  send ─► partitioner ─► queue (per partition) ─► sender task ─► in_flight ─► Produce ─► broker
 //!    │ byte permit            linger, size            │ order, sequence numbers, retries
 //!    ▼                                                ▼
 //!  DeliveryHandle ◄───────────────────────────── confirmation, permit released
 //! ```
-//! An audited producer also numbers each record (`window_counts`), adds two headers (`audit_headers`) and publishes `counts`.
+//! An audited producer also numbers records (`window_counts`), adds two `audit_headers` and publishes `counts`.
 
 mod audit_headers;
 mod counts;

@@ -1,4 +1,4 @@
-//! The per-partition task that takes batches from the queue, sends them in order, and applies the window's
+//! The per-partition task that takes batches from the queue, sends them in order, and applies `in_flight`'s
 //! decisions.
 
 use std::sync::atomic::Ordering;

@@ -16,7 +16,6 @@ const REUSE: Duration = Duration::from_secs(5);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_BYTES: u64 = 1 << 20;
 
-/// The place that has the current token.
 #[derive(Debug)]
 pub(super) enum TokenSource {
     File(PathBuf),

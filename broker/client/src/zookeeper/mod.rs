@@ -29,7 +29,7 @@ pub enum ConnectError {
     Tls(#[from] TlsError),
 }
 
-/// The place of an ensemble and the terms of a session with it.
+/// The address of an ensemble and the settings of a session with it.
 #[derive(Debug, Clone)]
 pub struct Ensemble {
     /// The servers and an optional chroot: `zk1:2181,zk2:2181/logferry`.

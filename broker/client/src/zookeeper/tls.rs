@@ -172,7 +172,8 @@ fn host_and_port(server: &str) -> (&str, u16) {
     split_address(server).unwrap_or_else(|| (server.trim_matches(['[', ']']), 2181))
 }
 
-/// Returns an error if TLS fails with every server. If it fails with some, the others may still serve, so it only warns.
+/// Returns an error if TLS fails with every server. If it fails with some, the others may still serve, so it only
+/// warns.
 pub(super) async fn diagnose(
     servers: &str,
     tls: Option<&TlsConnector>,
@@ -249,7 +250,7 @@ async fn secure_status(server: &str, connector: &TlsConnector) -> io::Result<()>
 /// Succeeds if the peer answers `srvr` with text, as every server does, even without a quorum.
 async fn status(mut stream: impl AsyncRead + AsyncWrite + Unpin + Send) -> io::Result<()> {
     // In TLS 1.3 the refusal of a client certificate follows the handshake, and only the read reveals it.
-    // A secure port judges plaintext only once it has five bytes.
+    // A secure port rejects plaintext only once it has five bytes.
     drop(stream.write_all(b"srvr\n").await);
     drop(stream.flush().await);
     let is_text = stream.read_u8().await?.is_ascii_alphabetic();

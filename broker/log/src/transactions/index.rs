@@ -1,4 +1,5 @@
-//! The aborted transactions whose markers are in a segment: `<base offset, 20 digits>.txnindex`, in Apache Kafka's format.
+//! The aborted transactions whose markers are in a segment: `<base offset, 20 digits>.txnindex`, in Apache Kafka's
+//! format.
 //!
 //! ```text
 //! 34 bytes per entry: version (i16): 0, producer id (i64), first offset (i64), offset of the marker (i64),

@@ -1,9 +1,9 @@
 //! The rules that operators set through Kafka's API: ACLs, quotas and SCRAM users.
 //!
 //! ```text
-//!  a change ─► `document` ─► access.json, or one node in ZooKeeper ─► Rules ─► `acl`: may a client do this?
-//!                                                                       ├────► `quota`: how long must it pause?
-//!                                                                       └────► the users of `security`
+//!  a change ─► `document` ─► access.json, or one node in ZooKeeper ─► AccessRules ─► `acl`: may a client do this?
+//!                                                                             ├────► `quota`: how long must it pause?
+//!                                                                             └────► the users of `security`
 //! ```
 //! A change is durable before it applies. A member keeps a copy in `access.json`, from which `cluster join --rebuild`
 //! restores the node.

@@ -82,7 +82,7 @@ impl From<Quotas> for QuotaRows {
     }
 }
 
-/// The monotonic time at which each debt has passed, by a hash of its measure and its clients.
+/// The monotonic time at which each debt is paid off, by a hash of its quota kind and its clients.
 #[derive(Debug, Default)]
 pub(super) struct ThrottleDeadlines {
     until: Mutex<HashMap<u64, Duration>>,
@@ -122,7 +122,7 @@ impl ThrottleDeadlines {
 #[derive(Debug)]
 pub(crate) struct QuotaMeter<'a> {
     debts: &'a ThrottleDeadlines,
-    /// The measure, the rate, and the key of the debt.
+    /// The quota kind, the rate, and the key of the debt.
     limits: Vec<(QuotaKind, f64, u64)>,
 }
 

@@ -49,8 +49,8 @@ pub(super) struct GroupLag {
     pub(super) unknown_partitions: i64,
 }
 
-/// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to [`PEER_TIMEOUT`], so
-/// it must run on the pool.
+/// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to
+/// [`PEER_TIMEOUT`], so it must run on the pool.
 pub(super) fn of_groups(shared: &Shared) -> Vec<GroupLag> {
     let mut commits = Vec::new();
     for listed in shared.groups.list().unwrap_or_default() {

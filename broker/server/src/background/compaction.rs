@@ -32,7 +32,6 @@ const RETRY: Duration = Duration::from_secs(600);
 /// Interval between checks of `max.compaction.lag.ms`.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The result of one compaction.
 enum CompactionOutcome {
     Done,
     /// The log changed concurrently, or the broker is stopping.

@@ -2,9 +2,9 @@
 //!
 //! | task | interval |
 //! |---|---|
-//! | segments rolled by age, idle producers, transactional ids and committed offsets expired, checkpoints | every minute |
+//! | aged segments rolled; idle producers, transactional ids and group offsets expired; checkpoints | every minute |
 //! | transactions aborted after their timeout | every second |
-//! | logs surveyed for batches without a max timestamp | every minute, each part of a log once |
+//! | logs scanned for batches without a max timestamp | every minute, each part of a log once |
 //! | old segments deleted | `retention_check_interval` |
 //! | partitions compacted, see `compaction` | `compaction_interval` |
 //! | check that some partition is still online | every second |
@@ -29,7 +29,7 @@ use crate::{
     shared::Shared,
 };
 
-/// Time between two rounds of upkeep.
+/// Interval between rounds of segment rolls, expiry and checkpoints.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks for a failed disk.
 const DISK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! A registered broker's standing tasks.
+//! The background tasks of a broker that is registered in a cluster.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -65,7 +65,7 @@ async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Erro
             Arc::clone(member),
             std::mem::take(&mut deleted),
         );
-        // Roles must not wait for a place in the pool.
+        // Role changes must not wait for a slot in the pool.
         let hosted = shared.work.spawn_blocking(move || {
             this.replication.set_brokers(view.registrations());
             broker.access.follow(

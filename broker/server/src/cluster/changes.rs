@@ -1,4 +1,4 @@
-//! The changes of topics that clients ask for, on a single broker or in a cluster. Each is durable, and visible on
+//! Topic changes that clients request, on a single broker or in a cluster. Each is durable, and visible on
 //! this broker, when it returns.
 
 use std::{collections::HashSet, sync::Arc};
@@ -34,7 +34,7 @@ pub(crate) struct TopicSpec {
     pub(crate) name: TopicName,
     pub(crate) shape: ReplicaAssignment,
     pub(crate) overrides: Overrides,
-    /// Checks the wish without creating anything.
+    /// Validates the request without creating anything.
     pub(crate) validate_only: bool,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct ClusterMetadata {
     pub(crate) nodes: Vec<BrokerAddress>,
     /// -1 while there is none.
     pub(crate) controller: BrokerId,
-    /// Newer knowledge than this broker's own, while it has no session.
+    /// Newer partition metadata from another broker, used while this one has no session.
     pub(crate) peer_placements: Option<Arc<PeerPlacements>>,
 }
 

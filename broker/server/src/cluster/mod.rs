@@ -2,15 +2,15 @@
 //!
 //! ```text
 //!  alone:    changes ─► topics ─► file_store
-//!  cluster:  changes ─► zookeeper ─► member (session, view) ─► topics/hosting ─► roles of the partitions
+//!  cluster:  changes ─► zookeeper ─► member (session, view) ─► topics/reconciler ─► roles of the partitions
 //!                           ▲                   │
 //!                           └─── controller ◄───┘
 //! ```
 //! - `topics`, `topic_config`, `metadata`: the topics that handlers look up, their settings, their leaders.
 //! - `changes`: creating, growing, configuring and deleting topics, in either store.
 //! - `file_store`: a single broker's store. `zookeeper`: a cluster's store.
-//! - `member`: this broker's life in a cluster. `controller`: the one broker that elects leaders.
-//! - `replication`: the tasks that keep replicas in step. `node`: the state that they share with the layers above.
+//! - `member`: this broker's membership in a cluster. `controller`: the one broker that elects leaders.
+//! - `replication`: the tasks that keep replicas in sync. `node`: the state that they share with the layers above.
 
 pub(crate) mod changes;
 pub(crate) mod controller;

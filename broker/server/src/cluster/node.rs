@@ -29,7 +29,7 @@ use crate::{
 /// Producer ids taken from the metadata at a time; those not given out when the broker stops are lost.
 const PRODUCER_ID_BLOCK: u32 = 1000;
 
-/// This broker as a node: its logs, its membership and its rules.
+/// This broker as a node: its logs, its membership and its access rules.
 #[derive(Debug)]
 pub(crate) struct Node {
     /// The validated configuration.
@@ -50,14 +50,12 @@ pub(crate) struct Node {
     pub(crate) security: Security,
     /// ACLs, quotas, and the users that Kafka's API keeps.
     pub(crate) access: Access,
-    /// The metrics.
     pub(crate) metrics: Metrics,
     pub(crate) producer_ids: Mutex<std::ops::Range<i64>>,
     pub(crate) work: TaskTracker,
 }
 
 impl Node {
-    /// The time of an append.
     pub(crate) fn now(&self) -> AppendTime {
         AppendTime {
             wall_ms: self.clock.now_ms(),

@@ -1,4 +1,4 @@
-//! The tasks that keep replicas in step: fetches, the in-sync set, repairs and checkpoints.
+//! The tasks that keep replicas in sync: fetches, the in-sync set, repairs and checkpoints.
 
 pub(crate) mod checkpoint;
 pub(crate) mod fetcher;

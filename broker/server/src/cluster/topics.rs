@@ -1,8 +1,8 @@
 //! The broker's topics: lookups, and changes that are durable before they are visible.
 //!
-//! Lookups take a read lock for the length of a map access. In a cluster, `reconciler` derives the topics from ZooKeeper.
-//! A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any point leaves
-//! repairable at the next start:
+//! Lookups take a read lock for the length of a map access. In a cluster, `reconciler` derives the topics from
+//! ZooKeeper. A single broker's changes run one at a time on a blocking thread, each in an order that a crash at any
+//! point leaves repairable at the next start:
 //!
 //! - create, grow: directories, then metadata. Directories without metadata are empty and are removed.
 //! - delete: metadata, then directories. The metadata remembers what is still to be removed.
@@ -277,12 +277,10 @@ impl Topics {
         look(&self.index.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The topic of a name.
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Topic>> {
         self.read(|index| index.by_name.get(name).cloned())
     }
 
-    /// The topic of an id.
     pub(crate) fn by_id(&self, topic_id: Uuid) -> Option<Arc<Topic>> {
         self.read(|index| index.by_name.get(index.by_id.get(&topic_id)?).cloned())
     }

@@ -264,7 +264,7 @@ impl GroupCoordinator {
         self.change_with(cell, None, transition)
     }
 
-    /// Like [`Self::change`]. With a pass, the transition writes within that transaction.
+    /// Like [`Self::change`]. With a verification guard, the transition writes within that transaction.
     fn change_with<T>(
         &self,
         cell: &GroupCell,

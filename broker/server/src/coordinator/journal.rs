@@ -54,7 +54,7 @@ impl OffsetsTopic {
         }
     }
 
-    /// Returns a group's journal, which writes within a transaction if it has a pass.
+    /// Returns a group's journal, which writes within a transaction if it has a verification guard.
     pub(super) fn of_group<'a>(
         &'a self,
         group: ByteString,

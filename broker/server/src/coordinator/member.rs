@@ -35,7 +35,6 @@ pub(crate) fn own(text: &ByteString) -> ByteString {
 pub(crate) struct MemberProfile {
     /// The static instance id (KIP-345).
     pub(crate) instance_id: Option<ByteString>,
-    /// The client id.
     pub(crate) client_id: ByteString,
     /// The client's host.
     pub(crate) client_host: ByteString,
@@ -72,7 +71,6 @@ impl MemberProfile {
     }
 }
 
-/// A member of a group.
 #[derive(Debug)]
 pub(crate) struct GroupMember {
     /// The profile from the last join.

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! key:   version i16   0, 1: group, topic, partition          2: group
-//! value: version i16   0–3: offset, leader epoch (3),         0–3: protocol type, generation, protocol, leader, time (2),
-//!                           metadata, commit time, expiry (1)       members: id, instance id (3), client, host,
-//!                                                                   timeouts, metadata, assignment
+//! value: version i16   0–3: offset, leader epoch (3),         0–3: protocol type, generation, protocol, leader,
+//!                           metadata, commit time, expiry (1)       time (2), members: id, instance id (3), client,
+//!                                                                   host, timeouts, metadata, assignment
 //! ```
 //! `consumers/records` describes key versions 3 to 8. The broker writes key versions 1 and 2 with value version 3, and
 //! reads every version listed above. A null value is a tombstone. See `OffsetCommitKey`, `OffsetCommitValue`,
@@ -40,7 +40,6 @@ pub(crate) enum RecordError {
     NoKey,
 }
 
-/// A committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     /// Offset the group reads next.
@@ -66,7 +65,6 @@ pub(crate) struct StoredGroup {
     pub(crate) leader: Option<ByteString>,
     /// Creation time in milliseconds since 1970; −1 if unknown.
     pub(crate) since_ms: i64,
-    /// The members.
     pub(crate) members: Vec<StoredMember>,
 }
 

@@ -46,7 +46,6 @@ pub(crate) struct SyncParams {
     pub(crate) assignments: Vec<(ByteString, Bytes)>,
 }
 
-/// The outcome of a join.
 enum JoinOutcome {
     Answered(JoinGroupResponse),
     /// The response waits for the generation to complete.

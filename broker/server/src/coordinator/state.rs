@@ -63,7 +63,6 @@ pub(crate) struct GroupContext<'a> {
     pub(crate) topics: &'a dyn TopicCatalog,
 }
 
-/// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
     /// No members; perhaps offsets.

@@ -40,7 +40,7 @@ const READ_BYTES: usize = 1 << 20;
 pub(super) const MAX_DECOMPRESSED: usize = 128 << 20;
 /// The time that the replicas have to confirm a write. Kafka: `offsets.commit.timeout.ms`.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two looks at a partition that cannot be loaded yet.
+/// The interval between checks of a partition that cannot be loaded yet.
 const RETRY: Duration = Duration::from_millis(50);
 /// The same after a failure.
 pub(super) const RETRY_FAILED: Duration = Duration::from_secs(5);
@@ -69,9 +69,9 @@ pub(super) struct StateTopicSpec {
 /// The way in which records are appended.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct AppendOptions<'a> {
-    /// The pass of the transaction that the records belong to.
+    /// The verification guard of the transaction that the records belong to.
     pub(super) pass: Option<&'a VerificationGuard>,
-    /// True if a flush is owed whatever the topic's settings.
+    /// True if a flush is required whatever the topic's settings.
     pub(super) flushed: bool,
 }
 
@@ -92,7 +92,7 @@ pub(super) struct PendingAck {
     partition: Arc<Partition>,
     end_offset: i64,
     leader_epoch: i32,
-    /// False if only replication is owed.
+    /// False if only replication is required.
     flush: bool,
 }
 
@@ -161,7 +161,6 @@ impl PendingAck {
     }
 }
 
-/// One state topic.
 #[derive(Debug)]
 pub(super) struct StateTopic {
     definition: StateTopicSpec,

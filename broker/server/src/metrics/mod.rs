@@ -347,7 +347,6 @@ const SECONDS: [f64; 14] = [
     0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0,
 ];
 
-/// The metrics of one API.
 #[derive(Debug)]
 pub(crate) struct ApiMetrics {
     /// Requests completed.
@@ -391,28 +390,22 @@ pub(crate) struct Metrics {
     pub(crate) flush_seconds: Histogram,
     /// Bytes that mirrors appended.
     pub(crate) mirror_bytes: IntCounter,
-    /// The sampled metrics.
     pub(crate) state: SampledMetrics,
 }
 
 /// Metrics that are sampled on each scrape.
 #[derive(Debug)]
 pub(crate) struct SampledMetrics {
-    /// Bytes of logs.
     pub(crate) log_bytes: IntGauge,
-    /// Segments.
     pub(crate) log_segments: IntGauge,
     /// Bytes not flushed.
     pub(crate) unflushed_bytes: IntGauge,
-    /// Bytes free.
     pub(crate) free_bytes: IntGauge,
-    /// Topics.
     pub(crate) topics: IntGauge,
     /// Partitions online.
     pub(crate) online: IntGauge,
     /// Partitions offline.
     pub(crate) offline: IntGauge,
-    /// Groups.
     pub(crate) groups: IntGauge,
     /// Members of groups.
     pub(crate) members: IntGauge,

@@ -25,7 +25,7 @@ use crate::{
     error::change::ChangeError,
 };
 
-/// The settings of replication, which are the cluster's own.
+/// The replication settings, which are not copied from the source.
 const OWN_SETTINGS: [&str; 2] = [MIN_ISR, "unclean.leader.election.enable"];
 
 /// A standalone mirror's request to begin or continue a copy.

@@ -23,7 +23,7 @@ use crate::{
     replica::partition::{PartitionError, SourceEpochs},
 };
 
-/// Gives this broker a moment to learn of a copy, or of a mirror epoch, that the mirror has from another broker.
+/// Waits briefly for this broker's view to show a copy or mirror epoch that the mirror got from another broker.
 pub(super) async fn await_news(
     member: &Member,
     topic_id: Uuid,
@@ -50,7 +50,7 @@ pub(super) struct LeaderRequest<'a> {
     pub(super) member: &'a Member,
     pub(super) to: &'a MirroredPartition,
     pub(super) leader_epoch: i32,
-    /// The end of the request's patience with ZooKeeper and the followers.
+    /// The deadline for ZooKeeper and the followers.
     pub(super) deadline: Instant,
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn demote(
     Ok(())
 }
 
-/// Makes `mirror` name a source, unless it names another.
+/// Sets the source in `mirror`, unless it already has a different one.
 pub(super) fn set_source(
     mirror: &mut Option<MirrorOf>,
     name: &TopicName,
@@ -126,7 +126,7 @@ fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
     mirrors.topics.change_mirror(name, end, release)
 }
 
-/// Returns the empty file that exists from before a promotion is stored until the logs are released.
+/// Returns the marker file that exists from before a promotion is stored until the logs are released.
 fn note_of(topics: &Topics, topic: &Topic) -> PathBuf {
     topics
         .dir()
@@ -150,7 +150,7 @@ pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
         wall_ms: clock.now_ms(),
         monotonic: clock.monotonic(),
     };
-    // Earlier builds left no note, but their open transactions can only be a source's.
+    // Earlier builds left no marker file, but their open transactions can only be a source's.
     let had_producers = topics.get(TRANSACTION_STATE).is_some();
     for topic in topics.all().iter().filter(|topic| topic.mirror.is_none()) {
         let is_noted = matches!(note_of(topics, topic).try_exists(), Ok(true));

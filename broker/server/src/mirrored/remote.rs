@@ -78,7 +78,7 @@ impl MirrorTarget {
     }
 
     /// Like [`MirrorTarget::follow`], but the mirror passes its current epoch, or -1. If that epoch is the
-    /// newest and the broker has not restarted, no mirror is fenced. The applicant becomes the copy's owner.
+    /// newest and the broker has not restarted, no mirror is fenced. The caller becomes the copy's owner.
     ///
     /// # Errors
     /// Same as `follow`; also [`MirrorError::Fenced`] if a later mirror has begun, and

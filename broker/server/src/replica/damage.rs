@@ -12,7 +12,7 @@ pub(crate) fn first_corrupt_offsets(opened: &Opened) -> HashMap<TopicPartition, 
 }
 
 fn first_corrupt_offset(log: &PartitionLog, report: &RecoveryReport) -> Option<i64> {
-    // The topic's settings are not known yet, but compaction leaves holes only where it has been.
+    // The topic's settings are not known yet, but compaction leaves holes only in the cleaned part.
     let uncleaned = report
         .holes
         .iter()

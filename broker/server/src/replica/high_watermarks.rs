@@ -1,7 +1,7 @@
 //! `high-watermarks.json`: a checkpoint from which a restarted replica knows what was committed (R13).
 //!
-//! An entry names the topic id and the leader epoch of the last committed record. It therefore applies to no other log
-//! that has taken the place of its own, and the file may be old or lost.
+//! An entry names the topic id and the leader epoch of the last committed record. It therefore never applies to a log
+//! that has replaced the original, so a stale or lost file is harmless.
 
 use std::{collections::BTreeMap, path::Path, sync::Mutex};
 

@@ -22,7 +22,6 @@ impl Reloader {
     }
 }
 
-/// The trigger of a reload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReloadTrigger {
     /// The periodic check, which skips unchanged files.

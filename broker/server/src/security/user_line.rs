@@ -5,7 +5,6 @@ use broker_protocol::sasl::{
     scram::{Credential, MAX_ITERATIONS, MIN_ITERATIONS},
 };
 
-/// Bytes of a salt.
 const SALT_BYTES: usize = 16;
 
 /// The reason that no line can be generated. Never includes the password.

@@ -14,7 +14,6 @@ pub(super) struct Validity {
     pub(super) to_s: i64,
 }
 
-/// The status of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CertificateStatus {
     /// Valid.
@@ -23,7 +22,6 @@ pub(super) enum CertificateStatus {
     NotYet,
     /// Expires in less than 14 days.
     Soon,
-    /// Expired.
     Expired,
 }
 

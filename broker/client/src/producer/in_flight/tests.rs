@@ -48,7 +48,7 @@ fn new_window() -> InFlightBatches {
     InFlightBatches::new(TopicName::new("t").unwrap(), 0, PATIENCE)
 }
 
-/// A window of an identity that the broker knows, with batches of these record counts.
+/// In-flight batches with these record counts, under a producer id that the broker knows.
 fn window(counts: &[usize]) -> InFlightBatches {
     let mut window = new_window();
     window.renew(FIRST);

@@ -10,7 +10,7 @@ use crate::zookeeper::Ensemble;
 /// The upper limit of each time in the settings, which keeps sums of times from overflowing.
 const MAX_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// A place in a partition's log.
+/// A position in a partition's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Position {
     /// The oldest record.
@@ -34,10 +34,10 @@ pub struct ConsumerConfig {
     pub topic: TopicName,
     /// The part of the consumer's id that tells operators where it runs. Default: `logferry`.
     pub host: String,
-    /// The place where a new group begins. Partitions that are added later begin at their oldest record. Default:
+    /// The position where a new group begins. Partitions that are added later begin at their oldest record. Default:
     /// [`Position::Earliest`].
     pub start: Position,
-    /// The place where reading ends, looked up at each rebalance. Default: none.
+    /// The position where reading ends, looked up at each rebalance. Default: none.
     pub end: Option<Position>,
     /// Replaces a stored offset outside the log by the oldest one, with a warning instead of an error.
     pub accept_gap: bool,

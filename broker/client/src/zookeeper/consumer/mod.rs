@@ -117,7 +117,7 @@ impl Consumer {
     }
 
     /// Waits for a batch, and meanwhile commits, rebalances and replaces an expired session. Returns `None` once this
-    /// consumer's share is delivered up to [`ConsumerConfig::end`].
+    /// consumer's assignment is delivered up to [`ConsumerConfig::end`].
     ///
     /// A batch is returned only within a third of the session timeout after ZooKeeper's quorum has confirmed the
     /// session. Other members wait for a consumer that does not call this.
@@ -148,7 +148,7 @@ impl Consumer {
                 biased;
                 () = fired(&mut self.watch) => self.refresh_at = Instant::now(),
                 received = self.share.receive() => match received {
-                    // The share is halted, and the rebalance reports or accepts the gap.
+                    // The assignment is halted, and the rebalance reports or accepts the gap.
                     Ok(()) | Err(crate::Error::OffsetOutOfRange { .. }) => {}
                     Err(error) => return Err(error.into()),
                 },
@@ -223,7 +223,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Runs Algorithm 1, unless the consumer already reads the share that it would get.
+    /// Runs Algorithm 1, unless the consumer already reads the assignment that it would get.
     async fn rebalance(&mut self) -> Result<()> {
         let topic = describe(&self.client, &self.config).await?;
         let partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();

@@ -176,7 +176,7 @@ impl GroupRegistry {
 
     /// Becomes the owner of sorted partitions. After a failure, [`Self::release`] frees those that it got.
     pub(super) async fn claim(&mut self, partitions: &[i32]) -> Result<()> {
-        // A look before the writes keeps a consumer that waits from loading the ensemble.
+        // Checking before writing keeps a waiting consumer from loading the ensemble.
         let listed = self.session.list_children(&self.owners);
         let owned = self.ask(&self.owners, listed.map(found)).await?;
         if owned.is_none() {

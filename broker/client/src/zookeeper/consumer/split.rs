@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::nodes::stream_name;
 
-/// Returns the share of `consumer`, which has one stream. `members` holds each consumer's number of streams.
+/// Returns the assignment of `consumer`, which has one stream. `members` holds each consumer's number of streams.
 ///
 /// The sorted partitions are cut into one range for each stream, in the order of the streams' names. As in Apache
 /// Kafka, the first streams get one partition more; the paper leaves the remainder unassigned.

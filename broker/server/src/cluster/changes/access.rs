@@ -51,7 +51,7 @@ async fn change_in_cluster<T: Send>(
         let (document, version) = view.access.clone().unzip();
         let document = document.unwrap_or_default();
         let (result, edited) = document.edited(&edit)?;
-        // Storing an unchanged document shows that the view was not behind.
+        // An unchanged document is stored too: the compare-and-set proves that the view was not stale.
         if attempts
             .stored(session.store_access(edited.as_ref().unwrap_or(&document), version))
             .await?

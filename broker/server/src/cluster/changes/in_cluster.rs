@@ -1,4 +1,4 @@
-//! The changes of topics in a cluster: a compare-and-set in ZooKeeper, then a wait until this broker shows it.
+//! Topic changes in a cluster: a compare-and-set in ZooKeeper, then a wait until this broker has applied it.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
-/// The most partitions of a topic that are worth placing; [`NewTopic::fits`] has the exact limit.
+/// A rough partition limit, checked before replicas are assigned; [`NewTopic::fits`] has the exact one.
 const MAX_PARTITIONS: usize = 100_000;
 
 /// Creates a topic. With three or more replicas, `min.insync.replicas` is 2 unless the client sets it.

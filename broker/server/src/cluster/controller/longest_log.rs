@@ -1,4 +1,4 @@
-//! The election by the longest log: after all last members have lost data, or when an operator allows it (R7).
+//! Elects the longest log when all eligible replicas have lost data, or an operator allows an unclean election (R7).
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -30,9 +30,8 @@ use crate::{
     rate_limited::warn_rate_limited,
 };
 
-/// The time between two looks for such partitions.
+/// The interval between checks for partitions that need such an election.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// The time that a replica has for its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A partition without a leader.
@@ -115,7 +114,7 @@ pub(super) async fn elect(
         .iter()
         .filter_map(|partition| Some((partition, partition.logs(view, &ends)?)));
     let complete: Vec<_> = complete.collect();
-    // A comparison without further answers reveals the questions that it needs answered.
+    // A dry run of the comparison collects the further log ends that it needs.
     questions.clear();
     for (partition, logs) in &complete {
         longest_log(&partition.stored.state, logs, |life, epoch| {
@@ -168,7 +167,7 @@ impl Leaderless {
             let is_eligible = state.eligible.iter().any(|life| life.broker == broker);
             match *answers.get(&(self.id.clone(), broker))? {
                 Some(position) => logs.push((Life { broker, epoch }, position)),
-                // A last member's log that cannot be opened now may still be the longest.
+                // An eligible replica's log that cannot be opened now may still be the longest.
                 None if is_eligible && !self.is_unclean => return None,
                 None => {}
             }

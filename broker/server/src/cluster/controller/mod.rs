@@ -30,7 +30,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The version of a state that does not exist yet.
 const ABSENT: i32 = -1;
 
-/// Stands for controller and acts as one, until the future is dropped.
+/// Competes in the controller election, and acts as the controller if elected, until the future is dropped.
 pub(crate) async fn run(member: &Member, dialer: &Dialer) {
     // Asking replicas for their logs takes time, which must not delay ordinary elections.
     tokio::join!(rounds(member), longest_log::run(member, dialer));
@@ -115,7 +115,7 @@ impl Controller {
         }
     }
 
-    /// Returns the states that differ from what the registrations call for.
+    /// Returns the partition states that must change to match the brokers' registrations.
     fn plan(
         &mut self,
         view: &ClusterView,

@@ -47,7 +47,7 @@ fn find<'a>(
     })
 }
 
-/// Starts a move of a partition to `target`, or back to its origin for `None` (R11).
+/// Starts reassigning a partition to `target`; `None` reverts to the original replicas (R11).
 pub(crate) async fn reassign(
     member: &Member,
     id: &TopicPartition,
@@ -100,7 +100,7 @@ pub(crate) async fn reassign(
     }
 }
 
-/// Waits for the preferred replica to lead. The controller elects it unasked as soon as it can.
+/// Waits for the preferred replica to lead. The controller elects it automatically as soon as it can.
 pub(crate) async fn elect_preferred(
     member: &Member,
     id: &TopicPartition,

@@ -1,4 +1,4 @@
-//! The attempts of a client's request to change the cluster by compare-and-set.
+//! Retries the compare-and-set by which a client's request changes the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -85,7 +85,7 @@ impl<'a> CasRetries<'a> {
         }
     }
 
-    /// Waits until this broker shows a stored change, so that the client's next request sees it. Returns false if the
+    /// Waits until this broker applies a stored change, so that the client's next request sees it. Returns false if the
     /// time is up first.
     pub(crate) async fn shown(&self, holds: impl FnMut(&ClusterView) -> bool) -> bool {
         timeout_at(self.deadline, self.member.shows(holds))

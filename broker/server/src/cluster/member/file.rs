@@ -1,4 +1,4 @@
-//! `cluster.json`: a data directory's record of its life in a cluster, and the judgement whether it has lost data (R7).
+//! `cluster.json`: a data directory's record of its cluster membership, and the check for lost data (R7).
 
 use std::{
     fs, io,
@@ -31,15 +31,15 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 pub(crate) struct MemberRecord {
     /// Names the directory in this broker's registration.
     directory: Uuid,
-    /// The machine's boot at the last start.
+    /// The boot id at the last start.
     boot_id: Option<String>,
-    /// The change time of `meta.properties` at the last start. A copy of the directory has another.
+    /// The change time of `meta.properties` at the last start. Copying the directory changes it, revealing the copy.
     stamp: Option<String>,
-    /// The broker epoch of the last life.
+    /// The broker epoch of the last incarnation.
     pub(crate) epoch: Option<i64>,
     /// The broker epoch since which nothing was lost; `None` for the next one.
     pub(crate) intact_since: Option<i64>,
-    /// The number of logs, or fewer. A start with fewer logs has lost one.
+    /// A lower bound on the number of logs. A start that finds fewer has lost one.
     pub(crate) logs: usize,
 }
 
@@ -53,7 +53,7 @@ impl MemberRecord {
         )
     }
 
-    /// Notes the present boot and directory.
+    /// Records the current boot id and the change time of `meta.properties`.
     pub(crate) fn stamp(&mut self, data_dir: &Path) {
         self.boot_id = fs::read_to_string(BOOT_ID)
             .ok()
@@ -114,7 +114,7 @@ impl MemberFile {
         }
     }
 
-    /// Returns the file of a directory without a past. The first change writes it.
+    /// Returns the file of a directory that is new to the cluster. The first change writes it.
     pub(crate) fn new(data_dir: &Path) -> Self {
         let record = MemberRecord {
             directory: Uuid::new_v4(),
@@ -130,7 +130,7 @@ impl MemberFile {
         }
     }
 
-    /// Judges the logs at a start. One write stores the judgement and the new boot, so a crash cannot separate them.
+    /// Checks for lost data at startup. One write stores the result and the boot id, so a crash cannot separate them.
     pub(crate) fn begin(&self, opened: &Opened) -> Result<(), Error> {
         self.change(&opened.dir, |record| {
             let last = record.clone();

@@ -1,7 +1,7 @@
 //! Keeps a broker without a session from serving the partitions that others have taken over (R12).
 //!
-//! Two signs show that: another broker knows a newer leader epoch, or no follower fetches any more. An outage of ZooKeeper
-//! itself causes neither.
+//! A takeover has two signs: another broker knows a newer leader epoch, or no follower fetches any more. An outage of
+//! ZooKeeper itself causes neither.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,10 +1,10 @@
-//! This broker's life in a cluster.
+//! This broker's membership in a cluster.
 //!
 //! ```text
 //!  session: connect, register, watch ─► view ─┬─► controller
-//!                                             └─► duties: logs and roles ─► applied ─► fetchers, groups, requests
+//!                                             └─► background: logs and roles ─► applied ─► fetchers, groups, requests
 //! ```
-//! Without ZooKeeper the view stands still, and the broker goes on under the states that it knows, unless `isolation`
+//! Without ZooKeeper the view is frozen, and the broker keeps serving under the last known states, unless `isolation`
 //! finds them outdated (R12).
 
 use std::{
@@ -45,7 +45,7 @@ pub(crate) mod session;
 pub(crate) struct Member {
     id: BrokerId,
     settings: ClusterConfig,
-    /// The name of the listener at which brokers reach each other.
+    /// The name of the inter-broker listener.
     listener: String,
     pub(crate) file: MemberFile,
     pub(crate) replication: Arc<Replication>,
@@ -68,10 +68,10 @@ pub(crate) struct Member {
 }
 
 impl Member {
-    /// Returns the membership that the configuration asks for, if any, and judges the logs. Blocks on the disk.
+    /// Returns the configured membership, if any, and checks the logs for lost data. Blocks on the disk.
     ///
     /// # Errors
-    /// The directory is a single broker's but the configuration a member's, or the reverse; or the disk fails.
+    /// The directory belongs to a single broker but a cluster is configured, or the reverse; or the disk fails.
     pub(crate) fn open(
         config: &BrokerConfig,
         opened: &Opened,
@@ -149,7 +149,7 @@ impl Member {
         );
     }
 
-    /// Returns the session, unless the broker is between two.
+    /// Returns the session, or `None` until a new one has registered this broker.
     pub(crate) fn session(&self) -> Option<Arc<ZkSession>> {
         self.session
             .lock()
@@ -168,7 +168,7 @@ impl Member {
         lease.is_some_and(|end| Instant::now() < end)
     }
 
-    /// Changes the faults in this broker's registration, soon.
+    /// Changes the faults in this broker's registration. ZooKeeper is updated asynchronously.
     pub(crate) fn announce(&self, edit: impl FnOnce(&mut BrokerFaults)) {
         self.faults.send_if_modified(|faults| {
             let before = faults.clone();
@@ -189,7 +189,7 @@ impl Member {
             crate::rate_limited::warn_rate_limited!(
                 broker,
                 listener = self.listener,
-                "another broker lacks the listener between brokers; give it the same name on all"
+                "a broker has no inter-broker listener of this name; use the same `cluster.listener` on every broker"
             );
         }
         address.map(str::to_owned)

@@ -1,7 +1,7 @@
 //! Requests to other brokers that a client's request waits for.
 //!
 //! A broker answers the requests of a connection in order, so each call has a connection to itself. Each API has its
-//! own connections: adding a partition waits for markers, and must not take all of theirs.
+//! own connections: adding a partition waits for markers, and must not use up the connections that markers need.
 
 use std::{
     collections::HashMap,
@@ -21,7 +21,7 @@ use tokio::{sync::Semaphore, time::timeout};
 use super::Member;
 use crate::rate_limited::warn_rate_limited;
 
-/// The most connections to one broker for one API.
+/// The maximum number of connections to one broker for one API.
 const CONNECTIONS: usize = 8;
 
 /// The connections to other brokers, by address and API key.

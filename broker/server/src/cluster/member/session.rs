@@ -71,7 +71,7 @@ pub(crate) async fn run<F: Future<Output = Error>>(
     outcome
 }
 
-/// Opens one session after another, and returns only an error that no retry mends.
+/// Opens one session after another, and returns only on an error that is not retriable.
 async fn keep(
     node: &Arc<Node>,
     member: &Arc<Member>,
@@ -228,7 +228,7 @@ impl SessionKeeper<'_> {
         // The roles from before this session may belong to others by now.
         member.shows(|view| view.number >= first_view).await;
         let (mut announced, mut faults) = (false, member.faults.subscribe());
-        // They may have changed since the registration.
+        // The faults may have changed since the registration.
         let registered = member
             .view()
             .brokers

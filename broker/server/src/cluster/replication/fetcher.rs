@@ -1,7 +1,7 @@
 //! The follower's side of replication: a few connections to each leader fetch all partitions that it leads.
 //!
 //! ```text
-//!  roles ─► lanes ─► Fetch ─► append, cut or start again ─► next Fetch confirms the records
+//!  roles ─► lanes ─► Fetch ─► append, truncate or restart ─► next Fetch confirms the records
 //! ```
 //! `broker-follow` builds the requests. They belong to a fetch session, so they name only the partitions that changed.
 
@@ -39,12 +39,12 @@ const MAX_BYTES: i32 = 8 << 20;
 pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// The first and the longest pause of a partition after an error.
+/// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time that a fetch gets to finish once the partitions have changed, and the pause after a failed connection.
 const GRACE: Duration = Duration::from_millis(50);
 
-/// One connection's share of the partitions.
+/// Identifies a fetcher, which has one connection to a leader.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct FetcherKey {
     leader: BrokerId,
@@ -60,7 +60,7 @@ struct FetcherKey {
 struct FollowedPartition {
     key: Key,
     partition: Arc<Partition>,
-    /// The terms of the next or the current fetch.
+    /// The leader epoch and log end of the next or the current fetch.
     from: FetchPosition,
     /// True if only flushed records may be confirmed.
     flushes: bool,
@@ -99,7 +99,7 @@ impl Sink for FollowedPartition {
     }
 }
 
-/// Keeps one task for each route, until the future is dropped.
+/// Keeps one task for each [`FetcherKey`], until the future is dropped.
 pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>, me: Life) {
     let mut applied = member.applied();
     let mut lanes: BTreeMap<FetcherKey, watch::Sender<Arc<[FollowedPartition]>>> = BTreeMap::new();
@@ -181,19 +181,19 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
     lanes
 }
 
-/// The task of one route.
+/// The task that fetches the partitions of one [`FetcherKey`].
 struct ReplicaFetcher {
     node: Arc<Node>,
     route: FetcherKey,
     me: Life,
     /// The time limit of a fetch.
     patience: Duration,
-    /// The bytes per second of a throttled route.
+    /// The bytes per second of a throttled fetcher.
     catch_up_rate: u64,
 }
 
 impl ReplicaFetcher {
-    /// Fetches until the route is dropped.
+    /// Fetches until this fetcher is removed.
     async fn run(
         self,
         dialer: Arc<Dialer>,

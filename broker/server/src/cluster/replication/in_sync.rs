@@ -1,4 +1,4 @@
-//! The leader's periodic duties: the high watermark (R3) and the in-sync set (R4, R5).
+//! The leader's periodic tasks: the high watermark (R3) and the in-sync set (R4, R5).
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use crate::cluster::{
     zookeeper::{PIPELINE, StoredState},
 };
 
-/// The time between two looks at the followers.
+/// The interval between checks of the followers' progress.
 const INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs both duties until the future is dropped. A write that waits for ZooKeeper does not delay the other.
+/// Runs both tasks until the future is dropped. A write that waits for ZooKeeper does not delay the other.
 pub(crate) async fn run(node: &Node, member: &Member) {
     tokio::join!(commit(node), store_proposals(node, member));
 }
 
-/// Moves the high watermarks that a follower outside the in-sync set has stopped holding back, which no event reports.
+/// Advances the high watermarks that an out-of-sync follower no longer holds back. No event signals that.
 async fn commit(node: &Node) {
     loop {
         sleep(INTERVAL).await;

@@ -1,6 +1,6 @@
 //! Repairs the damaged batches of a leader's log from other replicas (R14).
 //!
-//! A follower refuses a damaged batch and so stands still. The leader then checks what it has been sending.
+//! A follower refuses a damaged batch and so stalls. The leader then checks what it has been sending.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -28,12 +28,12 @@ use crate::{
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most partitions that a registration names as damaged.
+/// The maximum number of partitions that a registration names as damaged.
 const MAX_ANNOUNCED: usize = 100;
 
 /// Watches the followers until the future is dropped, and announces the damage that it cannot repair.
 pub(crate) async fn run(node: &Node, member: &Member) {
-    // The offsets at which followers stood in the last round, and whether the log is known to be intact there.
+    // The lagging followers' log ends in the last round, and whether the log is known to be intact there.
     let mut stood = HashMap::new();
     loop {
         sleep(INTERVAL).await;

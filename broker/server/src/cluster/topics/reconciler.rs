@@ -2,7 +2,7 @@
 //!
 //! A log is deleted only on evidence: its topic id is marked as deleted, or this process has seen a state that listed
 //! it followed by one that does not. Absence from the view is no evidence, because ZooKeeper may have lost data.
-//! Only an empty directory without a topic id goes without any.
+//! An empty directory without a topic id is the only one that is deleted without such evidence.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -34,7 +34,7 @@ use crate::{
     },
 };
 
-/// The most logs that one pass creates, so that changes of role do not wait for a large topic.
+/// The maximum number of logs that one pass creates, so that changes of role do not wait for a large topic.
 const CREATE_BATCH_SIZE: usize = 256;
 
 /// The directories that no topic in the index owns.
@@ -55,7 +55,6 @@ pub(super) struct UnassignedLogs {
     reported: HashSet<TopicPartition>,
 }
 
-/// The outcome of a pass.
 #[derive(Debug, Default)]
 pub(crate) struct ReconcileOutcome {
     /// The topics that have left the index.
@@ -294,7 +293,7 @@ impl Reconciler<'_> {
         )))
     }
 
-    /// Deletes the loose logs that the cluster has given up, and collects the topic ids that the view lacks.
+    /// Deletes the unassigned logs that the cluster has given up, and collects the topic ids that the view lacks.
     fn delete(
         &mut self,
         view: &ClusterView,

@@ -18,7 +18,6 @@ use crate::{
 /// A topic; replaced as a whole when it changes.
 #[derive(Debug, Clone)]
 pub(crate) struct Topic {
-    /// Its name.
     pub(crate) name: TopicName,
     /// The id of its logs and nodes. Clients see [`Self::public_id`].
     pub(crate) topic_id: Uuid,
@@ -40,7 +39,8 @@ pub(crate) struct Topic {
 }
 
 impl Topic {
-    /// Returns the id that clients see. It differs from [`Self::topic_id`] only for a copy that was recreated in a cluster.
+    /// Returns the id that clients see. It differs from [`Self::topic_id`] only for a copy that was recreated in a
+    /// cluster.
     pub(crate) fn public_id(&self) -> Uuid {
         let public_id = self.view.as_ref().and_then(|view| view.origin.public_id);
         public_id.unwrap_or(self.topic_id)

@@ -102,7 +102,7 @@ pub(crate) struct BrokerNode {
 /// The additional fields of a registration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RegistrationExtras {
-    /// The broker epoch; `None` in a life's first registration, whose `czxid` it is.
+    /// The broker epoch; `None` in an incarnation's first registration, whose `czxid` it is.
     pub(crate) epoch: Option<i64>,
     /// The broker epoch since which nothing was lost; `None` for the present one.
     pub(crate) intact_since: Option<i64>,
@@ -113,7 +113,7 @@ pub(crate) struct RegistrationExtras {
     pub(crate) faults: BrokerFaults,
 }
 
-/// The troubles of a running broker that need an operator.
+/// The faults of a running broker that need an operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct BrokerFaults {
@@ -142,7 +142,7 @@ impl BrokerFaults {
     }
 }
 
-/// A listener as other brokers hand it out.
+/// A listener as other brokers advertise it.
 #[derive(Debug, Clone)]
 pub(crate) struct Endpoint {
     pub(crate) name: String,
@@ -280,7 +280,7 @@ pub(super) struct StateNode {
     logferry: StateExtras,
 }
 
-/// The additional fields of a state. A life is a pair of broker and broker epoch.
+/// The additional fields of a state. An incarnation is a pair of broker and broker epoch.
 #[derive(Debug, Serialize, Deserialize)]
 struct StateExtras {
     #[serde(with = "base64_id")]

@@ -38,7 +38,7 @@ impl ZkSession {
                 return Ok(());
             }
         }
-        // The right to delete a node is its parent's. The root of the ensemble is not the cluster's to change.
+        // The parent's ACL governs a node's deletion. The ensemble's root is not the cluster's, so it is left alone.
         if self.zk.path() != "/" {
             self.protect("/").await?;
         }

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{error::cluster::ClusterError, rate_limited::warn_rate_limited};
 
-/// The time between two looks at a registration that may be a dead broker's.
+/// The interval between checks of a registration that may belong to a dead broker.
 const RETRY: Duration = Duration::from_millis(100);
 
 impl ZkSession {
@@ -118,7 +118,7 @@ impl ZkSession {
         Ok(read.map(|(epoch, _)| epoch))
     }
 
-    /// Records a broker's epoch, by which a directory from an earlier life is recognised.
+    /// Records a broker's epoch, by which a directory from an earlier incarnation is recognised.
     pub(crate) async fn store_broker_epoch(
         &self,
         id: BrokerId,

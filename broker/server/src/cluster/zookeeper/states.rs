@@ -11,12 +11,11 @@ use super::{
     nodes::{self, ControllerNode, StateNode, TopicNode, encode},
 };
 
-/// A controller's term. Each of its writes checks it, so a deposed controller can write nothing.
+/// Each write of a controller checks this epoch, which fences a deposed controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ControllerEpoch(i32);
 
 impl ControllerEpoch {
-    /// Returns the controller epoch.
     pub(crate) fn epoch(self) -> i32 {
         self.0
     }
@@ -27,7 +26,7 @@ impl ControllerEpoch {
 }
 
 impl ZkSession {
-    /// Returns the term if the view shows this session as the controller.
+    /// Returns the controller epoch if the view shows this session as the controller.
     pub(crate) fn term(&self, view: &ClusterView) -> Option<ControllerEpoch> {
         let (node, session) = view.controller?;
         (session == self.id()).then_some(ControllerEpoch(node.logferry))
@@ -61,7 +60,7 @@ impl ZkSession {
         .await
     }
 
-    /// Replaces the state whose version `new` names. A controller passes its term, and a leader none.
+    /// Replaces the state whose version `new` names. A controller passes its epoch; a leader passes `None`.
     pub(crate) async fn store(
         &self,
         id: &TopicPartition,

@@ -38,7 +38,6 @@ pub(crate) struct ClusterView {
     pub(crate) access: Option<(Arc<AccessDocument>, i32)>,
 }
 
-/// A live broker.
 #[derive(Debug, Clone)]
 pub(crate) struct LiveBroker {
     pub(crate) node: BrokerNode,
@@ -264,7 +263,7 @@ impl ZkSession {
         }
     }
 
-    /// Reads the rules. A broker that has never understood them must not serve, because it could allow too much.
+    /// Reads the access rules. A broker that has never parsed them must not serve, because it could allow too much.
     async fn read_access(&self, view: &mut ClusterView) -> Result<(), ClusterError> {
         let read = match view.number {
             1 => self

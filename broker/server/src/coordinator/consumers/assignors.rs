@@ -161,7 +161,7 @@ fn deal_rest(
     }
 }
 
-/// Moves partitions from the fullest hands to those with at least two fewer. Returns true if it moved any.
+/// Moves partitions from the largest assignments to those with at least two fewer. Returns true if it moved any.
 ///
 /// Each move lowers the sum of the squared counts, so repeating this ends.
 fn even_out(members: &[AssignorMember<'_>], assignments: &mut [MemberAssignment]) -> bool {

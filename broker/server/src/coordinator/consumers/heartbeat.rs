@@ -220,7 +220,7 @@ impl Consumers {
         Err(HeartbeatError::new(ErrorCode::FencedMemberEpoch, message))
     }
 
-    /// Gives a joining member its place: its own, its instance's or a new one. With the classic protocol, a member
+    /// Gives a joining member its slot: its own, its instance's or a new one. With the classic protocol, a member
     /// `displaces` one that is still there.
     pub(super) fn admit(
         &mut self,

@@ -46,7 +46,7 @@ impl GroupCoordinator {
             .map_err(|_| ErrorCode::NotCoordinator)
     }
 
-    /// Writes offsets within the transaction of a pass, all or none.
+    /// Writes offsets within the transaction of a verification guard, all or none.
     ///
     /// # Errors
     /// The member is outdated, the transaction has ended, or the offsets could not be written.

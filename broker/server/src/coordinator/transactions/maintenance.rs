@@ -1,4 +1,4 @@
-//! The coordinator's work without a request: loading, timeouts, expiry, and transactions that no coordinator will end.
+//! The coordinator's background work: loading, timeouts, expiry, and transactions that no coordinator will end.
 
 use std::{
     collections::HashMap,
@@ -160,7 +160,8 @@ async fn abort_unknown(txns: &Transactions) {
 /// # Errors
 /// The topic cannot be deleted, in which case the ids remain.
 pub(crate) async fn reset_all(txns: &Arc<Transactions>) -> Result<(), ChangeError> {
-    // A transaction that began while `abort_unknown` runs would count as unknown, so only one caller may resume service.
+    // A transaction that began while `abort_unknown` runs would count as unknown, so only one caller may resume
+    // service.
     if !txns.loaded.swap(false, Ordering::AcqRel) {
         let message = "the transactions are being loaded; try again";
         return Err(ChangeError::refusal(

@@ -1,6 +1,6 @@
-//! Completes a decided transaction: a marker into each of its partitions, then the record that it is complete.
+//! Completes a decided transaction: writes a marker to each of its partitions, then records the completion.
 //!
-//! The coordinator repeats this until it succeeds or the id has moved. A repeated marker ends nothing more.
+//! The coordinator repeats this until it succeeds or the id has moved. A repeated marker has no effect.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -27,7 +27,7 @@ use crate::{
     replica::partition::Precondition,
 };
 
-/// The first and the longest pause between two attempts.
+/// The initial and the maximum backoff between attempts.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
 /// A partition, and the outcome of its marker.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  InitProducerId, AddPartitionsToTxn, EndTxn ─► requests ─► state ─► record ─► __transaction_state
-//!  Produce, TxnOffsetCommit ─► enlist ───────────────┘ │ decision stored and replicated
+//!  Produce, TxnOffsetCommit ─► verification ─────────┘ │ decision stored and replicated
 //!                                                      └─► markers ─► each partition's leader ─► Complete
 //! ```
 //! - This module: the ids, their locks and their writes. `state`: one id, without I/O.
@@ -57,7 +57,7 @@ mod state;
 mod tests;
 mod verification;
 
-/// The memory of an idle transactional id beside its name.
+/// The memory of an idle transactional id in bytes, excluding its name.
 const ID_BYTES: usize = 400;
 
 /// The transactional ids that this broker coordinates.
@@ -92,7 +92,7 @@ struct TxnCell {
 struct TxnSlot {
     /// `None` until the first record is written.
     transaction: Option<Transaction>,
-    /// The wait that the last record requires.
+    /// The flush and replication that the last record still awaits.
     pending_ack: Option<PendingAck>,
     /// The monotonic time at which the ongoing transaction is aborted.
     deadline: Option<Duration>,

@@ -28,7 +28,7 @@ const NEXT_ID: u32 = 1;
 const PROTOCOL: u32 = 2;
 const EARLIER_EPOCH: u32 = 10_000;
 
-/// The most bytes by which the tags make a decision larger than its ongoing transaction.
+/// The maximum number of bytes that tags add to a transaction's record when it is decided.
 pub(super) const MAX_TAG_BYTES: usize = 32;
 
 pub(super) fn key(id: &ByteString) -> Bytes {

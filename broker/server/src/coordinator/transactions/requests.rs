@@ -12,12 +12,12 @@ use super::{
 };
 use crate::{rate_limited::warn_rate_limited, replica::partition::ProducerEpoch};
 
-/// The time that a request waits for the markers of the transaction before. Then the client repeats it.
+/// The time that a request waits for the markers of the previous transaction. Then the client retries.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const UNKNOWN: ErrorCode = ErrorCode::InvalidProducerIdMapping;
 
-/// Gives a transactional id to a producer, after aborting the open transaction of the one before.
+/// Gives a transactional id to a producer, after aborting the open transaction of the previous producer.
 ///
 /// # Errors
 /// The timeout is out of range, another producer has taken the id over, or the coordinator is unavailable.
@@ -77,7 +77,7 @@ pub(crate) async fn verify(
 /// Commits or aborts, and returns the producer of the next transaction. The markers may follow later.
 ///
 /// # Errors
-/// `INVALID_TXN_STATE` if there is nothing to end or the outcome is another; otherwise see [`add`].
+/// `INVALID_TXN_STATE` if there is nothing to end or the opposite was decided; otherwise see [`add`].
 pub(crate) async fn end(
     txns: &Arc<Transactions>,
     id: &str,

@@ -61,9 +61,9 @@ impl TxnPhase {
 pub(crate) struct Transaction {
     /// The producer; in [`TxnPhase::Decided`], the one that the markers name.
     pub(crate) producer: ProducerEpoch,
-    /// The producer id that follows the markers, because they take the last epoch.
+    /// The producer id to use after the markers, if they exhaust the current id's epochs.
     pub(super) next_id: Option<i64>,
-    /// The producer before the epoch last rose, if it may not have heard of that. It may repeat its request.
+    /// The producer before the last epoch bump, if it may have missed the bump and may retry its request.
     pub(super) earlier: Option<ProducerEpoch>,
     /// True if the epoch rose with the decision.
     pub(super) raised: bool,
@@ -114,7 +114,7 @@ impl TransitionContext {
 }
 
 impl Transaction {
-    /// Gives a transactional id to a producer. A `claimed` identity keeps it only if no other has taken it.
+    /// Gives a transactional id to a producer. A `claimed` id and epoch is fenced if another producer has taken over.
     pub(super) fn init(
         known: Option<&Self>,
         claimed: Option<ProducerEpoch>,
@@ -236,7 +236,7 @@ impl Transaction {
         Ok(Transition::To(next))
     }
 
-    /// Decides the transaction. If the request `raises` the epoch, its repetition names the epoch before.
+    /// Decides the transaction. If the request `raises` the epoch, a retry carries the previous epoch.
     pub(super) fn end(
         &self,
         producer: ProducerEpoch,

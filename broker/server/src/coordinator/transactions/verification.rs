@@ -1,4 +1,4 @@
-//! The leader's question to the coordinator before a transaction's first batch in a partition (KIP-890).
+//! The leader verifies a transaction with its coordinator before appending its first batch to a partition (KIP-890).
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +23,7 @@ use crate::{
 const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
-/// A producer's statement that its batches belong to a transaction.
+/// The transaction that a producer names for its batches.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TxnIdentity {
     pub(crate) transactional_id: ByteString,
@@ -32,10 +32,9 @@ pub(crate) struct TxnIdentity {
     pub(crate) adds: bool,
 }
 
-/// The reason that a claim got no passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum VerificationError {
-    /// The coordinator's last word, with its explanation.
+    /// The coordinator's final refusal, with its explanation.
     Refused(ErrorCode, &'static str),
     /// The coordinator or a partition is not ready. The client may try again.
     Unavailable(ErrorCode),
@@ -69,10 +68,10 @@ impl VerificationError {
     }
 }
 
-/// Returns a pass for each partition, in their order, once the transaction is known to include them. Cancel safe.
+/// Returns a guard for each partition, in their order, once the transaction is known to include them. Cancel safe.
 ///
 /// # Errors
-/// The claim is false, or nobody can confirm it now.
+/// The coordinator rejects the transaction, or is unavailable.
 pub(crate) async fn verify_partitions(
     txns: &Arc<Transactions>,
     claim: &TxnIdentity,
@@ -116,7 +115,7 @@ pub(crate) async fn verify_partitions(
                     ErrorCode::CoordinatorNotAvailable,
                 ));
             }
-            // The coordinator has waited for the marker of the transaction before.
+            // The previous transaction's marker revoked a guard while the coordinator waited for it. Retry at once.
             Ok(()) => {}
             Err(_) => sleep(RETRY_BACKOFF).await,
         }

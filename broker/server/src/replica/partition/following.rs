@@ -37,12 +37,10 @@ impl Log for EpochLog<'_> {
     }
 }
 
-/// The terms on which a follower fetched. The response applies only while they still hold.
+/// The leader epoch and log end at which a follower fetched. The response applies only if both are unchanged.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FetchPosition {
-    /// The leader epoch of the fetch.
     pub(crate) leader_epoch: i32,
-    /// The follower's position in the fetch.
     pub(crate) position: Position,
 }
 

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{clock::Clock, rate_limited::warn_rate_limited};
 
-/// The facts that all replicated partitions of a broker share.
+/// The state that all replicated partitions of a broker share.
 #[derive(Debug)]
 pub(crate) struct Replication {
     clock: Arc<dyn Clock>,
@@ -54,7 +54,7 @@ impl Replication {
     }
 }
 
-/// A topic's terms for the leaders of its partitions.
+/// A topic's settings for the leaders of its partitions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LeaderSettings {
     pub(crate) min_isr: usize,
@@ -87,7 +87,7 @@ impl Partition {
         partition
     }
 
-    /// Takes the role that a stored state gives to `me`, this broker's present life.
+    /// Becomes leader or follower as the stored partition state says. `me` is this broker's current incarnation.
     ///
     /// # Errors
     /// The partition is closed or poisoned, or the log fails. The call can be repeated.
@@ -176,7 +176,7 @@ impl Partition {
             Visibility::Committed => log.log_end_offset(),
             Visibility::Flushed => log.recovery_point(),
         };
-        // The role stays locked, so that no follower is proposed by a high watermark that is about to move.
+        // The role stays locked, so that no follower is proposed as in sync against an outdated high watermark.
         let role = self.role();
         let committed = replication.committed(&role, own_end);
         let committed = committed.filter(|end| *end > log.high_watermark());
@@ -255,7 +255,7 @@ impl Partition {
         );
     }
 
-    /// Inspects the leader's knowledge. Returns `None` unless this broker leads the partition in a cluster.
+    /// Inspects the leader's state. Returns `None` unless this broker leads the partition in a cluster.
     fn as_leader<T>(&self, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
         self.role().leadership.as_deref().map(look)
     }

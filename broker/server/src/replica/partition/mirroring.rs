@@ -7,7 +7,7 @@ use broker_protocol::record::RecordBatch;
 
 use super::{AppendTime, Partition, PartitionError, Writer};
 
-/// The terms under which a mirror writes.
+/// The epochs under which a mirror writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MirrorGrant {
     pub(crate) mirror_epoch: i32,
@@ -49,8 +49,8 @@ impl Partition {
     }
 
     /// Appends a mirror's batches at their own offsets, and returns the new log end. A single broker adopts their
-    /// leader epochs; a cluster's leader stamps its own. A mirror whose position may be stale passes the expected log end
-    /// as `believed`.
+    /// leader epochs; a cluster's leader stamps its own. A mirror whose position may be stale passes the expected log
+    /// end as `believed`.
     ///
     /// Blocks on the page cache only.
     ///

@@ -5,11 +5,11 @@
 //!  produce ─► with_log ─► PartitionLog::append ─► high watermark ─► wake ─┐
 //!     └─ needs flush? ──► flush_to ─► one fsync for all that wait ──► wake ┤
 //!                                                                        ▼
-//!  fetch ───► reader ◄──────────────────────────────────────── Watch::changed
+//!  fetch ───► reader ◄──────────────────────────────────────── PartitionWatch::changed
 //! ```
 //!
 //! `mirroring`, `leading` and `following` hold the operations of each kind of [`Writer`], `transactions` the
-//! passes and markers, and `watch` the waiting requests.
+//! verification guards and markers, and `watch` the waiting requests.
 //!
 //! The lock is never held across an `.await`. A panic while it is held poisons the partition: it takes no
 //! more writes until the broker is restarted, which recovers the log.
@@ -132,7 +132,7 @@ pub(crate) enum Writer {
     Nobody,
 }
 
-/// The writer, and this broker's knowledge as the leader of a replicated partition.
+/// The writer, and this broker's state as the leader of a replicated partition.
 #[derive(Debug)]
 struct Role {
     writer: Writer,
@@ -180,7 +180,6 @@ pub(crate) struct Partition {
 /// Minimum interval between warnings about one partition's timestamps.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The moment of an append.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AppendTime {
     /// By the wall clock, in milliseconds.
@@ -189,12 +188,12 @@ pub(crate) struct AppendTime {
     pub(crate) monotonic: Duration,
 }
 
-/// The facts that must still hold when an append has the log's lock.
+/// The conditions that must still hold when an append has the log's lock.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Precondition<'a> {
     /// The leader epoch on which the data depends.
     pub(crate) leader_epoch: Option<i32>,
-    /// The passes of the transactional batches.
+    /// The verification guards of the transactional batches.
     pub(crate) passes: &'a [&'a VerificationGuard],
 }
 
@@ -309,8 +308,8 @@ impl Partition {
         }
     }
 
-    /// Checks the epoch of a reader's position. In a cluster, a newer one means that this broker is behind, not that the
-    /// reader's records are gone.
+    /// Checks the epoch of a reader's position. In a cluster, a newer one means that this broker is behind, not that
+    /// the reader's records are gone.
     ///
     /// # Errors
     /// `UNKNOWN_LEADER_EPOCH`, after which the reader retries.

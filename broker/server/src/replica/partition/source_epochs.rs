@@ -1,15 +1,15 @@
 //! The leader epochs that a replicated copy's records had at their source.
 //!
 //! The copy's leader stamps its own epoch, so the log loses the source's, which a mirror needs to check that the two
-//! logs have not diverged. The leader therefore stores each source epoch before it appends the first such record. Own
-//! epoch and offset identify a record on every replica, so an entry whose records were never written, or were
-//! truncated, misleads nobody.
+//! logs have not diverged. The leader therefore stores each source epoch before it appends the first such record. The
+//! local epoch and offset identify a record on every replica, so an entry whose records were never written, or were
+//! truncated, is harmless.
 
 use serde::{Deserialize, Serialize};
 
-/// The entries that are kept before the one of the last committed record, for an election that accepts loss.
+/// The number of entries kept before that of the last committed record, in case of an unclean election.
 const SPARE: usize = 8;
-/// The most entries, which keeps the node far below ZooKeeper's limit.
+/// The maximum number of entries, which keeps the node far below ZooKeeper's limit.
 const MOST: usize = 4096;
 
 /// A run of records that one leader copied from one leader of the source.
@@ -60,7 +60,8 @@ impl SourceEpochs {
     }
 
     /// Returns the runs after an append at `log_end`, or `None` if the node needs no write. `batches` holds the source
-    /// epoch and the offset of each batch, and `committed` the leader epoch and the offset of the last committed record.
+    /// epoch and the offset of each batch, and `committed` the leader epoch and the offset of the last committed
+    /// record.
     pub(crate) fn after(
         &self,
         leader_epoch: i32,

@@ -1,7 +1,7 @@
 //! A partition's side of transactions: it admits their batches and takes their markers.
 //!
 //! A transactional batch that lands after its transaction's marker opens a transaction that nobody ends. So a writer
-//! first takes a [`VerificationGuard`], then asks the coordinator, and then appends. A marker in between revokes the pass (KIP-890).
+//! takes a [`VerificationGuard`], asks the coordinator, and then appends. A marker in between revokes it (KIP-890).
 
 use std::{
     collections::HashMap,
@@ -34,27 +34,27 @@ pub(crate) struct ProducerEpoch {
 #[derive(Debug)]
 pub(crate) struct VerificationGuard {
     pub(crate) producer: ProducerEpoch,
-    /// True if the log has the transaction open, which makes the coordinator's consent unnecessary.
+    /// True if the log has the transaction open, so the coordinator need not verify it.
     pub(crate) is_open: bool,
-    /// The partition's leader epoch. Under another leader, a marker could have come without revoking the pass.
+    /// The partition's leader epoch. Under another leader, a marker could have come without revoking the guard.
     pub(super) leader_epoch: i32,
     revoked: Arc<AtomicBool>,
 }
 
 impl VerificationGuard {
-    /// Returns true if a marker of the producer has been appended since the pass was issued.
+    /// Returns true if a marker of the producer has been appended since the guard was issued.
     pub(crate) fn is_revoked(&self) -> bool {
         self.revoked.load(Ordering::Acquire)
     }
 }
 
-/// A partition's notes on transactions. Locked after the log.
+/// A partition's state for verifying transactions. Locked after the log.
 #[derive(Debug, Default)]
 pub(super) struct VerificationState(Mutex<VerificationEntries>);
 
 #[derive(Debug, Default)]
 struct VerificationEntries {
-    /// The flag that all passes of a producer id share.
+    /// The revocation flag that all guards of a producer id share.
     passes: HashMap<i64, Weak<AtomicBool>>,
     /// The lowest sequence that each producer must send again, because its coordinator could not be asked.
     deferred: HashMap<i64, (i16, i32)>,
@@ -93,7 +93,7 @@ impl VerificationState {
 }
 
 impl Partition {
-    /// Issues a pass. Cancel safe.
+    /// Issues a verification guard. Cancel safe.
     ///
     /// # Errors
     /// The partition is closed or poisoned.
@@ -132,7 +132,7 @@ impl Partition {
             .map(|(_, sequence)| sequence)
     }
 
-    /// Appends a marker and revokes its producer's passes. Blocks on the page cache only.
+    /// Appends a marker and revokes its producer's verification guards. Blocks on the page cache only.
     ///
     /// # Errors
     /// The marker is outdated, producers may not write here, or the log fails.

@@ -2,33 +2,35 @@
 //!
 //! In a cluster, each append costs a fetch and a write on every follower, almost whatever its size. A producer that
 //! streams at a high rate is therefore read in pieces of up to [`GOAL`] bytes. A client that waits for its responses
-//! would only be slowed down, so each wait is judged, and gathering rests after a few that were in vain.
+//! would only be slowed down, so lingering backs off after a few wasted waits.
 //!
 //! ```text
-//!  low rate ◄─► gathering ─ too many misses ─► resting ─► gathering
+//!  low rate ◄─► lingering ─ too many wasted waits ─► backoff ─► lingering
 //! ```
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A wait ends with this many bytes, after the longest time, or after a silence.
+/// A wait ends at this many bytes, after [`LONGEST_WAIT`], or when nothing arrives for [`SILENCE`].
 pub(super) const GOAL: usize = 1024 * 1024;
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(10);
 pub(super) const SILENCE: Duration = Duration::from_millis(4);
 
-/// The fewest requests of a hit. Idempotent producers, and Java's by default, keep at most five in flight.
+/// A wait counts as useful only if at least this many requests arrive. Idempotent producers, and Java's by default,
+/// keep at most five in flight.
 pub(super) const FEWEST: usize = 6;
 
 /// The bytes within [`PERIOD`] that make a high rate: 20 MB a second.
 const HIGH_RATE: usize = 1_000_000;
 const PERIOD: Duration = Duration::from_millis(50);
 
-/// The misses that end gathering: at its beginning, and at most. Each hit allows [`FIRST_CREDIT`] more.
+/// The initial and the maximum number of wasted waits before lingering is switched off. Each useful wait allows
+/// [`FIRST_CREDIT`] more.
 const FIRST_CREDIT: u8 = 4;
 const FULL_CREDIT: u8 = 16;
 
-/// The first and the longest rest. It doubles until the client earns the full credit.
+/// The initial and the maximum backoff. It doubles until the client earns the full credit.
 const FIRST_REST: Duration = Duration::from_millis(50);
 const LONGEST_REST: Duration = Duration::from_secs(10);
 
@@ -39,9 +41,9 @@ pub(super) struct Linger {
     period: (Instant, usize),
     /// The moment until which the rate counts as high.
     busy_until: Instant,
-    /// The misses until the next rest.
+    /// The number of wasted waits left before the next backoff.
     credit: u8,
-    /// The end of the last rest, and the length of the next.
+    /// The end of the last backoff, and the length of the next.
     rest: (Instant, Duration),
 }
 
@@ -71,7 +73,7 @@ impl Linger {
         }
     }
 
-    /// Records a wait during which the client went on sending.
+    /// Records a useful wait, during which the client went on sending.
     pub(super) fn hit(&mut self) {
         self.credit = FULL_CREDIT.min(self.credit + FIRST_CREDIT);
         if self.credit == FULL_CREDIT {
@@ -79,7 +81,7 @@ impl Linger {
         }
     }
 
-    /// Records a wait that may have held the client up.
+    /// Records a wasted wait, which may have held the client up.
     pub(super) fn miss(&mut self, now: Instant) {
         self.credit -= 1;
         if self.credit == 0 {

@@ -9,7 +9,7 @@
 //! ```text
 //!  TLS handshake ─► SASL ─┐
 //!                         ▼
-//!  socket ─► Inbox ─► requests ─► handlers::dispatch_all ─► outbox ─► socket
+//!  socket ─► ReadBuffer ─► requests ─► handlers::dispatch_all ─► outbox ─► socket
 //! ```
 //!
 //! The TLS handshake and SASL authentication must finish within `authentication_timeout` of the accept. Until
@@ -117,7 +117,6 @@ impl CloseReason {
 /// A newly accepted connection.
 #[derive(Debug)]
 pub(crate) struct AcceptedSocket {
-    /// Its socket.
     pub(crate) socket: TcpStream,
     /// The client's address.
     pub(crate) peer: SocketAddr,
@@ -268,7 +267,7 @@ impl Connection {
         }
     }
 
-    /// Serves an admitted client. Its first request confirms the ticket if authentication has not.
+    /// Serves an admitted client. Its first request confirms the admission permit if authentication has not.
     async fn answer_all(
         &mut self,
         mut unconfirmed: Option<&AdmissionPermit>,

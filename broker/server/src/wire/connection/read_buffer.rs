@@ -7,7 +7,7 @@
 //!
 //! Requests are slices of the buffer, which is reused once they are dropped. It starts at 16 KiB. A client
 //! with more in flight gets a larger buffer from a shared budget, so that one read receives several requests. In a
-//! cluster, a fast producer gets a still wider one, and its requests wait a moment for each other ([`gather`]).
+//! cluster, a fast producer gets a still wider one, and its requests wait a moment for each other ([`linger`]).
 //!
 //! A request that exceeds either size takes permits from the broker's in-flight budget before it is read:
 //! first 1 MiB, then four times the bytes received, because a client may announce more than it sends. Both
@@ -42,7 +42,7 @@ const SMALL_BUFFER: usize = 16 * 1024;
 /// Buffer size for a client with many bytes in flight.
 const LARGE_BUFFER: usize = 256 * 1024;
 
-/// Buffer size for a producer whose requests are gathered.
+/// Buffer size for a producer whose connection lingers.
 const WIDE_BUFFER: usize = linger::GOAL + LARGE_BUFFER;
 
 /// Requests up to this many bytes are read without a permit.
@@ -89,7 +89,7 @@ pub(super) struct ReadBuffer {
 }
 
 impl ReadBuffer {
-    /// Creates an empty inbox, which accepts only small requests until [`ReadBuffer::trust`].
+    /// Creates an empty buffer, which accepts only small requests until [`ReadBuffer::trust`].
     pub(super) fn new(shared: &Arc<Shared>, stop: &CancellationToken) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -201,7 +201,7 @@ impl ReadBuffer {
         suits && self.wide.is_some()
     }
 
-    /// Reads on while the client keeps sending, within the limits of [`gather`].
+    /// Reads on while the client keeps sending, within the limits of [`linger`].
     async fn gather(&mut self, stream: &mut Stream) {
         let deadline = Instant::now() + linger::LONGEST_WAIT;
         let mut fell_silent = false;
@@ -225,7 +225,7 @@ impl ReadBuffer {
         }
     }
 
-    /// Returns true if the client's recent history calls for gathering.
+    /// Returns true if the client's recent history calls for lingering.
     fn is_gathering(&self) -> bool {
         let gather = self.gather.as_ref();
         gather.is_some_and(|gather| gather.is_on(Instant::now()))

@@ -70,7 +70,6 @@ pub(super) async fn handle(
 pub(super) struct ConfigTarget {
     /// Kafka's resource type.
     pub(super) kind: i8,
-    /// Its name.
     pub(super) name: ByteString,
     /// Validates the change without applying it.
     pub(super) validate_only: bool,

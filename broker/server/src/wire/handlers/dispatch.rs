@@ -148,7 +148,6 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Response
     }
 }
 
-/// The metrics of one request.
 struct RequestMetrics {
     api: Option<ApiKey>,
 }

@@ -70,11 +70,11 @@ struct ResolvedPartition {
 /// The end of the offsets that a client may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FetchIsolation {
-    /// A `read_committed` consumer's.
+    /// For a `read_committed` consumer.
     LastStable,
-    /// Any other consumer's.
+    /// For any other consumer.
     HighWatermark,
-    /// A follower's.
+    /// For a follower.
     LogEnd,
 }
 
@@ -115,8 +115,8 @@ struct FetchRound {
     bytes: usize,
     /// True if the response must be sent immediately.
     urgent: bool,
-    /// True if an open transaction or a follower holds records back. The wait must not count appended bytes then: they stay
-    /// invisible until one small marker or fetch reveals them all.
+    /// True if an open transaction or a follower holds records back. The wait must not count appended bytes then: they
+    /// stay invisible until one small marker or fetch reveals them all.
     held_back: bool,
     /// Permits for the slices' open files.
     files: Option<OwnedSemaphorePermit>,
@@ -467,7 +467,7 @@ fn locate(
     round
 }
 
-/// Looks at a partition in the way that its role allows.
+/// Locates a partition's records as far as this broker's role allows.
 fn locate_by_role(
     answer: ServingRole,
     partition: &Partition,
@@ -477,7 +477,7 @@ fn locate_by_role(
     let not_leader = SliceLookup::Error(ErrorCode::NotLeaderOrFollower, None);
     match answer {
         ServingRole::Alone => locate(),
-        // The role is checked after the look, because a former leader's log may hold other records.
+        // The role is checked after the lookup, because a former leader's log may hold other records.
         ServingRole::AsLeader(epoch) => Some(locate())
             .filter(|_| {
                 partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed()
@@ -672,7 +672,6 @@ async fn read(
     }
 }
 
-/// A slice's bytes.
 enum SliceBytes {
     Bytes(Bytes),
     Apart(LogSlice),

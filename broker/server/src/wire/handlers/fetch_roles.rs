@@ -10,7 +10,6 @@ use broker_replication::{BrokerId, EpochEnd, Life, Position, Verdict};
 use super::{Context, Operation};
 use crate::replica::partition::Partition;
 
-/// The party that fetches.
 #[derive(Debug)]
 pub(super) enum FetchClient {
     /// A consumer without a rack, or any client of a single broker.
@@ -65,8 +64,8 @@ impl FetchClient {
         Self::InRack(near.map(|(id, _)| *id).collect())
     }
 
-    /// Returns the operation that this party's fetch is. As in Kafka, ACLs take the word of a client that says it is a
-    /// broker, even if it is served like a consumer.
+    /// Returns the ACL operation that this fetch needs. As in Kafka, a client that claims to be a broker is authorized
+    /// as one, even if it is served like a consumer.
     pub(super) fn operation(&self, context: &Context<'_>, request: &FetchRequest) -> Operation {
         let says_broker = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
         if matches!(self, Self::Follower(_)) || (says_broker && context.subject().is_some()) {

@@ -85,8 +85,8 @@ pub(super) async fn handle(
     }
 }
 
-/// Returns true if the changes only delete a broker's throttles, which are never set. Kafka's tool does that after every
-/// reassignment.
+/// Returns true if the changes only delete a broker's throttles, which are never set. Kafka's tool does that after
+/// every reassignment.
 fn clears_throttles(changes: &[AlterableConfig]) -> bool {
     let clears = |change: &AlterableConfig| {
         change.config_operation == DELETE && THROTTLES.contains(&&*change.name)

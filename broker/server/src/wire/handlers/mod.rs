@@ -82,7 +82,6 @@ pub(crate) use reply::{FatalRequestError, Reply};
 /// One row of the table of served versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ServedApi {
-    /// The API.
     pub(crate) api: ApiKey,
     /// Lowest supported version.
     pub(crate) min: i16,

@@ -11,7 +11,7 @@
 //! waits for the in-sync replicas, up to the longest timeout among the requests that are handled together.
 //!
 //! ```text
-//!  requests ─► validate ─► enlist in transactions ─► append per partition ─► flushes ─► replicas ─► responses
+//!  requests ─► validate ─► verify transactions ─► append per partition ─► flushes ─► replicas ─► responses
 //! ```
 
 use std::{sync::Arc, time::Duration};
@@ -99,11 +99,11 @@ struct ValidatedBatch {
 /// The outcome of validating one partition's data.
 enum Validation {
     Refused(BatchError),
-    /// The result depends on the append of the piece with this index.
+    /// The result depends on the append of the batch with this index.
     Piece(usize),
 }
 
-/// A request whose pieces are being appended.
+/// A request whose batches are being appended.
 struct PendingProduce {
     acks: i16,
     topics: Vec<WaitingTopic>,
@@ -153,7 +153,7 @@ pub(super) async fn handle(
     answers.collect()
 }
 
-/// Validates each partition's data separately and adds the valid batches to the pieces.
+/// Validates each partition's data separately and collects the valid batches.
 async fn take_apart(
     context: &Context<'_>,
     version: i16,
@@ -228,17 +228,17 @@ fn find(
     }
 }
 
-/// A flush that must complete before some pieces are acknowledged.
+/// A flush that must complete before some batches are acknowledged.
 struct PendingFlush {
     partition: Arc<Partition>,
     end_offset: i64,
     pieces: Vec<usize>,
 }
 
-/// The result of each piece, by index.
+/// The result of each batch, by index.
 type AppendResults = Vec<Option<Result<AppendInfo, BatchError>>>;
 
-/// Appends the pieces that have no result yet, with one write per partition.
+/// Appends the batches that have no result yet, with one write per partition.
 fn append(
     context: &Context<'_>,
     pieces: &[ValidatedBatch],
@@ -247,7 +247,7 @@ fn append(
 ) -> Vec<PendingFlush> {
     let mut order: Vec<(usize, &ValidatedBatch)> = pieces.iter().enumerate().collect();
     order.retain(|(at, _)| matches!(appended.get(*at), Some(None)));
-    // The stable sort keeps each partition's pieces in order.
+    // The stable sort keeps each partition's batches in order.
     order.sort_by_key(|(_, piece)| Arc::as_ptr(&piece.partition));
     let mut owing = Vec::new();
     for run in order.chunk_by(|(_, one), (_, next)| Arc::ptr_eq(&one.partition, &next.partition)) {
@@ -278,7 +278,7 @@ fn append(
     owing
 }
 
-/// Appends pieces of one partition.
+/// Appends batches of one partition.
 fn append_run(
     partition: &Partition,
     run: &[(usize, &ValidatedBatch)],
@@ -320,7 +320,7 @@ fn count(context: &Context<'_>, batch: &RecordBatch, placed: &AppendInfo) {
     metrics.produce_bytes.inc_by(batch.bytes().len() as u64);
 }
 
-/// Runs all required flushes concurrently. A piece whose flush fails is refused.
+/// Runs all required flushes concurrently. A batch whose flush fails is refused.
 async fn flush(context: &Context<'_>, appended: &mut AppendResults, owing: Vec<PendingFlush>) {
     if owing.is_empty() {
         return;
@@ -349,7 +349,7 @@ async fn flush(context: &Context<'_>, appended: &mut AppendResults, owing: Vec<P
     }
 }
 
-/// Waits until the pieces with acks=all are committed. That includes duplicates, whose originals may not be.
+/// Waits until the batches with acks=all are committed. That includes duplicates, whose originals may not be.
 async fn replicate(
     context: &Context<'_>,
     pieces: &[ValidatedBatch],

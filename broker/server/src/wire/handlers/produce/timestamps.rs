@@ -2,7 +2,7 @@
 //! a warning, `retention.ms`.
 //!
 //! Deviations from Apache Kafka: the future limit is checked against the batch's max timestamp, and records
-//! are inspected only if that exceeds it; a plausible value is trusted (see `restate`). The past limit, if
+//! are inspected only if that exceeds it; a plausible value is trusted (see `fix_header`). The past limit, if
 //! the topic sets one, is checked against each record. Records without a timestamp (−1) pass, as in Kafka.
 
 use broker_log::{LogConfig, TimestampType};
@@ -27,7 +27,7 @@ pub(super) struct TimestampRange {
 }
 
 impl TimestampRange {
-    /// The window of a topic now.
+    /// Returns the range that a topic accepts at `now_ms`.
     pub(super) fn new(log: &LogConfig, now_ms: i64) -> Self {
         let retention_ms = log.retention_ms.filter(|_| log.deletes);
         Self {

@@ -52,7 +52,7 @@ pub(super) fn claim(
     })
 }
 
-/// Gives each transactional piece its pass or its refusal, with one question for each transaction.
+/// Gives each transactional batch a verification guard or an error. Each transaction is verified once.
 pub(super) async fn enlist_all(
     context: &Context<'_>,
     pieces: &mut [ValidatedBatch],
@@ -99,7 +99,7 @@ pub(super) async fn enlist_all(
 }
 
 /// Returns true if a batch can be its transaction's first in the partition. The log takes any sequence from a producer
-/// that it does not know, and would then refuse the batch before for good.
+/// that it does not know, and would then refuse the preceding batch permanently.
 fn may_open(piece: &ValidatedBatch, claim: &TxnIdentity) -> bool {
     let first = if claim.adds {
         Some(0)
@@ -117,7 +117,7 @@ fn refused<T>(cause: VerificationError, version: i16) -> Result<T, BatchError> {
             refuse(ErrorCode::TransactionAbortable, reason)
         }
         VerificationError::Refused(code, reason) => refuse(code, reason),
-        // Producers retry this code, but not all of them retry a coordinator's.
+        // Producers retry this code, but not all of them retry coordinator errors.
         VerificationError::Unavailable(code) => refuse(
             ErrorCode::NotEnoughReplicas,
             format!("cannot confirm the transaction with its coordinator: {code}"),
