@@ -248,8 +248,8 @@ async fn enter(
     session.found(Some(cluster_id)).await?;
     if session.has_had_brokers().await? {
         return cannot(
-            "a broker has already run in this chroot; choose a new chroot, and run \
-             `logferry cluster join --rebuild` on every broker before you start any"
+            "a broker has already run in this chroot; choose a new chroot, and finish every \
+             `logferry cluster join` before you start a broker"
                 .to_owned(),
         );
     }
