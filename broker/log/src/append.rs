@@ -89,7 +89,7 @@ impl PartitionLog {
         let mut outcomes = Vec::with_capacity(batches.len());
         let mut next_offset = self.log_end;
         for batch in batches {
-            let outcome = match self.judge(batch, next_offset) {
+            let outcome = match self.check_sequence(batch, next_offset) {
                 Ok(SequenceCheck::Append) => {
                     let appended = self.appended(batch.header(), next_offset, now_ms);
                     let stage = self.stage(batch, next_offset, leader_epoch, now_ms);
@@ -162,7 +162,11 @@ impl PartitionLog {
     }
 
     /// Validates a producer's batch, cheapest checks first.
-    fn judge(&self, batch: &RecordBatch, next_offset: i64) -> Result<SequenceCheck, Rejected> {
+    fn check_sequence(
+        &self,
+        batch: &RecordBatch,
+        next_offset: i64,
+    ) -> Result<SequenceCheck, Rejected> {
         let header = batch.header();
         if header.magic != 2 {
             return Err(Rejected::UnsupportedMagic {
@@ -202,7 +206,7 @@ impl PartitionLog {
             let reason = "the records do not fill the batch";
             return Err(Rejected::Malformed { reason });
         }
-        self.producers.judge(header)
+        self.producers.check_sequence(header)
     }
 
     pub(crate) fn judge_size(&self, batch: &RecordBatch) -> Result<(), Rejected> {

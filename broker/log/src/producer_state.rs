@@ -110,7 +110,7 @@ impl ProducerEntry {
 
 impl ProducerStates {
     /// Checks a batch against the recorded state. Batches without a producer id are always new.
-    pub(crate) fn judge(&self, header: &BatchHeader) -> Result<SequenceCheck, Rejected> {
+    pub(crate) fn check_sequence(&self, header: &BatchHeader) -> Result<SequenceCheck, Rejected> {
         let Some(producer) = self.producers.get(&header.producer_id) else {
             return Ok(SequenceCheck::Append);
         };
@@ -152,7 +152,7 @@ impl ProducerStates {
         }
     }
 
-    /// Like [`Self::judge`], for a batch without a sequence.
+    /// Like [`Self::check_sequence`], for a batch without a sequence.
     pub(crate) fn judge_epoch(&self, header: &BatchHeader) -> Result<(), Rejected> {
         let producer = self.producers.get(&header.producer_id);
         producer.map_or(Ok(()), |producer| producer.judge_epoch(header))
@@ -374,7 +374,7 @@ mod tests {
     fn sent(batches: &[BatchHeader]) -> ProducerStates {
         let mut states = ProducerStates::default();
         for batch in batches {
-            assert_eq!(states.judge(batch).unwrap(), SequenceCheck::Append);
+            assert_eq!(states.check_sequence(batch).unwrap(), SequenceCheck::Append);
             states.record(batch, None, 5);
         }
         states
@@ -393,9 +393,9 @@ mod tests {
                 end_offset: base_offset + 10,
                 timestamp_ms: 5,
             };
-            assert_eq!(states.judge(repeated).unwrap(), expected);
+            assert_eq!(states.check_sequence(repeated).unwrap(), expected);
         }
-        let outside = states.judge(&batches[0]).unwrap_err();
+        let outside = states.check_sequence(&batches[0]).unwrap_err();
         assert!(
             matches!(
                 outside,
@@ -407,7 +407,7 @@ mod tests {
             ),
             "{outside:?}"
         );
-        let other_length = states.judge(&batch(0, 50, 9, 0)).unwrap_err();
+        let other_length = states.check_sequence(&batch(0, 50, 9, 0)).unwrap_err();
         assert!(
             matches!(other_length, Rejected::OutOfOrderSequence { .. }),
             "{other_length:?}"
@@ -417,7 +417,7 @@ mod tests {
     #[test]
     fn gaps_and_old_epochs_are_refused_and_new_epochs_start_at_zero() {
         let states = sent(&[batch(3, 0, 2, 0)]);
-        let judged = |epoch, sequence| states.judge(&batch(epoch, sequence, 1, 0));
+        let judged = |epoch, sequence| states.check_sequence(&batch(epoch, sequence, 1, 0));
         assert_eq!(judged(3, 2).unwrap(), SequenceCheck::Append);
         assert!(matches!(
             judged(3, 3),
@@ -447,7 +447,7 @@ mod tests {
         let mut states = sent(&[batch(0, 77, 2, 0)]);
         states.expire(6);
         assert_eq!(
-            states.judge(&batch(0, 1234, 1, 0)).unwrap(),
+            states.check_sequence(&batch(0, 1234, 1, 0)).unwrap(),
             SequenceCheck::Append
         );
     }
@@ -456,7 +456,7 @@ mod tests {
     fn sequences_wrap_to_zero() {
         let states = sent(&[batch(0, i32::MAX - 1, 3, 0)]);
         assert_eq!(
-            states.judge(&batch(0, 1, 1, 0)).unwrap(),
+            states.check_sequence(&batch(0, 1, 1, 0)).unwrap(),
             SequenceCheck::Append
         );
     }

@@ -327,7 +327,7 @@ impl Compaction {
         };
         let path = output.path(LOG_SUFFIX);
         let malformed = |error| malformed(path.clone(), error);
-        let (keep, tombstones) = match self.judge(batch, &records) {
+        let (keep, tombstones) = match self.check_sequence(batch, &records) {
             RetainedPart::All => {
                 output.append(header, batch.bytes())?;
                 return Ok(true);
@@ -373,7 +373,7 @@ impl Compaction {
     }
 
     /// Selects the records to retain, by Kafka's rules (`Cleaner.shouldRetainRecord`).
-    fn judge(&mut self, batch: &RecordBatch, records: &Records) -> RetainedPart {
+    fn check_sequence(&mut self, batch: &RecordBatch, records: &Records) -> RetainedPart {
         let horizon = batch.header().delete_horizon_ms();
         // An undecodable batch may hold an older record of the key, so the tombstone must stay.
         let keeps_tombstones = self.report.batches_kept_whole > 0
