@@ -306,7 +306,7 @@ fn log_start(
 /// Waits until a member's partitions have their first roles.
 async fn entered(shared: &Shared) {
     if let Some(member) = &shared.member {
-        member.shows(|_| true).await;
+        member.wait_applied(|_| true).await;
     }
 }
 

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The broker epoch of the entries. Real ones are higher.
-const BEFORE: i64 = 0;
+const PLACEHOLDER_EPOCH: i64 = 0;
 /// The distance from the highest producer id in the logs to the next one, for producers that have not written yet.
 const PRODUCER_ID_MARGIN: i64 = 1 << 32;
 
@@ -98,36 +98,36 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
         (true, true) | (false, false) => {}
     }
     let session = ZkSession::open(&settings.ensemble().await?).await?;
-    let enter = async |holdings: &DirectoryContent| {
-        enter(&session, config.node_id, &cluster_id, holdings).await?;
+    let enter = async |content: &DirectoryContent| {
+        enter(&session, config.node_id, &cluster_id, content).await?;
         if let Some(document) = read_document(path)? {
             session.enter_access(&document).await?;
         }
         Ok::<_, Error>(())
     };
-    let holdings = if rebuild {
+    let content = if rebuild {
         let opened = LogDir::open(path, LogDirConfig::default())
             .map_err(|source| Error::logs(path, source))?;
         let logs: Vec<_> = opened.partitions.into_iter().map(|(log, _)| log).collect();
-        let holdings = of_member(&logs);
-        enter(&holdings).await?;
+        let content = of_member(&logs);
+        enter(&content).await?;
         // Nothing tells which replica was in sync, so none counts as intact and the longest log leads.
         MemberFile::new(path).change(&opened.dir, |record| record.logs = logs.len())?;
-        holdings
+        content
     } else {
         let broker = Broker::new(BrokerConfig {
             cluster: None,
             ..config.clone()
         })?;
-        let holdings = Box::pin(of_single_broker(&broker)).await?;
-        enter(&holdings).await?;
-        become_member(&broker, &holdings)?;
-        holdings
+        let content = Box::pin(of_single_broker(&broker)).await?;
+        enter(&content).await?;
+        become_member(&broker, &content)?;
+        content
     };
     Ok(Joined {
         cluster_id,
-        topics: holdings.topics.len(),
-        partitions: holdings.topics.values().map(|held| held.epochs.len()).sum(),
+        topics: content.topics.len(),
+        partitions: content.topics.values().map(|held| held.epochs.len()).sum(),
         rebuilt: rebuild,
     })
 }
@@ -219,14 +219,14 @@ fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
 }
 
 /// Flushes the logs and turns the directory into a member's.
-fn become_member(broker: &Broker, holdings: &DirectoryContent) -> Result<(), Error> {
+fn become_member(broker: &Broker, content: &DirectoryContent) -> Result<(), Error> {
     let topics = Arc::clone(&broker.shared().topics);
     let (dir, path) = (topics.dir(), topics.dir().path());
     dir.shutdown(topics.close(), -1)
         .map_err(|source| Error::logs(path, source))?;
     MemberFile::new(path).change(dir, |record| {
-        record.intact_since = Some(BEFORE);
-        record.logs = holdings.topics.values().map(|held| held.epochs.len()).sum();
+        record.intact_since = Some(PLACEHOLDER_EPOCH);
+        record.logs = content.topics.values().map(|held| held.epochs.len()).sum();
     })?;
     // Without its topics, an older build refuses the directory instead of serving it alone.
     let topics_file = path.join(FILE_NAME);
@@ -242,10 +242,10 @@ async fn enter(
     session: &ZkSession,
     id: BrokerId,
     cluster_id: &str,
-    holdings: &DirectoryContent,
+    content: &DirectoryContent,
 ) -> Result<(), ClusterError> {
     let cannot = |reason: String| Err(ClusterError::CannotJoin { reason });
-    session.found(Some(cluster_id)).await?;
+    session.create_cluster(Some(cluster_id)).await?;
     if session.has_had_brokers().await? {
         return cannot(
             "a broker has already run in this chroot; choose a new chroot, and finish every \
@@ -257,7 +257,7 @@ async fn enter(
         .await?
         .read(session, &Default::default())
         .await?;
-    for (name, held) in &holdings.topics {
+    for (name, held) in &content.topics {
         let old = view.topic(name.as_str());
         if old.is_some_and(|old| old.topic_id != held.topic_id) {
             return cannot(format!(
@@ -300,7 +300,7 @@ async fn enter(
         }
     }
     session
-        .reserve_producer_ids(id, holdings.next_producer_id, 1)
+        .reserve_producer_ids(id, content.next_producer_id, 1)
         .await
         .map(drop)
 }
@@ -312,7 +312,7 @@ fn entered(old: Option<&StoredState>, topic_id: Uuid, broker: BrokerId, epoch: i
         state.replicas.push(broker);
         state.eligible.push(Life {
             broker,
-            epoch: BEFORE,
+            epoch: PLACEHOLDER_EPOCH,
         });
         state.eligible.sort_unstable();
     }

@@ -155,7 +155,7 @@ impl MirrorTarget {
             mirrors: Arc::clone(mirrors),
             source: Arc::new(MirrorIdentity {
                 name,
-                is_elsewhere: false,
+                is_remote: false,
             }),
         }
     }
@@ -211,7 +211,7 @@ impl MirrorTarget {
                 holds,
             };
             let followed = following.run();
-            if followed.is_err() || source.is_elsewhere {
+            if followed.is_err() || source.is_remote {
                 mirrors.claims.leave(&topic.name, &source);
             }
             followed
@@ -224,7 +224,7 @@ impl MirrorTarget {
     /// # Errors
     /// [`MirrorError::Gone`], [`MirrorError::Offline`]; [`MirrorError::Fenced`] if it is not this mirror's any more.
     pub fn look(&self, at: &MirroredPartition) -> Result<MirroredAt, MirrorError> {
-        let standing = stand(at, false)?;
+        let standing = try_become_controller(at, false)?;
         if at.partition.writer() != Writer::Mirror(at.right.mirror_epoch) {
             let what = at.partition.id().to_string();
             return Err(MirrorError::Fenced { what });
@@ -312,7 +312,7 @@ impl MirrorTarget {
     async fn append_after(
         &self,
         to: &MirroredPartition,
-        believed: Option<i64>,
+        expected_end: Option<i64>,
         batches: Vec<RecordBatch>,
     ) -> Result<i64, MirrorError> {
         let log_end = to.partition.reader().offsets().log_end;
@@ -320,11 +320,11 @@ impl MirrorTarget {
         let leaps = last.is_some_and(|last| last.saturating_sub(log_end) > i64::from(i32::MAX));
         if !leaps {
             to.partition.settled().await;
-            return append(&self.mirrors, to, believed, &batches);
+            return append(&self.mirrors, to, expected_end, &batches);
         }
         // The log is flushed before a large offset jump.
         let (mirrors, to) = (Arc::clone(&self.mirrors), to.clone());
-        self.run(move || append(&mirrors, &to, believed, &batches))
+        self.run(move || append(&mirrors, &to, expected_end, &batches))
             .await
     }
 
@@ -393,7 +393,7 @@ async fn run<T: Send + 'static>(
 fn append(
     mirrors: &Mirrors,
     to: &MirroredPartition,
-    believed: Option<i64>,
+    expected_end: Option<i64>,
     batches: &[RecordBatch],
 ) -> Result<i64, MirrorError> {
     let now = mirrors.now();
@@ -403,7 +403,7 @@ fn append(
         .map_err(|full| MirrorError::Full(full.to_string()))?;
     let appended = to
         .partition
-        .append_replicated(batches, to.right, believed, now);
+        .append_replicated(batches, to.right, expected_end, now);
     let log_end = appended.map_err(|error| failed(&to.partition, &error))?;
     mirrors.metrics.mirror_bytes.inc_by(bytes as u64);
     Ok(log_end)
@@ -463,7 +463,7 @@ impl FollowRequest<'_> {
         if let Err(error) = grown {
             // Existing partitions continue. A remote mirror can request any count, so it gets an error only
             // for the first missing partition.
-            let reported_count = if self.source.is_elsewhere {
+            let reported_count = if self.source.is_remote {
                 (followed.partitions.len() + 1).min(wanted.partitions)
             } else {
                 wanted.partitions
@@ -483,7 +483,7 @@ impl FollowRequest<'_> {
     }
 
     fn check_holds(&self, newest: i32) -> Result<(), MirrorError> {
-        let holds = self.holds.filter(|_| self.source.is_elsewhere);
+        let holds = self.holds.filter(|_| self.source.is_remote);
         check_holds(&self.wanted.name, holds.map(|(_, holds)| holds), newest)
     }
 
@@ -495,13 +495,13 @@ impl FollowRequest<'_> {
             online.any(|partition| partition.writer() == Writer::Mirror(newest))
         };
         let is_newest = self.holds == Some((here.topic_id, newest));
-        is_newest && (!self.source.is_elsewhere || since_start())
+        is_newest && (!self.source.is_remote || since_start())
     }
 
     /// Continues under the current epoch, including any new partitions.
     fn go_on(&self, mirror_epoch: i32) -> Result<FollowedTopic, MirrorError> {
         let topics = &self.mirrors.topics;
-        topics.as_it_is(&self.wanted.name, |topic| {
+        topics.inspect_locked(&self.wanted.name, |topic| {
             let newest = check_copy(topic, self.wanted)?.mirror_epoch;
             self.check_holds(newest)?;
             if newest != mirror_epoch {
@@ -596,7 +596,7 @@ fn begin_all(topic: &Topic, is_new: bool) -> FollowedTopic {
         let partition = slot.ok_or_else(|| offline(topic, index))?;
         let begun = partition.admit(Writer::Mirror(mirror_epoch));
         begun.map_err(|error| failed(partition, &error))?;
-        stand(&MirroredPartition::alone(partition, mirror_epoch), is_new)
+        try_become_controller(&MirroredPartition::alone(partition, mirror_epoch), is_new)
     });
     FollowedTopic {
         partitions: begun.collect(),
@@ -688,7 +688,7 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
     Ok(mirror)
 }
 
-fn stand(at: &MirroredPartition, is_new: bool) -> Result<MirroredAt, MirrorError> {
+fn try_become_controller(at: &MirroredPartition, is_new: bool) -> Result<MirroredAt, MirrorError> {
     let partition = &at.partition;
     let named = || partition.id().to_string();
     if partition.is_closed() {

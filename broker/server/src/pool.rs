@@ -26,13 +26,13 @@ impl BlockingPool {
     /// Creates a pool with two slots per core. `tasks` waits for its work at shutdown.
     pub(crate) fn new(tasks: TaskTracker) -> Self {
         let cores = thread::available_parallelism().map_or(2, usize::from);
-        Self::with_places((cores * 2).max(4), tasks)
+        Self::with_slots((cores * 2).max(4), tasks)
     }
 
     /// Creates a pool that runs `places` jobs at a time.
-    pub(crate) fn with_places(places: usize, tasks: TaskTracker) -> Self {
+    pub(crate) fn with_slots(slots: usize, tasks: TaskTracker) -> Self {
         Self {
-            permits: Arc::new(Semaphore::new(places)),
+            permits: Arc::new(Semaphore::new(slots)),
             tasks,
         }
     }
@@ -67,15 +67,15 @@ type ClientKey = (String, IpAddr);
 #[derive(Debug)]
 pub(crate) struct FairPool {
     pool: BlockingPool,
-    places: usize,
+    slots: usize,
     shares: Mutex<HashMap<ClientKey, Weak<Semaphore>>>,
 }
 
 impl FairPool {
-    pub(crate) fn new(places: usize, tasks: TaskTracker) -> Self {
+    pub(crate) fn new(slots: usize, tasks: TaskTracker) -> Self {
         Self {
-            pool: BlockingPool::with_places(places, tasks),
-            places,
+            pool: BlockingPool::with_slots(slots, tasks),
+            slots,
             shares: Mutex::default(),
         }
     }
@@ -103,7 +103,7 @@ impl FairPool {
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);
         }
-        let share = Arc::new(Semaphore::new(self.places));
+        let share = Arc::new(Semaphore::new(self.slots));
         shares.insert(client, Arc::downgrade(&share));
         share
     }
@@ -137,12 +137,12 @@ mod tests {
     #[tokio::test]
     async fn a_panic_in_the_work_is_an_error_and_frees_its_place() {
         let pool = BlockingPool::new(TaskTracker::new());
-        let places = pool.permits.available_permits();
+        let slots = pool.permits.available_permits();
         assert_eq!(
             pool.run(|| panic!("as a test")).await,
             Err::<(), _>(JobFailed)
         );
         assert_eq!(pool.run(|| 7).await, Ok(7));
-        assert_eq!(pool.permits.available_permits(), places);
+        assert_eq!(pool.permits.available_permits(), slots);
     }
 }

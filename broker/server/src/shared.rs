@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Limit on concurrent jobs in each of the pools for decompression and for patterns.
-const COMPUTING: usize = 2;
+const MAX_CONCURRENT_JOBS: usize = 2;
 
 /// The state shared by all connections. It dereferences to its [`Node`].
 #[derive(Debug)]
@@ -57,9 +57,9 @@ impl Shared {
             fetch_budget: budget(config.fetch_bytes_in_flight.as_u64()),
             fetch_files: Arc::new(Semaphore::new(plan.answers)),
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
-            computing: FairPool::new(COMPUTING, node.work.clone()),
-            searching: FairPool::new(COMPUTING, node.work.clone()),
-            matching: FairPool::new(COMPUTING, node.work.clone()),
+            computing: FairPool::new(MAX_CONCURRENT_JOBS, node.work.clone()),
+            searching: FairPool::new(MAX_CONCURRENT_JOBS, node.work.clone()),
+            matching: FairPool::new(MAX_CONCURRENT_JOBS, node.work.clone()),
             transactions: Arc::new(Transactions::new(Arc::clone(&node), Arc::clone(&groups))),
             groups: Arc::clone(&groups),
             mirrors: Arc::new(Mirrors {

@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct AdminSlots {
     in_all: usize,
     per_address: usize,
-    taken: Mutex<Vec<OccupiedSlots>>,
+    taken: Mutex<Vec<OccupiedSlot>>,
 }
 
 #[derive(Debug)]
-struct OccupiedSlots {
+struct OccupiedSlot {
     address: IpAddr,
     /// True once the request has arrived.
     has_request: bool,
@@ -57,7 +57,7 @@ impl AdminSlots {
         }
         let number = taken.last().map_or(0, |last| last.number + 1);
         let evicted = CancellationToken::new();
-        taken.push(OccupiedSlots {
+        taken.push(OccupiedSlot {
             address,
             has_request: false,
             evicted: evicted.clone(),
@@ -72,7 +72,7 @@ impl AdminSlots {
 }
 
 /// Evicts the oldest connection that has no request and matches `may`. Returns `None` if there is none.
-fn evict(taken: &mut Vec<OccupiedSlots>, may: impl Fn(&OccupiedSlots) -> bool) -> Option<()> {
+fn evict(taken: &mut Vec<OccupiedSlot>, may: impl Fn(&OccupiedSlot) -> bool) -> Option<()> {
     let oldest = taken.iter().position(|one| !one.has_request && may(one))?;
     taken.remove(oldest).evicted.cancel();
     Some(())

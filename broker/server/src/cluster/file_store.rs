@@ -279,7 +279,7 @@ impl EmbeddedMetadata {
         if let Err(failed) = replace_file_with(&self.path, content.as_bytes(), self.sync_folder) {
             *self.log() = ChangeLog::default();
             if failed.new_content {
-                self.take_back(body);
+                self.roll_back(body);
             }
             return Err(self.not_written(failed.source));
         }
@@ -289,7 +289,7 @@ impl EmbeddedMetadata {
     }
 
     /// Restores the file after a change that did not become durable, so that a restart does not apply it.
-    fn take_back(&self, body: &TopicsFile) {
+    fn roll_back(&self, body: &TopicsFile) {
         if let Err(failed) =
             replace_file_with(&self.path, render(body).as_bytes(), self.sync_folder)
             && !failed.new_content

@@ -396,7 +396,7 @@ impl Topics {
             node_id: self.config.node_id,
         };
         if let Err(error) = self.store()?.create_topic(name, &topic.record()) {
-            self.remove_created([&topic], 0);
+            self.remove_partitions([&topic], 0);
             return Err(error.into());
         }
         let topic = self.publish(topic);
@@ -419,7 +419,7 @@ impl Topics {
             ..Topic::clone(&old)
         };
         if let Err(error) = self.store()?.update_topic(&topic.name, &topic.record()) {
-            self.remove_created([&topic], old.partitions.len());
+            self.remove_partitions([&topic], old.partitions.len());
             return Err(error.into());
         }
         self.publish(topic);
@@ -511,7 +511,7 @@ impl Topics {
     ///
     /// # Errors
     /// The topic does not exist, or `look` fails.
-    pub(crate) fn as_it_is<T, E: From<ChangeError>>(
+    pub(crate) fn inspect_locked<T, E: From<ChangeError>>(
         &self,
         name: &TopicName,
         look: impl FnOnce(&Topic) -> Result<T, E>,
@@ -555,7 +555,7 @@ impl Topics {
                 .remove(name);
             info!(topic = %name, "topic deleted");
         }
-        if self.remove_created(topics.iter().map(|topic| &**topic), 0) {
+        if self.remove_partitions(topics.iter().map(|topic| &**topic), 0) {
             // The topics are gone either way, and the caller must still forget their committed offsets.
             let ids = topics.iter().map(|topic| topic.topic_id).collect();
             if let Err(error) = self.store()?.finish_delete(&ids) {
@@ -588,7 +588,7 @@ impl Topics {
 
     /// Closes and removes the topics' partitions from index `first`. Returns true if all directories are
     /// gone, including any that could not be opened.
-    fn remove_created<'a>(
+    fn remove_partitions<'a>(
         &self,
         topics: impl IntoIterator<Item = &'a Topic>,
         first: usize,

@@ -171,7 +171,7 @@ impl Bench {
                 assert_eq!(codes.len(), 1);
             }
             7 => self.commit(script),
-            8 => self.pass(Duration::from_millis(u64::from(script.next()) * 100)),
+            8 => self.verification_guard(Duration::from_millis(u64::from(script.next()) * 100)),
             9 => self.pass_to_deadline(),
             10 => {
                 let count = usize::from(script.next()).min(self.joins.len());
@@ -271,7 +271,7 @@ impl Bench {
         };
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn verification_guard(&mut self, time: Duration) {
         self.now += time;
         self.with(Group::tick);
     }

@@ -410,7 +410,7 @@ impl StateTopic {
             .map_err(AppendError::Refused)?;
         let precondition = Precondition {
             leader_epoch,
-            passes: options.pass.as_slice(),
+            guards: options.pass.as_slice(),
         };
         let placed = match options.pass {
             Some(_) => partition.append_unsequenced(&batch, precondition, now),

@@ -17,7 +17,7 @@ pub(super) struct MirrorIdentity {
     /// The display name.
     pub(super) name: String,
     /// True for a remote mirror. Remote mirrors exclude each other by epoch rather than by claim.
-    pub(super) is_elsewhere: bool,
+    pub(super) is_remote: bool,
 }
 
 /// A mirror as operators see it.
@@ -100,7 +100,7 @@ fn check_holder(
 ) -> Result<(), MirrorError> {
     let holder = claim.and_then(|claim| claim.source.upgrade());
     let holder = holder.filter(|holder| !Arc::ptr_eq(holder, source));
-    match holder.filter(|holder| !(holder.is_elsewhere && source.is_elsewhere)) {
+    match holder.filter(|holder| !(holder.is_remote && source.is_remote)) {
         None => Ok(()),
         Some(holder) => Err(MirrorError::Claimed {
             topic: topic.clone(),

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Waits briefly for this broker's view to show a copy or mirror epoch that the mirror got from another broker.
-pub(super) async fn await_news(
+pub(super) async fn wait_for_view(
     member: &Member,
     topic_id: Uuid,
     mirror_epoch: i32,
@@ -41,7 +41,7 @@ pub(super) async fn await_news(
                 && newest >= Some(mirror_epoch)
         })
     };
-    drop(timeout_at(deadline, member.shows(knows)).await);
+    drop(timeout_at(deadline, member.wait_applied(knows)).await);
 }
 
 /// One request to the leader of one partition.
@@ -58,14 +58,14 @@ impl LeaderRequest<'_> {
     /// Appends batches if the log ends at `believed`, and returns the new log end, which is not committed yet.
     pub(super) async fn append(
         &self,
-        believed: i64,
+        expected_end: i64,
         batches: Vec<RecordBatch>,
     ) -> Result<i64, MirrorError> {
         let mut known = self.to.partition.source_epochs.lock().await;
         let log_end_offset = self.to.partition.reader().offsets().log_end;
-        if believed != log_end_offset {
+        if expected_end != log_end_offset {
             return Err(self.failed(&PartitionError::NotTheEnd {
-                believed,
+                expected_end,
                 log_end_offset,
             }));
         }
@@ -75,7 +75,7 @@ impl LeaderRequest<'_> {
             .collect();
         self.announce(&mut known, &runs).await?;
         self.target
-            .append_after(self.to, Some(believed), batches)
+            .append_after(self.to, Some(expected_end), batches)
             .await
     }
 

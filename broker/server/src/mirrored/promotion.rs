@@ -94,7 +94,7 @@ fn bind(mirrors: &Mirrors, name: &TopicName, cluster_id: &str) -> Result<(), Mir
 /// because the source's producer ids can collide with local ones.
 fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
     let end = |topic: &mut Topic| {
-        let note = note_of(&mirrors.topics, topic);
+        let note = marker_path(&mirrors.topics, topic);
         replace_file(&note, &[]).map_err(|failed| MirrorError::Change {
             message: format!("cannot write {}: {}", note.display(), failed.source),
             code: ErrorCode::KafkaStorageError,
@@ -127,7 +127,7 @@ fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
 }
 
 /// Returns the marker file that exists from before a promotion is stored until the logs are released.
-fn note_of(topics: &Topics, topic: &Topic) -> PathBuf {
+fn marker_path(topics: &Topics, topic: &Topic) -> PathBuf {
     topics
         .dir()
         .path()
@@ -136,7 +136,7 @@ fn note_of(topics: &Topics, topic: &Topic) -> PathBuf {
 
 fn remove_note(topics: &Topics, topic: &Topic) {
     let removed =
-        fs::remove_file(note_of(topics, topic)).and_then(|()| sync_folder(topics.dir().path()));
+        fs::remove_file(marker_path(topics, topic)).and_then(|()| sync_folder(topics.dir().path()));
     if let Err(error) = removed
         && error.kind() != std::io::ErrorKind::NotFound
     {
@@ -153,7 +153,7 @@ pub(crate) fn finish_promotions(topics: &Topics, clock: &dyn Clock) {
     // Earlier builds left no marker file, but their open transactions can only be a source's.
     let had_producers = topics.get(TRANSACTION_STATE).is_some();
     for topic in topics.all().iter().filter(|topic| topic.mirror.is_none()) {
-        let is_noted = matches!(note_of(topics, topic).try_exists(), Ok(true));
+        let is_noted = matches!(marker_path(topics, topic).try_exists(), Ok(true));
         let mut unfinished = topic.online().filter(|partition| {
             is_noted
                 || (!had_producers

@@ -18,8 +18,8 @@ use super::{
     Caller, FollowedTopic, MirrorError, MirrorIdentity, MirrorTarget, MirroredPartition,
     MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds, check_paused, check_source,
     cluster::BeginRequest,
-    leader::{LeaderRequest, await_news},
-    offline, overrides, stand,
+    leader::{LeaderRequest, wait_for_view},
+    offline, overrides, try_become_controller,
 };
 use crate::{
     cluster::topics::Topic,
@@ -29,7 +29,7 @@ use crate::{
 /// The time that a request may wait for ZooKeeper and the followers. A mirror waits twice as long for the response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first part of that time, in which a request waits for changes that another broker has stored.
-const NEWS: Duration = Duration::from_secs(1);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of batches parsed per write, however small they are.
 const MAX_BATCHES_PER_WRITE: usize = 1024;
 
@@ -72,7 +72,7 @@ impl MirrorTarget {
             mirrors: Arc::clone(mirrors),
             source: Arc::new(MirrorIdentity {
                 name: "a standalone mirror".to_owned(),
-                is_elsewhere: true,
+                is_remote: true,
             }),
         }
     }
@@ -135,7 +135,7 @@ impl MirrorTarget {
             }
             let here = here.indexed().map(|(index, slot)| {
                 let partition = slot.ok_or_else(|| offline(&here, index))?;
-                stand(&MirroredPartition::alone(partition, NO_MIRROR), false)
+                try_become_controller(&MirroredPartition::alone(partition, NO_MIRROR), false)
             });
             partitions = here.chain(grown).collect();
         } else {
@@ -172,11 +172,11 @@ impl MirrorTarget {
             .as_ref()
             .filter(|_| newest < Some(mirror_epoch))
         {
-            await_news(
+            wait_for_view(
                 member,
                 topic_id,
                 mirror_epoch,
-                deadline - REQUEST_TIMEOUT + NEWS,
+                deadline - REQUEST_TIMEOUT + VIEW_TIMEOUT,
             )
             .await;
         }
@@ -254,7 +254,7 @@ impl WriteTarget<'_> {
     pub(crate) async fn position(&self) -> Result<Standing, MirrorError> {
         match self.leader() {
             Some(leader) => leader.position().await,
-            None => stand(&self.to, false).map(Standing::from),
+            None => try_become_controller(&self.to, false).map(Standing::from),
         }
     }
 
@@ -281,12 +281,16 @@ impl WriteTarget<'_> {
     ///
     /// # Errors
     /// See [`MirrorTarget::append`]. Also fails on malformed batches or an unexpected log end.
-    pub(crate) async fn append(&self, believed: i64, records: Bytes) -> Result<i64, MirrorError> {
+    pub(crate) async fn append(
+        &self,
+        expected_end: i64,
+        records: Bytes,
+    ) -> Result<i64, MirrorError> {
         let no_batches = |message: String| MirrorError::NoBatches {
             partition: self.to.partition.id().to_string(),
             message,
         };
-        let mut log_end = believed;
+        let mut log_end = expected_end;
         let mut batches = record::batches(records);
         loop {
             let run = batches.by_ref().take(MAX_BATCHES_PER_WRITE);

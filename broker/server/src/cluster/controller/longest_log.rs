@@ -58,7 +58,7 @@ pub(super) async fn run(member: &Member, dialer: &Dialer) {
         let Some(session) = member.session() else {
             continue;
         };
-        let Some(term) = session.term(&view) else {
+        let Some(term) = session.controller_epoch(&view) else {
             continue;
         };
         for some in due(&view).chunks(PIPELINE) {

@@ -42,9 +42,11 @@ async fn rounds(member: &Member) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         if let Some(session) = member.session() {
-            match session.term(&view) {
+            match session.controller_epoch(&view) {
                 Some(term) => controller.round(&session, &view, term).await,
-                None => drop(note(session.stand(member.id(), &view).await)),
+                None => drop(note(
+                    session.try_become_controller(member.id(), &view).await,
+                )),
             }
         }
         drop(timeout(INTERVAL, views.changed()).await);

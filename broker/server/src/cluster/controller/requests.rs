@@ -22,7 +22,7 @@ use crate::{
 fn term(session: &ZkSession, view: &ClusterView) -> Result<ControllerEpoch, ChangeError> {
     let message = "this broker is not the controller; ask the one that Metadata names";
     session
-        .term(view)
+        .controller_epoch(view)
         .ok_or_else(|| ChangeError::refusal(ErrorCode::NotController, message))
 }
 

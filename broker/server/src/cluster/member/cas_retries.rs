@@ -88,7 +88,7 @@ impl<'a> CasRetries<'a> {
     /// Waits until this broker applies a stored change, so that the client's next request sees it. Returns false if the
     /// time is up first.
     pub(crate) async fn shown(&self, holds: impl FnMut(&ClusterView) -> bool) -> bool {
-        timeout_at(self.deadline, self.member.shows(holds))
+        timeout_at(self.deadline, self.member.wait_applied(holds))
             .await
             .is_ok()
     }

@@ -140,7 +140,7 @@ impl Member {
     }
 
     /// Waits until the partitions have taken the roles of a view that satisfies `holds`. Cancel safe.
-    pub(crate) async fn shows(&self, mut holds: impl FnMut(&ClusterView) -> bool) {
+    pub(crate) async fn wait_applied(&self, mut holds: impl FnMut(&ClusterView) -> bool) {
         // The sender lives as long as `self`.
         drop(
             self.applied()
@@ -210,7 +210,7 @@ impl Member {
             let mut led = view.states().filter(|state| state.leader == Some(self.id));
             !stays(self.id) && !led.any(|state| state.isr.iter().any(|life| stays(life.broker)))
         };
-        match timeout(limit, self.shows(is_done)).await {
+        match timeout(limit, self.wait_applied(is_done)).await {
             Ok(()) => info!("leaderships handed over"),
             Err(_) => warn!(
                 "stopping before all leaderships have moved; their writes pause until the next election"

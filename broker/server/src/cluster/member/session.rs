@@ -32,7 +32,7 @@ use crate::{
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The time that a stopping broker spends on its last checkpoint, and on deleting its registration.
-const RESIGN: Duration = Duration::from_secs(1);
+const RESIGN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Takes part in the cluster and runs `duties` until `stop`, then hands the leaderships over and resigns.
 ///
@@ -60,13 +60,13 @@ pub(crate) async fn run<F: Future<Output = Error>>(
     };
     drop(
         timeout(
-            RESIGN,
+            RESIGN_TIMEOUT,
             checkpoint::store(node, &mut HighWatermarks::default()),
         )
         .await,
     );
     if let Some(session) = member.replace_session(None) {
-        drop(timeout(RESIGN, session.resign(member.id)).await);
+        drop(timeout(RESIGN_TIMEOUT, session.resign(member.id)).await);
     }
     outcome
 }
@@ -134,7 +134,7 @@ impl SessionKeeper<'_> {
                 .map(drop)
                 .ok_or_else(|| ClusterError::NoCluster { address, own }.into());
         }
-        let cluster_id = session.found(None).await?;
+        let cluster_id = session.create_cluster(None).await?;
         self.on_disk(move |node, member| {
             let config = &node.config;
             file_store::write_cluster_id(&config.data_dir, &cluster_id, config.node_id)?;
@@ -226,7 +226,7 @@ impl SessionKeeper<'_> {
     async fn renew(&self, session: &ZkSession, first_view: u64) -> std::convert::Infallible {
         let member = self.member;
         // The roles from before this session may belong to others by now.
-        member.shows(|view| view.number >= first_view).await;
+        member.wait_applied(|view| view.number >= first_view).await;
         let (mut announced, mut faults) = (false, member.faults.subscribe());
         // The faults may have changed since the registration.
         let registered = member

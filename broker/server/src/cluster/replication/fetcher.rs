@@ -121,7 +121,7 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
                 node: Arc::clone(node),
                 route: route.clone(),
                 me,
-                patience: MAX_WAIT + settings.max_replica_lag,
+                fetch_timeout: MAX_WAIT + settings.max_replica_lag,
                 catch_up_rate: settings.catch_up_rate.as_u64(),
             };
             tasks.spawn(fetcher.run(Arc::clone(dialer), followed));
@@ -187,7 +187,7 @@ struct ReplicaFetcher {
     route: FetcherKey,
     me: Life,
     /// The time limit of a fetch.
-    patience: Duration,
+    fetch_timeout: Duration,
     /// The bytes per second of a throttled fetcher.
     catch_up_rate: u64,
 }
@@ -259,7 +259,7 @@ impl ReplicaFetcher {
             Some(peer) => peer,
             None => dialer.dial(&self.route.address).await?,
         };
-        let response = peer.call(request, self.patience).await?;
+        let response = peer.call(request, self.fetch_timeout).await?;
         Ok((peer, response))
     }
 
@@ -340,7 +340,7 @@ async fn apply(
         Answer::Batches(data) => data,
         Answer::Diverged(common) => {
             let (epoch, end) = (common.epoch, common.end_offset);
-            let cut = move |log: &Partition| log.cut_back(from, EpochEnd { epoch, end });
+            let cut = move |log: &Partition| log.truncate_diverged(from, EpochEnd { epoch, end });
             return on_disk(node, partition, cut).await;
         }
         Answer::OutOfRange(start @ 0..) => {

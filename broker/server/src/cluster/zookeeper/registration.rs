@@ -58,7 +58,7 @@ impl ZkSession {
     }
 
     /// Creates the chroot and a cluster in it, unless there is one, and returns its id. The id is `own` if given.
-    pub(crate) async fn found(&self, own: Option<&str>) -> Result<String, ClusterError> {
+    pub(crate) async fn create_cluster(&self, own: Option<&str>) -> Result<String, ClusterError> {
         loop {
             if let Some(id) = self.cluster_id(own).await? {
                 return Ok(id);

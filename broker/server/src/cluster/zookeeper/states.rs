@@ -27,13 +27,17 @@ impl ControllerEpoch {
 
 impl ZkSession {
     /// Returns the controller epoch if the view shows this session as the controller.
-    pub(crate) fn term(&self, view: &ClusterView) -> Option<ControllerEpoch> {
+    pub(crate) fn controller_epoch(&self, view: &ClusterView) -> Option<ControllerEpoch> {
         let (node, session) = view.controller?;
         (session == self.id()).then_some(ControllerEpoch(node.logferry))
     }
 
     /// Becomes the controller if there is none, or if an earlier session of this broker is.
-    pub(crate) async fn stand(&self, id: BrokerId, view: &ClusterView) -> Result<(), api::Error> {
+    pub(crate) async fn try_become_controller(
+        &self,
+        id: BrokerId,
+        view: &ClusterView,
+    ) -> Result<(), api::Error> {
         let predecessor = match view.controller {
             None => None,
             Some((node, session)) if node.brokerid == id && session != self.id() => {

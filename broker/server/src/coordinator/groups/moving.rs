@@ -21,7 +21,7 @@ use crate::{
 impl GroupCoordinator {
     /// Loads and forgets groups as the leaderships change, until the future is dropped.
     pub(crate) async fn follow_leaderships(self: &Arc<Self>, member: &Member) {
-        member.shows(|_| true).await;
+        member.wait_applied(|_| true).await;
         self.loaded.store(true, Ordering::Release);
         let this = Arc::clone(self);
         follow_leaderships(member, &self.node.pool, move || this.take_over()).await;

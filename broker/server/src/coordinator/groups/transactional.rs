@@ -85,7 +85,7 @@ impl GroupCoordinator {
         }
         let precondition = Precondition {
             leader_epoch,
-            passes: &[],
+            guards: &[],
         };
         let placed = partition
             .append_marker(marker, precondition, now)

@@ -196,7 +196,7 @@ fn forget(txns: &Transactions, is_gone: impl Fn(&str) -> bool) {
 
 /// Loads and forgets ids as the leaderships change, until the future is dropped.
 pub(crate) async fn follow_leaderships(txns: &Arc<Transactions>, member: &Member) {
-    member.shows(|_| true).await;
+    member.wait_applied(|_| true).await;
     txns.loaded.store(true, Ordering::Release);
     let this = Arc::clone(txns);
     let take_over = move || {

@@ -79,10 +79,10 @@ pub(crate) async fn verify_partitions(
 ) -> Result<Vec<VerificationGuard>, VerificationError> {
     let mut deadline = None;
     loop {
-        let (mut passes, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
+        let (mut guards, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
         for partition in partitions {
             let pass = partition
-                .pass(claim.producer)
+                .verification_guard(claim.producer)
                 .await
                 .map_err(|error| VerificationError::Unavailable(error.error_code()))?;
             if !pass.is_open {
@@ -92,7 +92,7 @@ pub(crate) async fn verify_partitions(
                     .or_default()
                     .insert(id.partition);
             }
-            passes.push(pass);
+            guards.push(pass);
         }
         let asked = if unopened.is_empty() {
             Ok(())
@@ -102,7 +102,7 @@ pub(crate) async fn verify_partitions(
                 .map_err(VerificationError::from_coordinator)
         };
         match asked {
-            Ok(()) if !passes.iter().any(VerificationGuard::is_revoked) => return Ok(passes),
+            Ok(()) if !guards.iter().any(VerificationGuard::is_revoked) => return Ok(guards),
             Err(refused @ VerificationError::Refused(..)) => return Err(refused),
             _ if Instant::now()
                 >= *deadline.get_or_insert_with(|| Instant::now() + RETRY_TIMEOUT) =>

@@ -10,9 +10,9 @@ use tracing::info;
 use super::{AppendTime, Partition, PartitionError, Writer};
 
 /// A log as the rules of replication see it.
-pub(super) struct EpochLog<'a>(pub(super) &'a PartitionReader);
+pub(super) struct LogView<'a>(pub(super) &'a PartitionReader);
 
-impl Log for EpochLog<'_> {
+impl Log for LogView<'_> {
     fn start(&self) -> i64 {
         self.0.offsets().log_start
     }
@@ -49,7 +49,7 @@ impl Partition {
     pub(crate) fn position(&self) -> Position {
         let first_corrupt_offset = self.role().first_corrupt_offset;
         first_corrupt_offset.map_or_else(
-            || EpochLog(&self.reader).position(),
+            || LogView(&self.reader).position(),
             |end| Position {
                 last_epoch: self.reader.leader_epoch_at(end - 1),
                 end,
@@ -63,7 +63,7 @@ impl Partition {
         if whole.last_epoch <= Some(epoch) {
             return whole;
         }
-        EpochLog(&self.reader).position_until(epoch)
+        LogView(&self.reader).position_until(epoch)
     }
 
     /// Removes the records from `offset` on. Blocks on the disk.
@@ -122,13 +122,13 @@ impl Partition {
     ///
     /// # Errors
     /// The log fails.
-    pub(crate) fn cut_back(
+    pub(crate) fn truncate_diverged(
         &self,
         from: FetchPosition,
         leader: EpochEnd,
     ) -> Result<(), PartitionError> {
         self.change_as_follower(from, |log| {
-            self.truncate(log, cut(&EpochLog(&self.reader), leader))
+            self.truncate(log, cut(&LogView(&self.reader), leader))
         })
     }
 

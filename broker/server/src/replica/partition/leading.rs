@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::{
-    Interest, Partition, PartitionError, PartitionWatch, Role, Writer, following::EpochLog,
+    Interest, Partition, PartitionError, PartitionWatch, Role, Writer, following::LogView,
 };
 use crate::{clock::Clock, rate_limited::warn_rate_limited};
 
@@ -226,7 +226,7 @@ impl Partition {
         let (Some(leadership), Some(replication)) = (leadership, &self.replication) else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
-        let log = EpochLog(&self.reader);
+        let log = LogView(&self.reader);
         let verdict = compare(&log, position);
         if verdict == Verdict::Continue {
             let now = replication.clock.monotonic();

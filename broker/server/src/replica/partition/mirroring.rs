@@ -30,18 +30,18 @@ impl Partition {
     /// [`Self::with_log`] for the mirror that may write.
     fn as_mirror<T>(
         &self,
-        right: MirrorGrant,
+        grant: MirrorGrant,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, PartitionError>,
     ) -> Result<T, PartitionError> {
         self.with_log(|log| {
             if !self.leads()
-                || right
+                || grant
                     .leader_epoch
                     .is_some_and(|epoch| epoch != self.leader_epoch())
             {
                 return Ok(Err(PartitionError::NotLeader));
             }
-            if self.writer() != Writer::Mirror(right.mirror_epoch) {
+            if self.writer() != Writer::Mirror(grant.mirror_epoch) {
                 return Ok(Err(PartitionError::Fenced));
             }
             Ok(change(log))
@@ -59,17 +59,19 @@ impl Partition {
     pub(crate) fn append_replicated(
         &self,
         batches: &[RecordBatch],
-        right: MirrorGrant,
-        believed: Option<i64>,
+        grant: MirrorGrant,
+        expected_end: Option<i64>,
         now: AppendTime,
     ) -> Result<i64, PartitionError> {
         let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
-        let in_epoch = right.leader_epoch;
-        let (log_end, moved) = self.as_mirror(right, |log| {
+        let in_epoch = grant.leader_epoch;
+        let (log_end, moved) = self.as_mirror(grant, |log| {
             let log_end_offset = log.log_end_offset();
-            if let Some(believed) = believed.filter(|believed| *believed != log_end_offset) {
+            if let Some(expected_end) =
+                expected_end.filter(|expected_end| *expected_end != log_end_offset)
+            {
                 return Err(PartitionError::NotTheEnd {
-                    believed,
+                    expected_end,
                     log_end_offset,
                 });
             }
@@ -101,9 +103,9 @@ impl Partition {
     pub(crate) fn advance_mirrored_start(
         &self,
         offset: i64,
-        right: MirrorGrant,
+        grant: MirrorGrant,
     ) -> Result<(), PartitionError> {
-        self.as_mirror(right, |log| {
+        self.as_mirror(grant, |log| {
             let offset = offset.min(log.high_watermark());
             Ok(log.advance_log_start(offset).map(drop)?)
         })
@@ -147,8 +149,8 @@ impl Partition {
     ///
     /// # Errors
     /// It is not empty; otherwise as [`Self::append_replicated`].
-    pub(crate) fn begin_at(&self, offset: i64, right: MirrorGrant) -> Result<(), PartitionError> {
-        self.as_mirror(right, |log| {
+    pub(crate) fn begin_at(&self, offset: i64, grant: MirrorGrant) -> Result<(), PartitionError> {
+        self.as_mirror(grant, |log| {
             if log.log_end_offset() == offset {
                 return Ok(());
             }
@@ -170,11 +172,11 @@ impl Partition {
     pub(crate) fn skip_to(
         &self,
         offset: i64,
-        right: MirrorGrant,
+        grant: MirrorGrant,
         now: AppendTime,
     ) -> Result<(), PartitionError> {
-        let moved = self.as_mirror(right, |log| {
-            match right.leader_epoch {
+        let moved = self.as_mirror(grant, |log| {
+            match grant.leader_epoch {
                 // Followers copy only records, so in a cluster the next batch makes the gap.
                 Some(epoch) => log.abort_before(offset, epoch, now.wall_ms)?,
                 None => log.skip_to(offset, now.wall_ms)?,

@@ -77,12 +77,12 @@ pub(crate) enum PartitionError {
     Unconfirmed,
     /// The log does not end at the offset that the mirror expects.
     #[error(
-        "the log ends at offset {log_end_offset}, not at {believed} as the mirror expects; the mirror must \
+        "the log ends at offset {log_end_offset}, not at {expected_end} as the mirror expects; the mirror must \
          continue from the log end"
     )]
     NotTheEnd {
         /// The expected log end offset.
-        believed: i64,
+        expected_end: i64,
         /// The actual log end offset.
         log_end_offset: i64,
     },
@@ -194,7 +194,7 @@ pub(crate) struct Precondition<'a> {
     /// The leader epoch on which the data depends.
     pub(crate) leader_epoch: Option<i32>,
     /// The verification guards of the transactional batches.
-    pub(crate) passes: &'a [&'a VerificationGuard],
+    pub(crate) guards: &'a [&'a VerificationGuard],
 }
 
 /// An append that succeeded.
@@ -451,10 +451,10 @@ impl Partition {
         &self,
         Precondition {
             leader_epoch,
-            passes,
+            guards,
         }: Precondition<'_>,
     ) -> Result<(), PartitionError> {
-        let mut epochs = passes
+        let mut epochs = guards
             .iter()
             .map(|pass| pass.leader_epoch)
             .chain(leader_epoch);
@@ -465,7 +465,7 @@ impl Partition {
                 PartitionError::Fenced
             });
         }
-        if passes.iter().any(|pass| pass.is_revoked()) {
+        if guards.iter().any(|pass| pass.is_revoked()) {
             return Err(PartitionError::TransactionEnded);
         }
         Ok(())

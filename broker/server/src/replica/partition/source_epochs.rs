@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The number of entries kept before that of the last committed record, in case of an unclean election.
 const SPARE: usize = 8;
 /// The maximum number of entries, which keeps the node far below ZooKeeper's limit.
-const MOST: usize = 4096;
+const MAX_RUNS: usize = 4096;
 
 /// A run of records that one leader copied from one leader of the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +93,7 @@ impl SourceEpochs {
         let needed = committed.and_then(|(epoch, offset)| new.place_of(epoch, offset));
         let spent = needed.unwrap_or(0).saturating_sub(SPARE);
         new.runs
-            .drain(..spent.max(new.runs.len().saturating_sub(MOST)));
+            .drain(..spent.max(new.runs.len().saturating_sub(MAX_RUNS)));
         new.version = Some(self.version.map_or(0, |version| version.wrapping_add(1)));
         new.is_settled = true;
         Some(new)

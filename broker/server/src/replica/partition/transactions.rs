@@ -55,7 +55,7 @@ pub(super) struct VerificationState(Mutex<VerificationEntries>);
 #[derive(Debug, Default)]
 struct VerificationEntries {
     /// The revocation flag that all guards of a producer id share.
-    passes: HashMap<i64, Weak<AtomicBool>>,
+    guards: HashMap<i64, Weak<AtomicBool>>,
     /// The lowest sequence that each producer must send again, because its coordinator could not be asked.
     deferred: HashMap<i64, (i16, i32)>,
     /// The first offset of the oldest open transaction, and the monotonic time since which it has been the oldest.
@@ -68,23 +68,23 @@ impl VerificationState {
     }
 
     fn flag_of(&self, producer_id: i64) -> Arc<AtomicBool> {
-        let passes = &mut self.lock().passes;
-        if let Some(flag) = passes.get(&producer_id).and_then(Weak::upgrade) {
+        let guards = &mut self.lock().guards;
+        if let Some(flag) = guards.get(&producer_id).and_then(Weak::upgrade) {
             return flag;
         }
         // A refused producer never gets the marker that would remove its entry.
-        if passes.len() == passes.capacity() {
-            passes.retain(|_, flag| flag.strong_count() > 0);
+        if guards.len() == guards.capacity() {
+            guards.retain(|_, flag| flag.strong_count() > 0);
         }
         let flag = Arc::default();
-        passes.insert(producer_id, Arc::downgrade(&flag));
+        guards.insert(producer_id, Arc::downgrade(&flag));
         flag
     }
 
     fn revoke(&self, producer_id: i64) {
         let mut noted = self.lock();
         noted.deferred.remove(&producer_id);
-        let flag = noted.passes.remove(&producer_id);
+        let flag = noted.guards.remove(&producer_id);
         drop(noted);
         if let Some(flag) = flag.as_ref().and_then(Weak::upgrade) {
             flag.store(true, Ordering::Release);
@@ -97,7 +97,7 @@ impl Partition {
     ///
     /// # Errors
     /// The partition is closed or poisoned.
-    pub(crate) async fn pass(
+    pub(crate) async fn verification_guard(
         &self,
         producer: ProducerEpoch,
     ) -> Result<VerificationGuard, PartitionError> {

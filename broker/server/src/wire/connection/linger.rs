@@ -1,7 +1,7 @@
 //! Decides when a connection waits a moment for more produce requests, to handle them together.
 //!
 //! In a cluster, each append costs a fetch and a write on every follower, almost whatever its size. A producer that
-//! streams at a high rate is therefore read in pieces of up to [`GOAL`] bytes. A client that waits for its responses
+//! streams at a high rate is therefore read in pieces of up to [`TARGET_BYTES`] bytes. A client that waits for its responses
 //! would only be slowed down, so lingering backs off after a few wasted waits.
 //!
 //! ```text
@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// A wait ends at this many bytes, after [`LONGEST_WAIT`], or when nothing arrives for [`SILENCE`].
-pub(super) const GOAL: usize = 1024 * 1024;
+pub(super) const TARGET_BYTES: usize = 1024 * 1024;
 pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(10);
 pub(super) const SILENCE: Duration = Duration::from_millis(4);
 
 /// A wait counts as useful only if at least this many requests arrive. Idempotent producers, and Java's by default,
 /// keep at most five in flight.
-pub(super) const FEWEST: usize = 6;
+pub(super) const MIN_REQUESTS: usize = 6;
 
 /// The bytes within [`PERIOD`] that make a high rate: 20 MB a second.
 const HIGH_RATE: usize = 1_000_000;
@@ -44,7 +44,7 @@ pub(super) struct Linger {
     /// The number of wasted waits left before the next backoff.
     credit: u8,
     /// The end of the last backoff, and the length of the next.
-    rest: (Instant, Duration),
+    backoff: (Instant, Duration),
 }
 
 impl Linger {
@@ -53,13 +53,13 @@ impl Linger {
             period: (now, 0),
             busy_until: now,
             credit: FIRST_CREDIT,
-            rest: (now, FIRST_REST),
+            backoff: (now, FIRST_REST),
         }
     }
 
     /// Returns true if the connection should wait for more requests.
     pub(super) fn is_on(&self, now: Instant) -> bool {
-        (self.rest.0..self.busy_until).contains(&now)
+        (self.backoff.0..self.busy_until).contains(&now)
     }
 
     /// Counts the bytes of produce requests.
@@ -74,19 +74,19 @@ impl Linger {
     }
 
     /// Records a useful wait, during which the client went on sending.
-    pub(super) fn hit(&mut self) {
+    pub(super) fn useful_wait(&mut self) {
         self.credit = FULL_CREDIT.min(self.credit + FIRST_CREDIT);
         if self.credit == FULL_CREDIT {
-            self.rest.1 = FIRST_REST;
+            self.backoff.1 = FIRST_REST;
         }
     }
 
     /// Records a wasted wait, which may have held the client up.
-    pub(super) fn miss(&mut self, now: Instant) {
+    pub(super) fn wasted_wait(&mut self, now: Instant) {
         self.credit -= 1;
         if self.credit == 0 {
-            let (_, length) = self.rest;
-            self.rest = (now + length, LONGEST_REST.min(length * 2));
+            let (_, length) = self.backoff;
+            self.backoff = (now + length, LONGEST_REST.min(length * 2));
             self.credit = FIRST_CREDIT;
         }
     }
@@ -101,31 +101,31 @@ mod tests {
     /// Feeds `bytes` each millisecond for ten seconds, and returns the number of waits, which `end` judges.
     fn waits(bytes: usize, mut end: impl FnMut(&mut Linger, Instant)) -> usize {
         let start = Instant::now();
-        let (mut gather, mut waits) = (Linger::new(start), 0);
+        let (mut linger, mut waits) = (Linger::new(start), 0);
         for now in (0..10_000).map(|step| start + step * MS) {
-            if gather.is_on(now) {
+            if linger.is_on(now) {
                 waits += 1;
-                end(&mut gather, now);
+                end(&mut linger, now);
             }
-            gather.count(bytes, now);
+            linger.count(bytes, now);
         }
         waits
     }
 
     #[test]
     fn a_client_below_the_high_rate_never_waits() {
-        assert_eq!(waits(19_000, |gather, _| gather.hit()), 0);
+        assert_eq!(waits(19_000, |linger, _| linger.useful_wait()), 0);
     }
 
     #[test]
     fn a_fast_client_is_gathered_although_its_bursts_end_in_misses() {
         let mut turn = 0;
-        let every_third_hits = |gather: &mut Linger, now| {
+        let every_third_hits = |linger: &mut Linger, now| {
             turn += 1;
             if turn % 3 == 0 {
-                gather.hit();
+                linger.useful_wait();
             } else {
-                gather.miss(now);
+                linger.wasted_wait(now);
             }
         };
         assert!(waits(100_000, every_third_hits) > 9_900);
@@ -133,14 +133,14 @@ mod tests {
 
     #[test]
     fn a_fast_client_that_waits_for_responses_is_seldom_held_up() {
-        assert_eq!(waits(100_000, Linger::miss), 32);
+        assert_eq!(waits(100_000, Linger::wasted_wait), 32);
     }
 
     #[test]
     fn gathering_ends_with_the_high_rate() {
         let start = Instant::now();
-        let mut gather = Linger::new(start);
-        gather.count(HIGH_RATE, start);
-        assert!(gather.is_on(start + PERIOD) && !gather.is_on(start + 2 * PERIOD));
+        let mut linger = Linger::new(start);
+        linger.count(HIGH_RATE, start);
+        assert!(linger.is_on(start + PERIOD) && !linger.is_on(start + 2 * PERIOD));
     }
 }

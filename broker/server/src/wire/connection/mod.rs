@@ -43,13 +43,13 @@ mod linger;
 mod read_buffer;
 
 /// Timeout for the TLS shutdown.
-const GOODBYE: Duration = Duration::from_secs(1);
+const TLS_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// File bytes sent per call, so that other connections are served in between.
 const SENDFILE_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// Maximum number of requests handled together.
-const TOGETHER: usize = 64;
+const MAX_BATCHED_REQUESTS: usize = 64;
 
 /// Outbox capacity; a longer response is written directly.
 const OUTBOX: usize = 16 * 1024;
@@ -165,7 +165,7 @@ async fn serve(
         secured = timeout_at(deadline, secure(&shared, socket, &listener)) => secured,
     };
     let (stream, principal) = secured.map_err(|_| CloseReason::Unauthenticated)??;
-    let inbox = ReadBuffer::new(&shared, &stop);
+    let input = ReadBuffer::new(&shared, &stop);
     let mut connection = Connection {
         origin: ClientOrigin {
             shared,
@@ -176,12 +176,12 @@ async fn serve(
             stop,
         },
         stream,
-        inbox,
+        input,
         outbox: BytesMut::new(),
     };
     let ended = connection.serve(deadline, &ticket).await;
     // Best effort: the client may have disconnected.
-    let _said = timeout(GOODBYE, connection.stream.shutdown()).await;
+    let _said = timeout(TLS_SHUTDOWN_TIMEOUT, connection.stream.shutdown()).await;
     ended
 }
 
@@ -236,7 +236,7 @@ struct Connection {
     origin: ClientOrigin,
     stream: Stream,
     /// Requests not yet handled.
-    inbox: ReadBuffer,
+    input: ReadBuffer,
     /// Responses not yet written.
     outbox: BytesMut,
 }
@@ -272,12 +272,12 @@ impl Connection {
         &mut self,
         mut unconfirmed: Option<&AdmissionPermit>,
     ) -> Result<(), CloseReason> {
-        self.inbox.trust();
+        self.input.trust();
         loop {
-            if !self.inbox.has_request() {
+            if !self.input.has_request() {
                 self.send().await?;
             }
-            let Some(request) = self.inbox.next(&mut self.stream).await? else {
+            let Some(request) = self.input.next(&mut self.stream).await? else {
                 return self.send().await;
             };
             if let Some(ticket) = unconfirmed.take() {
@@ -320,7 +320,7 @@ impl Connection {
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = self.origin.stop.cancelled() => {}
-            () = self.stream.client_left(self.inbox.unread()) => {}
+            () = self.stream.client_left(self.input.unread()) => {}
         }
         Ok(())
     }
@@ -335,21 +335,21 @@ impl Connection {
         let is_produce = handlers::is_produce(&request);
         let mut requests = vec![request];
         while is_produce
-            && requests.len() < TOGETHER
-            && let Some(request) = self.inbox.ready_if(handlers::is_produce)
+            && requests.len() < MAX_BATCHED_REQUESTS
+            && let Some(request) = self.input.ready_if(handlers::is_produce)
         {
             requests.push(request);
         }
         if is_produce {
-            self.inbox.count(requests.iter().map(Bytes::len).sum());
+            self.input.count(requests.iter().map(Bytes::len).sum());
         }
         requests
     }
 
     /// Writes the pending responses.
     async fn send(&mut self) -> Result<(), CloseReason> {
-        let patience = self.origin.shared.config.idle_timeout;
-        write_all(&mut self.stream, &mut self.outbox, patience).await
+        let time_limit = self.origin.shared.config.idle_timeout;
+        write_all(&mut self.stream, &mut self.outbox, time_limit).await
     }
 
     /// Authenticates the client. Returns `None` if it disconnects or the broker stops.
@@ -358,7 +358,7 @@ impl Connection {
         ticket: &AdmissionPermit,
     ) -> Result<Option<Principal>, CloseReason> {
         let mut session = SaslSession::Start;
-        while let Some(frame) = self.inbox.next(&mut self.stream).await? {
+        while let Some(frame) = self.input.next(&mut self.stream).await? {
             let reply = handlers::authenticate(&self.origin.context(), &mut session, frame)?;
             match session {
                 SaslSession::Done(principal) => {
@@ -387,7 +387,7 @@ impl Connection {
         let Self {
             origin,
             stream,
-            inbox,
+            input,
             outbox,
         } = self;
         let context = origin.context();
@@ -407,7 +407,7 @@ impl Connection {
         tokio::select! {
             biased;
             answers = dispatch => Ok(answers),
-            () = stream.client_left(inbox.unread()) => Err(CloseReason::ClientLeft),
+            () = stream.client_left(input.unread()) => Err(CloseReason::ClientLeft),
         }
     }
 
@@ -418,20 +418,20 @@ impl Connection {
             permits,
             ..
         } = reply;
-        let patience = self.origin.shared.config.idle_timeout;
+        let time_limit = self.origin.shared.config.idle_timeout;
         let mut written = 0;
         for (position, slice) in files {
             let mut before = frame.split_to(position.saturating_sub(written));
             written = position;
             while before.has_remaining() {
                 let sending = self.stream.write_before_file(&mut before);
-                if at_once_or_within(patience, sending).await? == 0 {
+                if at_once_or_within(time_limit, sending).await? == 0 {
                     return Err(CloseReason::ClientLeft);
                 }
             }
-            send_file(&mut self.stream, &slice, patience).await?;
+            send_file(&mut self.stream, &slice, time_limit).await?;
         }
-        write_all(&mut self.stream, &mut frame, patience).await?;
+        write_all(&mut self.stream, &mut frame, time_limit).await?;
         drop(permits);
         Ok(())
     }
@@ -441,7 +441,7 @@ impl Connection {
 async fn write_all(
     stream: &mut Stream,
     bytes: &mut BytesMut,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(), CloseReason> {
     if bytes.is_empty() {
         return Ok(());
@@ -452,7 +452,7 @@ async fn write_all(
             stream.flush().await?;
             Ok::<_, io::Error>(written)
         };
-        if at_once_or_within(patience, sending).await? == 0 {
+        if at_once_or_within(time_limit, sending).await? == 0 {
             return Err(CloseReason::ClientLeft);
         }
     }
@@ -461,14 +461,14 @@ async fn write_all(
 
 /// Awaits `sending` with a timeout of `patience`. Creates a timer only if it has to wait.
 async fn at_once_or_within<T>(
-    patience: Duration,
+    time_limit: Duration,
     sending: impl Future<Output = io::Result<T>>,
 ) -> Result<T, CloseReason> {
     let mut sending = pin!(sending);
     if let Poll::Ready(sent) = futures::poll!(sending.as_mut()) {
         return Ok(sent?);
     }
-    let sent = timeout(patience, sending).await;
+    let sent = timeout(time_limit, sending).await;
     Ok(sent.map_err(|_| CloseReason::Idle)??)
 }
 
@@ -476,7 +476,7 @@ async fn at_once_or_within<T>(
 async fn send_file(
     stream: &mut Stream,
     slice: &LogSlice,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(), CloseReason> {
     let Some(file) = slice.file() else {
         return Ok(());
@@ -485,7 +485,7 @@ async fn send_file(
     while done < slice.len() {
         let (position, len) = (slice.position() + done as u64, slice.len() - done);
         let sending = stream.send_file(file, position, len.min(SENDFILE_CHUNK_BYTES));
-        match at_once_or_within(patience, sending).await? {
+        match at_once_or_within(time_limit, sending).await? {
             0 => return Err(CloseReason::Io(io::ErrorKind::UnexpectedEof.into())),
             sent => done += sent,
         }

@@ -43,7 +43,7 @@ const SMALL_BUFFER: usize = 16 * 1024;
 const LARGE_BUFFER: usize = 256 * 1024;
 
 /// Buffer size for a producer whose connection lingers.
-const WIDE_BUFFER: usize = linger::GOAL + LARGE_BUFFER;
+const WIDE_BUFFER: usize = linger::TARGET_BYTES + LARGE_BUFFER;
 
 /// Requests up to this many bytes are read without a permit.
 const SMALL_REQUEST: usize = 64 * 1024;
@@ -77,7 +77,7 @@ pub(super) struct ReadBuffer {
     /// Permit for the additional bytes of a buffer of [`WIDE_BUFFER`].
     wide: Option<OwnedSemaphorePermit>,
     /// Absent on a single broker, where an append is cheap.
-    gather: Option<Linger>,
+    linger: Option<Linger>,
     /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
     /// Permit for the single-request reserve.
@@ -97,7 +97,7 @@ impl ReadBuffer {
             buffer: BytesMut::new(),
             large: None,
             wide: None,
-            gather: shared.member.as_ref().map(|_| Linger::new(Instant::now())),
+            linger: shared.member.as_ref().map(|_| Linger::new(Instant::now())),
             in_flight: None,
             set_aside: None,
             timer: None,
@@ -113,8 +113,8 @@ impl ReadBuffer {
 
     /// Counts the bytes of produce requests that were taken.
     pub(super) fn count(&mut self, bytes: usize) {
-        if let Some(gather) = &mut self.gather {
-            gather.count(bytes, Instant::now());
+        if let Some(linger) = &mut self.linger {
+            linger.count(bytes, Instant::now());
         }
     }
 
@@ -170,27 +170,27 @@ impl ReadBuffer {
                 return Ok(None);
             }
         }
-        if self.gathers() {
-            self.gather(stream).await;
+        if self.should_linger() {
+            self.linger(stream).await;
         }
         if let Some(request) = self.ready() {
             return Ok(Some(request));
         }
-        let Some((length, patience)) = self.length(stream).await? else {
+        let Some((length, time_limit)) = self.length(stream).await? else {
             return Ok(None);
         };
-        self.receive(stream, length, patience).await
+        self.receive(stream, length, time_limit).await
     }
 
     /// Returns true if the request that has begun to arrive should wait for more, and takes the memory for them.
-    fn gathers(&mut self) -> bool {
+    fn should_linger(&mut self) -> bool {
         let is_small_produce = |(prefix, request): (&[u8; frame::PREFIX_LEN], &[u8])| {
-            let limit = linger::GOAL / linger::FEWEST;
+            let limit = linger::TARGET_BYTES / linger::MIN_REQUESTS;
             frame::parse_length(*prefix, frame::MIN_REQUEST_LEN, limit).is_ok()
                 && handlers::is_produce(request)
         };
         let begun = self.buffer.split_first_chunk();
-        let suits = self.is_gathering() && begun.is_some_and(is_small_produce);
+        let suits = self.is_lingering() && begun.is_some_and(is_small_produce);
         let budget = &self.shared.request_memory.large;
         let may_widen = self.large.is_some() && self.wide.is_none();
         // Half of the budget stays for large buffers, which save more.
@@ -202,12 +202,12 @@ impl ReadBuffer {
     }
 
     /// Reads on while the client keeps sending, within the limits of [`linger`].
-    async fn gather(&mut self, stream: &mut Stream) {
+    async fn linger(&mut self, stream: &mut Stream) {
         let deadline = Instant::now() + linger::LONGEST_WAIT;
         let mut fell_silent = false;
-        while self.buffer.len() < linger::GOAL {
+        while self.buffer.len() < linger::TARGET_BYTES {
             let until = deadline.min(Instant::now() + linger::SILENCE);
-            match timeout_at(until, self.fill(stream, linger::GOAL)).await {
+            match timeout_at(until, self.fill(stream, linger::TARGET_BYTES)).await {
                 Ok(Ok(1..)) => {}
                 // The buffered requests still count, for acks=0. The next read finds the connection closed again.
                 Ok(Ok(0) | Err(_)) => return,
@@ -217,18 +217,18 @@ impl ReadBuffer {
                 }
             }
         }
-        let is_hit = !fell_silent && holds_requests(&self.buffer, linger::FEWEST);
-        match &mut self.gather {
-            Some(gather) if is_hit => gather.hit(),
-            Some(gather) => gather.miss(Instant::now()),
+        let is_hit = !fell_silent && holds_requests(&self.buffer, linger::MIN_REQUESTS);
+        match &mut self.linger {
+            Some(linger) if is_hit => linger.useful_wait(),
+            Some(linger) => linger.wasted_wait(Instant::now()),
             None => {}
         }
     }
 
     /// Returns true if the client's recent history calls for lingering.
-    fn is_gathering(&self) -> bool {
-        let gather = self.gather.as_ref();
-        gather.is_some_and(|gather| gather.is_on(Instant::now()))
+    fn is_lingering(&self) -> bool {
+        let linger = self.linger.as_ref();
+        linger.is_some_and(|linger| linger.is_on(Instant::now()))
     }
 
     /// Reads the rest of a request of `length` bytes. The client's timeout excludes time spent waiting for
@@ -237,7 +237,7 @@ impl ReadBuffer {
         &mut self,
         stream: &mut Stream,
         length: usize,
-        mut patience: Duration,
+        mut time_limit: Duration,
     ) -> Result<Option<Bytes>, CloseReason> {
         let stop = self.stop.clone();
         let mut covered = self.covered();
@@ -254,17 +254,17 @@ impl ReadBuffer {
             let begun = Instant::now();
             tokio::select! {
                 biased;
-                read = timeout(patience, self.read_until(stream, covered.min(length))) => {
+                read = timeout(time_limit, self.read_until(stream, covered.min(length))) => {
                     read.map_err(|_| CloseReason::Stalled)??;
                 }
                 () = stop.cancelled() => return Ok(None),
             }
-            patience = patience.saturating_sub(begun.elapsed());
+            time_limit = time_limit.saturating_sub(begun.elapsed());
             check_control(length, &self.buffer)?;
         }
         tokio::select! {
             biased;
-            read = timeout(patience, self.read_until(stream, length)) => {
+            read = timeout(time_limit, self.read_until(stream, length)) => {
                 read.map_err(|_| CloseReason::Stalled)??;
             }
             () = stop.cancelled() => return Ok(None),
@@ -280,8 +280,8 @@ impl ReadBuffer {
         stream: &mut Stream,
     ) -> Result<Option<(usize, Duration)>, CloseReason> {
         let stop = self.stop.clone();
-        let patience = self.shared.config.request_read_timeout;
-        let deadline = Instant::now() + patience;
+        let time_limit = self.shared.config.request_read_timeout;
+        let deadline = Instant::now() + time_limit;
         while self.buffer.len() < frame::PREFIX_LEN {
             let read = tokio::select! {
                 read = timeout_at(deadline, self.fill(stream, frame::PREFIX_LEN)) => {
@@ -356,7 +356,7 @@ impl ReadBuffer {
         if self.in_flight.is_some() && is_exhausted(&self.shared.request_memory.in_flight) {
             self.shrink();
         }
-        if self.wide.is_some() && !self.is_gathering() {
+        if self.wide.is_some() && !self.is_lingering() {
             self.wide = None;
             self.shrink();
         }

@@ -40,7 +40,7 @@ use uuid::Uuid;
 
 use super::{
     Context, Operation,
-    fetch_roles::{FetchClient, ServingRole},
+    fetch_roles::{FetchClient, FetchDecision},
     reply::Permits,
 };
 use crate::{
@@ -64,7 +64,7 @@ const READ_COMMITTED: i8 = 1;
 struct ResolvedPartition {
     partition: Result<Arc<Partition>, ErrorCode>,
     asked: RequestedPartition,
-    answer: ServingRole,
+    answer: FetchDecision,
 }
 
 /// The end of the offsets that a client may read.
@@ -303,7 +303,7 @@ fn resolve(
         ResolvedPartition {
             partition,
             asked,
-            answer: ServingRole::Alone,
+            answer: FetchDecision::Alone,
         }
     });
     resolved.collect()
@@ -469,36 +469,36 @@ fn locate(
 
 /// Locates a partition's records as far as this broker's role allows.
 fn locate_by_role(
-    answer: ServingRole,
+    answer: FetchDecision,
     partition: &Partition,
     locate: impl FnOnce() -> SliceLookup,
 ) -> SliceLookup {
     let offsets = || partition.reader().offsets();
     let not_leader = SliceLookup::Error(ErrorCode::NotLeaderOrFollower, None);
     match answer {
-        ServingRole::Alone => locate(),
+        FetchDecision::Alone => locate(),
         // The role is checked after the lookup, because a former leader's log may hold other records.
-        ServingRole::AsLeader(epoch) => Some(locate())
+        FetchDecision::AsLeader(epoch) => Some(locate())
             .filter(|_| {
                 partition.leads() && partition.leader_epoch() == epoch && !partition.is_closed()
             })
             .unwrap_or(not_leader),
         // Only the leader may tell a consumer that its position is wrong.
-        ServingRole::AsFollower => Some(locate())
+        FetchDecision::AsFollower => Some(locate())
             .filter(|found| {
                 matches!(found, SliceLookup::Slice { .. })
                     && matches!(partition.writer(), Writer::Leader(_))
             })
             .unwrap_or(not_leader),
-        ServingRole::Diverges(common) => SliceLookup::Diverging(
+        FetchDecision::Diverges(common) => SliceLookup::Diverging(
             EpochEndOffset {
                 epoch: common.epoch,
                 end_offset: common.end,
             },
             offsets(),
         ),
-        ServingRole::Restart => SliceLookup::Error(ErrorCode::OffsetOutOfRange, Some(offsets())),
-        ServingRole::Nearer(broker) => SliceLookup::Nearer(broker, offsets()),
+        FetchDecision::Restart => SliceLookup::Error(ErrorCode::OffsetOutOfRange, Some(offsets())),
+        FetchDecision::Nearer(broker) => SliceLookup::Nearer(broker, offsets()),
     }
 }
 

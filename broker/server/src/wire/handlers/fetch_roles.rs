@@ -22,7 +22,7 @@ pub(super) enum FetchClient {
 
 /// The way in which a partition answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ServingRole {
+pub(super) enum FetchDecision {
     /// With records, on a single broker.
     Alone,
     /// With records, while this broker leads in this leader epoch.
@@ -80,18 +80,18 @@ impl FetchClient {
         &self,
         partition: &Partition,
         request: &FetchPartition,
-    ) -> Result<ServingRole, ErrorCode> {
+    ) -> Result<FetchDecision, ErrorCode> {
         partition.check_knows(request.last_fetched_epoch)?;
-        let as_leader = ServingRole::AsLeader(partition.leader_epoch());
+        let as_leader = FetchDecision::AsLeader(partition.leader_epoch());
         let follower = match self {
             Self::Follower(life) => *life,
             Self::Consumer if partition.leads() => return Ok(as_leader),
             Self::Consumer => return Err(ErrorCode::NotLeaderOrFollower),
             Self::InRack(near) if partition.leads() => {
                 let nearer = partition.near_follower(request.fetch_offset, |id| near.contains(&id));
-                return Ok(nearer.map_or(as_leader, ServingRole::Nearer));
+                return Ok(nearer.map_or(as_leader, FetchDecision::Nearer));
             }
-            Self::InRack(_) => return Ok(ServingRole::AsFollower),
+            Self::InRack(_) => return Ok(FetchDecision::AsFollower),
         };
         let position = Position {
             last_epoch: Some(request.last_fetched_epoch).filter(|epoch| *epoch >= 0),
@@ -101,9 +101,9 @@ impl FetchClient {
             partition.follower_fetches(follower, request.current_leader_epoch, position)?;
         partition.commit().await;
         Ok(match verdict {
-            Verdict::Continue => ServingRole::AsLeader(request.current_leader_epoch),
-            Verdict::Diverges(common) => ServingRole::Diverges(common),
-            Verdict::Restart => ServingRole::Restart,
+            Verdict::Continue => FetchDecision::AsLeader(request.current_leader_epoch),
+            Verdict::Diverges(common) => FetchDecision::Diverges(common),
+            Verdict::Restart => FetchDecision::Restart,
         })
     }
 }

@@ -45,11 +45,11 @@ async fn list(
     let now_ms = context.broker.clock.now_ms();
     let mut listed = context.broker.transactions.list(|id, transaction| {
         let state = transaction.phase.name();
-        let passes = (states.is_empty() || states.contains(state))
+        let guards = (states.is_empty() || states.contains(state))
             && (producers.is_empty() || producers.contains(&transaction.producer.id))
             && (request.duration_filter < 0
                 || now_ms.saturating_sub(transaction.started_ms) > request.duration_filter);
-        passes.then(|| TransactionState {
+        guards.then(|| TransactionState {
             transactional_id: id.clone(),
             producer_id: transaction.producer.id,
             transaction_state: ByteString::from_static(state),

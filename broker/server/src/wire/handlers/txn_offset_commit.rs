@@ -98,7 +98,7 @@ async fn stage(
     };
     let pass = match verify_partitions(&context.broker.transactions, &claim, &[&partition])
         .await
-        .map(|mut passes| passes.pop())
+        .map(|mut guards| guards.pop())
     {
         Ok(Some(pass)) => pass,
         Err(VerificationError::Refused(code, _)) => return Err(code),

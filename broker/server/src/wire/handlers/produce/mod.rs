@@ -127,12 +127,12 @@ pub(super) async fn handle(
     let mut pieces = Vec::with_capacity(requests.len());
     let mut waiting = Vec::with_capacity(requests.len());
     for (version, request) in requests {
-        waiting.push(take_apart(context, version, request, now, &mut pieces).await);
+        waiting.push(validate_request(context, version, request, now, &mut pieces).await);
     }
     let mut appended: AppendResults = Vec::new();
     appended.resize_with(pieces.len(), || None);
     if pieces.iter().any(|piece| piece.claim.is_some()) {
-        Box::pin(transactional::enlist_all(
+        Box::pin(transactional::verify_all(
             context,
             &mut pieces,
             &mut appended,
@@ -154,7 +154,7 @@ pub(super) async fn handle(
 }
 
 /// Validates each partition's data separately and collects the valid batches.
-async fn take_apart(
+async fn validate_request(
     context: &Context<'_>,
     version: i16,
     request: ProduceRequest,
@@ -285,7 +285,7 @@ fn append_run(
     now: AppendTime,
 ) -> Vec<Result<AppendInfo, BatchError>> {
     let batches: Vec<RecordBatch> = run.iter().map(|(_, piece)| piece.batch.clone()).collect();
-    let passes: Vec<&VerificationGuard> = run
+    let guards: Vec<&VerificationGuard> = run
         .iter()
         .filter_map(|(_, piece)| piece.pass.as_ref())
         .collect();
@@ -293,7 +293,7 @@ fn append_run(
         &batches,
         Precondition {
             leader_epoch: None,
-            passes: &passes,
+            guards: &guards,
         },
         now,
     ) {

@@ -53,7 +53,7 @@ pub(super) fn claim(
 }
 
 /// Gives each transactional batch a verification guard or an error. Each transaction is verified once.
-pub(super) async fn enlist_all(
+pub(super) async fn verify_all(
     context: &Context<'_>,
     pieces: &mut [ValidatedBatch],
     appended: &mut AppendResults,
@@ -67,9 +67,9 @@ pub(super) async fn enlist_all(
     for ((claim, version), pieces) in claims {
         let partitions: Vec<&Partition> =
             pieces.iter().map(|(piece, _)| &*piece.partition).collect();
-        let passes =
+        let guards =
             match verify_partitions(&context.broker.transactions, &claim, &partitions).await {
-                Ok(passes) => passes,
+                Ok(guards) => guards,
                 Err(cause) => {
                     for (piece, result) in pieces {
                         if matches!(cause, VerificationError::Unavailable(_)) {
@@ -83,7 +83,7 @@ pub(super) async fn enlist_all(
                 }
             };
         let mut opened = HashSet::new();
-        for ((piece, result), pass) in pieces.into_iter().zip(passes) {
+        for ((piece, result), pass) in pieces.into_iter().zip(guards) {
             let place = Arc::as_ptr(&piece.partition).addr();
             if pass.is_open || opened.contains(&place) || may_open(piece, &claim) {
                 opened.insert(place);
