@@ -276,7 +276,7 @@ impl Finding {
         match self.cause {
             Cause::Lost => format!("{records} never reached {tier}, last seen at the producer"),
             Cause::Dropped => format!("{records} will not reach {tier}, last seen in {last_seen}"),
-            Cause::Pruned => format!("{records} went with a pruned run, last seen in {tier}"),
+            Cause::Pruned => format!("pruning a run deleted {records}, last seen in {tier}"),
             Cause::Uncounted => format!("no count covers {records}"),
             Cause::Unmarked => {
                 format!(
@@ -321,7 +321,7 @@ impl Finding {
             Cause::Behind => format!("{tier} is {records} behind {last_seen}"),
             Cause::Unobserved => format!("the audit is incomplete: {detail}"),
             Cause::Rejected => format!("the loader rejected {records} (first reason: {detail})"),
-            Cause::Doubled => format!("{records} came again"),
+            Cause::Doubled => format!("a producer duplicated {records}"),
             Cause::Late => format!("{records} reached {tier} late"),
             Cause::Skew => format!("a server's clock is {detail}"),
             Cause::Undated => {

@@ -91,7 +91,7 @@ fn rejects_and_doubles_are_named_in_text_and_counted_in_metrics() {
         &text,
         "1 record never reached source, last seen at the producer: web/1, sequence 4\n",
     );
-    assert_has(&text, "2 records came again: web/1, sequences 2-3\n");
+    assert_has(&text, "duplicated 2 records: web/1, sequences 2-3\n");
     assert_has(
         &text,
         "): web/1, sequence 3 (offsets 4..6 of partition 0)\n",
