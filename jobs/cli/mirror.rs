@@ -151,7 +151,6 @@ async fn run(file: MirrorFile) -> Outcome {
     Ok(None)
 }
 
-/// The target cluster.
 struct TargetCluster {
     client: Client,
     cluster_id: String,

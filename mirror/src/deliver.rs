@@ -23,7 +23,6 @@ pub(crate) struct Delivery {
     pub(crate) batches: Vec<RecordBatch>,
 }
 
-/// The result of a delivery.
 #[derive(Debug)]
 pub(crate) struct DeliveryResult {
     pub(crate) id: Key,

@@ -120,7 +120,6 @@ pub(crate) fn bind<T: Target>(target: &Arc<T>, handle: T::Partition) -> TargetPa
     Arc::new(BoundPartition { target, handle })
 }
 
-/// A partition's handle together with its target.
 struct BoundPartition<T: Target> {
     target: Arc<T>,
     handle: T::Partition,

@@ -12,10 +12,10 @@ pub enum Error {
     /// No source broker returned cluster metadata.
     #[error("the source does not respond")]
     Source(#[from] broker_client::Error),
-    /// The source is older than cluster ids.
+    /// The source predates cluster ids.
     #[error("the source has no cluster id; brokers of version 0.10.1 and later have one")]
     NoClusterId,
-    /// It would copy into itself.
+    /// The mirror would copy a cluster into itself.
     #[error(
         "source and target are the same cluster, {cluster_id}; specify the brokers of a different cluster"
     )]

@@ -1,4 +1,4 @@
-//! Follows one source broker with a single fetch for all partitions it leads. The next fetch is in flight
+//! Fetches from one source broker, with one request for all partitions it leads. The next fetch is in flight
 //! while the previous batches are appended.
 //!
 //! ```text
@@ -37,7 +37,6 @@ use crate::status::{Board, State};
 
 /// The time that a leader may delay an empty response.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// Backoff before a retry.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The first and the longest pause of a copy whose delivery failed. Every retry delays the other partitions.
 const BACKOFF: (Duration, Duration) = (RETRY_BACKOFF, Duration::from_secs(16));
@@ -46,20 +45,19 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Largest batch that is copied, in bytes. The client's own bound must not be below it.
 pub const LARGEST_BATCH: usize = 100 << 20;
 
-/// The state that followers share with their mirror.
+/// The state that fetchers share with their mirror.
 pub(crate) struct MirrorContext {
     pub(crate) client: Client,
     pub(crate) target: Box<dyn AnyTarget>,
     pub(crate) board: Arc<Board>,
     /// Notified when leaders or topics need a refresh.
     pub(crate) refresh: Notify,
-    /// Copies that have left their followers.
+    /// Copies that have left their fetchers.
     pub(crate) returned: Mailbox,
     /// True if copies follow the source's log start offset.
     pub(crate) follow_log_start: bool,
     /// The start position of new copies.
     pub(crate) start: Start,
-    /// The read rate limit.
     pub(crate) rate_limit: RateLimit,
 }
 
@@ -157,7 +155,7 @@ impl SourceFetcher {
         let mut deliveries = Vec::new();
         loop {
             self.exchange(&deliveries);
-            // A long wait for the budget must not delay recording completed appends.
+            // A long wait for the rate limit must not delay recording completed appends.
             let asks = deliveries.is_empty() || self.context.rate_limit.is_paid();
             let mut request = asks.then(|| self.request()).flatten();
             let is_by_name = request
@@ -413,7 +411,7 @@ pub(crate) fn halt(slot: &mut Slot<MirroredPartition>, halt: &PartitionError) {
     slot.pause(RETRY_BACKOFF);
 }
 
-/// Fetches as soon as the budget allows. An inbox notification cancels the fetch and discards its response.
+/// Fetches as soon as the rate limit allows. An inbox notification cancels the fetch and discards its response.
 async fn ask(
     context: &MirrorContext,
     (leader, is_by_name): (&LeaderFetch, bool),

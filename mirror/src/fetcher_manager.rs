@@ -1,4 +1,4 @@
-//! The followers: one for each broker of the source that leads a mirrored partition.
+//! The fetchers: one for each broker of the source that leads a mirrored partition.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::mailbox::Mailbox;
 use crate::partition::MirroredPartition;
 use crate::topic::PartitionSlot;
 
-/// All followers of a mirror.
+/// All fetchers of a mirror.
 pub(crate) struct FetcherManager {
     context: Arc<MirrorContext>,
     by_node: BTreeMap<i32, FetcherHandle>,
@@ -36,7 +36,7 @@ impl FetcherManager {
         }
     }
 
-    /// Assigns a partition to a broker's follower.
+    /// Assigns a partition to a broker's fetcher.
     pub(crate) fn give(&mut self, node_id: i32, copy: MirroredPartition) {
         let member = self.by_node.entry(node_id).or_insert_with(|| {
             let (inbox, stop) = (Arc::default(), self.stop.child_token());
@@ -47,8 +47,8 @@ impl FetcherManager {
         member.inbox.give(copy);
     }
 
-    /// Asks a partition's follower, if any, to return its copy. The next follower gets it only after it has
-    /// been returned and looked up again, so two followers never write it at once.
+    /// Asks a partition's fetcher, if any, to return its copy. The next fetcher gets it only after it has been returned
+    /// and looked up again, so two fetchers never write it at once.
     pub(crate) fn recall(&self, slot: &PartitionSlot) {
         let member = slot.recall().and_then(|node_id| self.by_node.get(&node_id));
         if let Some(member) = member {
@@ -56,7 +56,7 @@ impl FetcherManager {
         }
     }
 
-    /// Ends the followers of brokers that lead nothing any more.
+    /// Ends the fetchers of brokers that lead nothing any more.
     pub(crate) fn keep(&mut self, is_needed: impl Fn(i32) -> bool) {
         self.by_node.retain(|node_id, member| {
             let needed = is_needed(*node_id);
@@ -67,10 +67,10 @@ impl FetcherManager {
         });
     }
 
-    /// Waits for a follower to end. If it failed and dropped its copies, returns its broker id. Cancel safe.
+    /// Waits for a fetcher to end. If it failed and dropped its copies, returns its broker id. Cancel safe.
     pub(crate) async fn ended(&mut self) -> Option<i32> {
         let Some(ended) = self.tasks.join_next_with_id().await else {
-            // There is no follower to wait for.
+            // There is no fetcher to wait for.
             return std::future::pending().await;
         };
         let failed = ended.err()?;
@@ -81,7 +81,7 @@ impl FetcherManager {
         Some(node_id)
     }
 
-    /// Stops all followers after their in-flight batches are appended.
+    /// Stops all fetchers after their in-flight batches are appended.
     pub(crate) async fn stop(mut self) {
         self.stop.cancel();
         while self.tasks.join_next().await.is_some() {}

@@ -27,7 +27,6 @@ type CopyStatuses = BTreeMap<(TopicName, i32), PartitionStatus>;
 
 /// Interval at which unchanged offsets are committed again, because targets expire old ones.
 const RENEWED: Duration = Duration::from_secs(300);
-/// Groups that are moved at a time.
 const MAX_CONCURRENT_GROUPS: usize = 16;
 /// The group that stores the positions of copies in Kafka clusters. It is never synced.
 pub const OWN_GROUP: &str = "logferry-mirror";

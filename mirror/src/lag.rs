@@ -18,10 +18,9 @@ use crate::status::State;
 /// The text before the source's end offset in a note.
 const SOURCE_END: &str = "source-end=";
 
-/// Topics polled concurrently.
 const MAX_CONCURRENT_TOPICS: usize = 16;
 
-/// Updates the stalled partitions on the board, until dropped.
+/// Updates the stalled partitions in the [`Board`](crate::Board), until dropped.
 pub(crate) async fn poll_source_ends(context: &MirrorContext, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;

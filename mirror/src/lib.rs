@@ -2,18 +2,18 @@
 //!
 //! ```text
 //!          Mirror: one loop, which waits only for events
-//!            │ every refresh, and when a follower asks
-//!            ├─► look:   topics, leaders, settings of the source ─┐
-//!            ├─► follow: a topic at the target                    ├─ concurrent tasks with deadlines
-//!            ├─► place:  partitions of one leader, at both sides ─┘
-//!            │ hands placed copies out, takes them back
+//!            │ every refresh, and when a fetcher asks
+//!            ├─► discovery: topics, leaders, settings of the source ─┐
+//!            ├─► follow:    a topic at the target                    ├─ concurrent tasks with deadlines
+//!            ├─► positions: partitions of one leader, at both sides ─┘
+//!            │ assigns partitions to fetchers, and recalls them
 //!            ▼
-//!  source ─► Follower (per leader):   one fetch for all its partitions ─► whole batches ─► Target
+//!  source ─► fetcher (per leader):    one fetch for all its partitions ─► whole batches ─► Target
 //!               ▲                                                                            │
 //!               └── the next fetch is in flight meanwhile        position = the target's log end
 //! ```
 //! - [`Mirror`]: tracks the source's topics, partitions and leaders (`topic`: their state; `positions`: lookups;
-//!   `fetcher_manager`: the followers). An unresponsive topic or broker does not delay others, and refusals are retried.
+//!   `fetcher_manager`: the fetchers). An unresponsive topic or broker does not delay others, and refusals are retried.
 //! - `fetcher`: fetches one broker's partitions and passes them on (`deliver`). It reads only batch headers
 //!   and never decompresses; the target verifies checksums. Aborted records are removed for a target that
 //!   assigns its own offsets ([`Target::KEEPS_OFFSETS`]).

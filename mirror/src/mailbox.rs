@@ -1,4 +1,4 @@
-//! A queue with a wakeup signal, which passes copies between the mirror and its followers.
+//! A queue with a wakeup signal, which passes copies between the mirror and its fetchers.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,7 +1,7 @@
-//! The mirror's control loop: tracks topics and leaders, and assigns partitions to followers.
+//! The mirror's control loop: tracks topics and leaders, and assigns partitions to fetchers.
 //!
 //! One loop makes all decisions and waits only for events. Slow work runs in concurrent tasks: refreshing
-//! source metadata, following a topic at the target, placing one leader's partitions, and copying.
+//! source metadata, following a topic at the target, resolving one leader's positions, and copying.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
@@ -46,7 +46,6 @@ const GATHER: Duration = Duration::from_millis(200);
 /// The leader of each partition.
 type Leaders = BTreeMap<(TopicName, i32), Leader>;
 
-/// An event for the loop.
 enum Event {
     Looked(broker_client::Result<SourceMetadata>),
     Followed {
@@ -99,7 +98,6 @@ impl<T: Target> std::fmt::Debug for Mirror<T> {
     }
 }
 
-/// The state of the control loop.
 struct ControlLoop {
     context: Arc<MirrorContext>,
     config: MirrorConfig,
@@ -334,7 +332,7 @@ impl ControlLoop {
     fn handle_position(&mut self, name: &TopicName, topic_id: TopicId, placed: ResolvedPosition) {
         let refresh = self.config.refresh_interval;
         let Some(topic) = self.topics.get_mut(name) else {
-            // The lookup put the topic back on the board.
+            // The lookup recreated the topic's status entries.
             self.context.board.forget(name);
             return;
         };
@@ -384,7 +382,7 @@ impl ControlLoop {
         }
     }
 
-    /// Collects the copies that followers have returned.
+    /// Collects the copies that fetchers have returned.
     fn collect_released(&mut self) {
         let refresh = self.config.refresh_interval;
         for copy in self.context.returned.take() {
@@ -434,7 +432,7 @@ impl ControlLoop {
         }
     }
 
-    /// Handles a failed follower, whose copies were dropped with it.
+    /// Handles a failed fetcher, whose copies were dropped with it.
     fn lost(&mut self, node_id: i32) {
         for topic in self.topics.values_mut() {
             for slot in &mut topic.slots {

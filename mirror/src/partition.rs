@@ -13,7 +13,7 @@ use crate::dyn_target::TargetPartition;
 use crate::error::PartitionError;
 use crate::status::{State, StatusHandle};
 
-/// Bytes asked for at a time.
+/// The default fetch size per partition.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
 
 /// One partition that is copied.
@@ -22,7 +22,6 @@ pub(crate) struct MirroredPartition {
     pub(crate) topic: TopicName,
     pub(crate) topic_id: TopicId,
     pub(crate) partition: i32,
-    /// The target partition.
     pub(crate) to: TargetPartition,
     /// The next offset to fetch: the end of the copy, including batches in flight.
     pub(crate) position: i64,
@@ -42,17 +41,17 @@ pub(crate) struct MirroredPartition {
     pub(crate) answered_at: Instant,
     /// True while a source that is asked by name is [known](crate::recreation) to have the log that was copied.
     pub(crate) is_confirmed: bool,
-    /// Set when the copy must leave this follower.
+    /// Set when the copy must leave this fetcher.
     pub(crate) leaves: Option<ReleaseReason>,
-    /// Cancelled when the mirror wants it back.
+    /// Cancelled when the mirror recalls the partition from its fetcher.
     pub(crate) recalled: CancellationToken,
-    /// Identifies this assignment to a follower.
+    /// Identifies this assignment to a fetcher.
     pub(crate) generation: u64,
-    /// The partition's entry on the board.
+    /// The partition's status entry.
     pub(crate) place: StatusHandle,
 }
 
-/// The reason that a copy leaves its follower.
+/// The reason that a copy leaves its fetcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseReason {
     /// It cannot continue without an operator.
@@ -93,12 +92,12 @@ impl Sink for MirroredPartition {
 }
 
 impl MirroredPartition {
-    /// Returns true if the copy must leave its follower.
+    /// Returns true if the copy must leave its fetcher.
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaves.is_some() || self.recalled.is_cancelled()
     }
 
-    /// Shows a halt, and stops the copy if a retry cannot help. Otherwise the caller pauses it.
+    /// Reports the error, and stops the copy if a retry cannot help. Otherwise the caller pauses it.
     pub(crate) fn halt(&mut self, halt: &PartitionError) {
         self.place.set_state(State::from(halt));
         if !halt.is_retriable() {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  follow ─► the topic at the target, created if missing
-//!  place  ─► each partition of one leader: its position at the target
+//!  resolve_positions ─► each partition of one leader: its position at the target
 //!              holds records? ─► check that the logs have not diverged   one OffsetForLeaderEpoch for all
 //!              holds none?    ─► find the start offset at the source     one ListOffsets for all
 //! ```
@@ -36,13 +36,11 @@ pub(crate) struct PositionRequest {
     /// True if this mirror just created the copy and has not started it. Only then does `start` apply: an
     /// older empty copy may have started at an empty source, and must not skip the records produced since.
     pub(crate) is_new: bool,
-    /// The partition's leader.
     pub(crate) leader: Leader,
     /// Identifies this lookup.
     pub(crate) generation: u64,
 }
 
-/// The result of a lookup.
 #[derive(Debug)]
 pub(crate) struct ResolvedPosition {
     pub(crate) wanted: PositionRequest,
@@ -257,9 +255,9 @@ async fn begin_at(
     Ok(())
 }
 
-/// Checks that the copy can continue from its end. The source must still have that offset, unless the copy
-/// accepts gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source
-/// lost copied records and reuses their offsets, unless a checksum vouches for them.
+/// Checks that the copy can continue from its end. The source must still have that offset, unless the copy accepts
+/// gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source lost copied records
+/// and reuses their offsets, unless the last batch's checksum matches.
 async fn go_on(
     context: &MirrorContext,
     copy: &mut MirroredPartition,

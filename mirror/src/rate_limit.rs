@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// Minimum responses per second, to keep the flow smooth.
 const ANSWERS_A_SECOND: u64 = 4;
 
-/// A rate limit shared by all followers. Each read is paid for by waiting before the next fetch.
+/// A rate limit shared by all fetchers. Each read is paid for by waiting before the next fetch.
 #[derive(Debug)]
 pub(crate) struct RateLimit {
     bytes_per_second: Option<NonZeroU64>,
@@ -52,7 +52,7 @@ impl RateLimit {
         }
     }
 
-    /// Charges `bytes` to the budget.
+    /// Charges `bytes` against the limit.
     pub(crate) fn spend(&self, bytes: usize) {
         let Some(rate) = self.bytes_per_second else {
             return;

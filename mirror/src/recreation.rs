@@ -16,13 +16,13 @@ use crate::error::PartitionError;
 use crate::fetcher::{LARGEST_BATCH, MirrorContext, RETRY_BACKOFF, halt};
 use crate::partition::MirroredPartition;
 
-/// The interval between two answers from which the log is in doubt. Every failure causes such a pause.
+/// The gap between two responses after which the log must be checked again. Every failure causes such a gap.
 const MAX_INTERVAL: Duration = RETRY_BACKOFF;
 const CONCURRENT_CHECKS: usize = 8;
 /// The batches that are searched for a copy's last record. Transaction markers may follow it.
 const LOOK_BACK: usize = 16;
 
-/// Checks each doubtful log for which the response has records, and halts its copy if it is another log.
+/// Checks each unconfirmed log for which the response has records, and halts its copy if the log was replaced.
 pub(crate) async fn check(
     context: &MirrorContext,
     copies: &mut Lane<MirroredPartition>,

@@ -169,7 +169,7 @@ impl PartitionStatus {
     }
 }
 
-/// One partition's entry on the board.
+/// One partition's entry in the [`Board`].
 #[derive(Debug, Clone)]
 pub(crate) struct StatusHandle {
     topic: TopicName,
@@ -267,7 +267,7 @@ pub struct Board {
     source_error: Mutex<Option<String>>,
     unmet: Mutex<Vec<String>>,
     groups_synced_at: Mutex<Option<Instant>>,
-    /// Bytes copied for partitions that have left the board.
+    /// Bytes copied for partitions whose entries were removed.
     forgotten_bytes: AtomicU64,
 }
 
@@ -364,7 +364,7 @@ impl Board {
         place.or_insert_with(begin).clone()
     }
 
-    /// Updates a partition's status if it is on the board.
+    /// Updates a partition's status if it has an entry.
     pub(crate) fn note(
         &self,
         topic: &TopicName,
@@ -376,7 +376,7 @@ impl Board {
         }
     }
 
-    /// Takes a topic off the board.
+    /// Removes a topic's entries.
     pub(crate) fn forget(&self, topic: &TopicName) {
         self.forget_from(topic, 0);
     }

@@ -1,7 +1,7 @@
 //! A mirror's state for one topic: a slot per partition, and retry times. Nothing here waits.
 //!
 //! ```text
-//!            follow                    place                     hand out
+//!            follow              resolve position                 assign
 //!   unknown ───────► idle (begun) ───────────────► placing ─────────────────► followed
 //!      ▲                ▲  retry after the backoff    │                          │
 //!      │                └─────────────────────────────┴──── stopped, moved ◄─────┤
@@ -19,7 +19,6 @@ use tokio_util::sync::CancellationToken;
 /// Maximum backoff for failures that need an operator.
 const LONGEST: Duration = Duration::from_secs(60);
 
-/// A retry schedule.
 #[derive(Debug)]
 pub(crate) struct RetrySchedule {
     tries: u32,
@@ -55,25 +54,23 @@ impl RetrySchedule {
     }
 }
 
-/// A partition's leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Leader {
     pub(crate) node_id: i32,
     pub(crate) epoch: Option<i32>,
 }
 
-/// The phase of a partition.
 #[derive(Debug)]
 pub(crate) enum PartitionPhase {
     /// No work is in progress.
     Idle,
     /// It is being looked up, with this leader.
     Placing { generation: u64, leader: Leader },
-    /// A follower has it.
+    /// A fetcher has it.
     Followed(Assignment),
 }
 
-/// A copy that a follower has.
+/// A partition's assignment to a fetcher.
 #[derive(Debug)]
 pub(crate) struct Assignment {
     pub(crate) generation: u64,
@@ -83,7 +80,6 @@ pub(crate) struct Assignment {
     pub(crate) recalled: CancellationToken,
 }
 
-/// A partition.
 #[derive(Debug)]
 pub(crate) struct PartitionSlot {
     /// The target's handle, once the target has returned one.
@@ -104,7 +100,7 @@ impl PartitionSlot {
         }
     }
 
-    /// The broker whose follower has it.
+    /// The broker whose fetcher has it.
     pub(crate) fn node_id(&self) -> Option<i32> {
         let PartitionPhase::Followed(handed) = &self.phase else {
             return None;
@@ -112,7 +108,7 @@ impl PartitionSlot {
         Some(handed.leader.node_id)
     }
 
-    /// Recalls the copy, and returns the broker whose follower must be notified.
+    /// Recalls the copy, and returns the broker whose fetcher must be notified.
     pub(crate) fn recall(&self) -> Option<i32> {
         let PartitionPhase::Followed(handed) = &self.phase else {
             return None;
@@ -135,7 +131,6 @@ impl PartitionSlot {
     }
 }
 
-/// A topic.
 #[derive(Debug)]
 pub(crate) struct TopicState {
     pub(crate) topic_id: TopicId,

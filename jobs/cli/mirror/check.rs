@@ -133,7 +133,6 @@ async fn of_source(
     Ok(refused)
 }
 
-/// A connected source.
 struct ConnectedSource {
     client: Client,
     cluster_id: String,

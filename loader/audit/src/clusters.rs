@@ -1,4 +1,4 @@
-//! The clusters of one pass: their connections, their topics and the ends of their logs.
+//! The clusters of one audit pass: their connections, their topics and their log end offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,10 +28,10 @@ pub(crate) struct Cluster {
     pub(crate) id: Option<String>,
     pub(crate) client: Client,
     pub(crate) isolation: IsolationLevel,
-    /// The counts, and the audited topics by their names in the source.
+    /// The counts topic, and the audited topics by their names in the source.
     pub(crate) topics: BTreeMap<TopicName, ListedTopic>,
     rename: Option<Rename>,
-    /// True for logferry.
+    /// True if the cluster is logferry, and so accepts mirrored topics.
     takes_mirrors: bool,
     /// Set once it stops answering, so that a thousand topics do not wait for it in turn.
     down: OnceLock<broker_client::Error>,
@@ -43,11 +43,11 @@ pub(crate) struct ListedTopic {
     /// Its name in this cluster.
     name: TopicName,
     pub(crate) id: Option<Uuid>,
-    /// The id of its copies, if they began while it had none.
+    /// The topic id that its copies have if they were created while it had no id.
     pub(crate) derived_id: Uuid,
     /// The leader epoch of each partition, if the cluster reports it.
     partitions: BTreeMap<i32, Option<i32>>,
-    /// With an error, the id and the partitions mean nothing.
+    /// If set, the id and the partitions are invalid.
     error: Option<ErrorCode>,
 }
 
@@ -125,8 +125,8 @@ impl Cluster {
             .is_some())
     }
 
-    /// Returns true if producers, and no mirror of `upstream`, are known to write the topic here. Only logferry tells,
-    /// to a user with `DescribeConfigs`. For other users, it fails once the two logs differ.
+    /// Returns true if producers, and no mirror of `upstream`, are known to write the topic here. Only logferry reports
+    /// this, to a user with `DescribeConfigs`. For other users, it fails once the two logs differ.
     pub(crate) async fn is_promoted(
         &self,
         topic: &TopicName,

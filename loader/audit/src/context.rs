@@ -1,4 +1,4 @@
-//! The things that the topics of one pass share.
+//! The state that all topics of one audit pass share.
 
 use std::sync::Arc;
 
@@ -37,7 +37,6 @@ pub(crate) struct AuditContext {
 }
 
 impl AuditContext {
-    /// The cluster id of the source.
     pub(crate) fn source_id(&self) -> Option<&str> {
         self.clusters.last()?.as_ref()?.id.as_deref()
     }

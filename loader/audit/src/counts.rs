@@ -22,13 +22,13 @@ use crate::settings::AuditSettings;
 use crate::state::{StateDirectory, StateFile};
 use crate::{DAY_MS, HOUR_MS, unsigned};
 
-/// The counts that are held in memory before they go into the ledgers.
+/// The maximum number of counts that are buffered before they are written to the ledgers.
 const MAX_PENDING_COUNTS: usize = 500_000;
 
-/// Counts on their way into a ledger.
+/// Counts that have not been added to their ledger yet.
 #[derive(Debug, Default)]
 pub(crate) struct CountBatch {
-    /// The generation that the ledger has unless it lost an earlier delivery.
+    /// The ledger's expected generation. A lower one means that it lost an earlier batch.
     generation: u64,
     counts: Vec<PendingCount>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct CountBatch {
 #[derive(Debug)]
 enum PendingCount {
     Valid(ReceivedCount),
-    /// The time that it may be about.
+    /// An invalid count, with the time range that it may cover.
     Invalid(Range<i64>),
 }
 
@@ -67,11 +67,11 @@ struct CountsPosition {
     read_ms: i64,
 }
 
-/// The records of the counts topics that were no valid counts.
+/// The records of the counts topics that were not valid counts.
 #[derive(Debug, Serialize, Deserialize)]
 struct InvalidCounts {
     records: u64,
-    /// The place and the fault of the last one.
+    /// The location and the error of the last one.
     last: String,
     read_ms: i64,
 }
@@ -109,7 +109,7 @@ impl GlobalState {
 }
 
 impl CountBatch {
-    /// Reads a topic's ledger and adds the counts to it. A ledger that is too large loses them, and says so.
+    /// Reads a topic's ledger and adds the counts. A ledger that is too large drops them and marks its windows unread.
     pub(crate) fn into_ledger(
         self,
         topic: &TopicName,
@@ -182,7 +182,7 @@ impl<'a> NewCounts<'a> {
         known.chain(self.held.keys().cloned())
     }
 
-    /// Hands over the counts of a topic.
+    /// Removes and returns the counts of a topic.
     pub(crate) fn take(&mut self, topic: &TopicName) -> CountBatch {
         let counts = self.held.remove(topic).unwrap_or_default();
         let next = self.head.generations.entry(topic.to_string()).or_default();
@@ -211,7 +211,7 @@ impl<'a> NewCounts<'a> {
         };
         let mut position = self.head.positions.get(&cluster.name).cloned();
         if let Some(old) = position.take_if(is_deleted) {
-            // Any counts that came after the last pass went with the topic.
+            // Any counts that arrived after the last pass were deleted with the topic.
             self.note_unread(cluster, self.since(&old));
             self.head.positions.remove(&cluster.name);
             self.head.last_records.remove(&cluster.name);
@@ -255,7 +255,7 @@ impl<'a> NewCounts<'a> {
         last: Option<RecordFingerprint>,
     ) -> Result<(u64, Option<RecordFingerprint>), Error> {
         let settings = self.settings;
-        // The counts of a clock that is ahead arrive before their window.
+        // A producer whose clock is ahead sends counts before their window starts.
         let begin = source.begin(settings.since_ms - DAY_MS, log, settings);
         let next = position.offsets.get(&source.partition).copied();
         if let Some(next) = next.filter(|next| *next >= log.start) {
@@ -426,7 +426,7 @@ impl<'a> NewCounts<'a> {
         });
     }
 
-    /// Moves the held counts into their ledgers.
+    /// Moves the buffered counts into their ledgers.
     fn spill(&mut self) {
         while let Some(topic) = self.held.keys().next().cloned() {
             // After a failure the ledger's generation is too low, which the audit of the topic reports.

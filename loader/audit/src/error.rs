@@ -1,4 +1,4 @@
-//! The reasons that an audit cannot look at something.
+//! The errors of an audit.
 
 use std::path::PathBuf;
 
@@ -43,7 +43,7 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// Another audit does not end.
+    /// Another audit has held the lock for too long.
     #[error("another audit has used {} for ten minutes", directory.display())]
     Busy {
         /// The state directory.
@@ -64,14 +64,14 @@ pub enum Error {
         /// The topic.
         topic: String,
     },
-    /// A topic has too many servers, or sequences without order.
+    /// A topic's ledger exceeds the size limit: it has too many producer instances, or scattered sequences.
     #[error("the audit's state of topic {topic} exceeds {limit_mib} MiB, with {servers} servers")]
     TooLarge {
         /// The topic.
         topic: String,
         /// The limit.
         limit_mib: usize,
-        /// The servers in its ledger.
+        /// The producer instances in its ledger.
         servers: usize,
     },
     /// Two tiers hold different records at one offset.
@@ -84,7 +84,7 @@ pub enum Error {
         /// The offset up to which one of them was read.
         offset: u64,
     },
-    /// The caller could not take a topic's report.
+    /// The caller's callback failed on a topic's report.
     #[error("cannot write the report")]
     Report(#[source] std::io::Error),
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-/// The servers, ranges of sequences or ranges of offsets that a sentence lists.
+/// The maximum number of producer instances, sequence ranges or offset ranges in a finding's text.
 const SHOWN: usize = 8;
 
 /// The state of a span of time, from the best to the worst.
@@ -46,7 +46,7 @@ pub enum Kind {
     NotYet,
     /// Records are in the dataset's `_rejected`.
     Rejected,
-    /// Records came more than once.
+    /// Records were duplicated.
     Doubled,
     /// Records came after their deadline.
     Late,
@@ -61,19 +61,19 @@ pub enum Kind {
 pub enum Cause {
     /// Counted records are not in the first tier.
     Lost,
-    /// A tier went past records without taking them.
+    /// A tier skipped records.
     Dropped,
     /// The dataset's run with these records was pruned.
     Pruned,
     /// Records have no count.
     Uncounted,
-    /// Records have no server or no sequence.
+    /// Records have no producer instance or no sequence.
     Unmarked,
-    /// A server stopped without a closing count.
+    /// A producer instance stopped without a closing count.
     Silent,
     /// Sequences have neither a count nor a record.
     Gap,
-    /// Counts and records of one server contradict each other.
+    /// Counts and records of one producer instance contradict each other.
     Contradiction,
     /// Records or counts were gone before the audit read them.
     Unread,
@@ -89,13 +89,13 @@ pub enum Cause {
     Forgotten,
     /// The deadline has not passed.
     Open,
-    /// A running server has not counted the window.
+    /// A running producer instance has not counted the window.
     CountAwaited,
     /// Counted records are not in the first tier yet.
     InFlight,
     /// A tier has not reached records of the tier before it.
     Behind,
-    /// The audit could not look at everything.
+    /// The audit could not read all its inputs.
     Unobserved,
     /// The loader rejected records.
     Rejected,
@@ -103,7 +103,7 @@ pub enum Cause {
     Doubled,
     /// Records came late.
     Late,
-    /// A server's clock differs from the broker's.
+    /// A producer's clock differs from the broker's.
     Skew,
     /// Records have no time within the audit's days.
     Undated,
@@ -129,7 +129,7 @@ pub struct Finding {
     pub last_seen: String,
     /// The number of records; 0 if it is unknown.
     pub records: u64,
-    /// The servers of these records.
+    /// The producer instances of these records.
     pub servers: Vec<Named>,
     /// The ranges of offsets that hold these records, perhaps among others.
     pub offsets: Vec<Offsets>,
@@ -140,7 +140,7 @@ pub struct Finding {
     pub(crate) detail: String,
 }
 
-/// A server and some of its sequences.
+/// A producer instance and some of its sequences.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Named {
@@ -261,7 +261,7 @@ impl Finding {
         }
     }
 
-    /// Returns the sentence without servers and offsets.
+    /// Returns the sentence without producer instances and offsets.
     fn sentence(&self) -> String {
         let Self {
             tier,
@@ -330,7 +330,7 @@ impl Finding {
         }
     }
 
-    /// Writes its text.
+    /// Fills in `text`.
     pub(crate) fn explain(&mut self) {
         let mut text = self.sentence();
         if !self.servers.is_empty() {

@@ -1,4 +1,4 @@
-//! Finds a record's time, server and sequence, in its headers or in fields of its JSON.
+//! Finds a record's time, producer instance and sequence, in its headers or in fields of its JSON.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,10 +12,10 @@ use serde::de::{Deserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-/// The places of a record's marks.
+/// Where to find a record's audit marks: its time, producer instance and sequence.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MarkSources {
-    /// The names of the fields with the server, the sequence, the time and the event time.
+    /// The names of the fields with the producer instance, the sequence, the time and the event time.
     names: [Option<String>; 4],
     pub(crate) event_time: EventTime,
     /// The zone of event times that name none.
@@ -29,7 +29,7 @@ pub(crate) struct EventTime {
     field: Option<String>,
     /// True if a record without that field takes its time from another one.
     has_other_fields: bool,
-    /// True if the windows go by the same source.
+    /// True if the windows use the same time source.
     pub(crate) is_counted: bool,
 }
 
@@ -61,20 +61,19 @@ impl EventTime {
         }
     }
 
-    /// Returns true if directories and windows both go by the record timestamp, so that they cannot differ.
+    /// Returns true if directories and windows both use the record timestamp, so that they cannot differ.
     pub(crate) const fn is_window_time(&self) -> bool {
         self.is_counted && self.field.is_none()
     }
 }
 
-/// The marks of one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct AuditMarks<'a> {
     /// Milliseconds since the epoch, or -1.
     pub(crate) time_ms: i64,
     /// The time of its directory, if that is readable.
     pub(crate) event_ms: Option<i64>,
-    /// The server and the sequence, if the record has both.
+    /// The producer instance and the sequence, if the record has both.
     pub(crate) origin: Option<(Cow<'a, str>, u64)>,
 }
 
@@ -94,7 +93,7 @@ impl MarkSources {
         }
     }
 
-    /// Reads a record. A field comes before the header or the timestamp, and the last header of a name counts.
+    /// Extracts the marks. A field overrides the header or the timestamp, and the last header of a name wins.
     pub(crate) fn marks<'a>(
         &self,
         timestamp_ms: i64,
@@ -151,7 +150,7 @@ impl MarkSources {
     }
 }
 
-/// Reads RFC 3339, or a number since the epoch. Its size tells its unit, for all times after 1973.
+/// Reads RFC 3339, or a number since the epoch. Its magnitude determines its unit, for all times after 1973.
 fn time_ms(text: &str) -> Option<i64> {
     let spelt = || Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond());
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -1,4 +1,4 @@
-//! The audit's knowledge of one topic: counts, records and looks at the tiers. No I/O.
+//! The audit's state for one topic: counts, records and observations of the tiers. No I/O.
 
 mod delays;
 mod event_times;
@@ -26,11 +26,11 @@ use crate::sequence_set::SequenceSet;
 use crate::settings::AuditSettings;
 use crate::{ceil, floor, unsigned};
 
-/// The size above which the oldest windows keep only the lowest and highest sequence of each server.
+/// The size above which the oldest windows keep only the lowest and highest sequence of each producer instance.
 const DETAIL_BYTES: usize = 16 << 20;
 /// The size above which a topic is refused.
 const MAX_BYTES: usize = 256 << 20;
-/// The approximate size of a server, a count or a server's share of a window.
+/// The approximate size of a `ProducerInstance`, a `WindowCount` or a `ProducerWindow`.
 const ENTRY_BYTES: usize = 160;
 /// The growth after which the ledger is compacted and measured.
 const GROWTH_BYTES: usize = 8 << 20;
@@ -38,14 +38,14 @@ const GROWTH_BYTES: usize = 8 << 20;
 /// The distance between two sequences from which a set needs a new container for the second.
 const FAR: u64 = 1 << 16;
 
-/// A server's key in its ledger.
+/// A producer instance's key in its ledger.
 pub(crate) type ProducerKey = u32;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Ledger {
-    /// The number of deliveries of counts that it has taken. The head has the same number.
+    /// The number of count batches applied. `GlobalState` stores the same number.
     pub(crate) generation: u64,
-    /// The fingerprint of the scope with which `looked_ms` was reached.
+    /// The scope's fingerprint at `observed_ms`.
     pub(crate) scope: u32,
     pub(crate) topic_id: Option<Uuid>,
     /// The start of the last pass that saw all counts and all logs.
@@ -64,7 +64,7 @@ pub(crate) struct Ledger {
     pub(crate) begins_with_copy: bool,
     #[serde(skip)]
     ids: HashMap<String, ProducerKey>,
-    /// The server of the previous record.
+    /// The producer instance of the previous record.
     #[serde(skip)]
     recent: Option<ProducerKey>,
     /// The estimated growth since the ledger was last found to fit.
@@ -210,7 +210,7 @@ impl Ledger {
         self.growth += (window.entries() - entries) * 3 * ENTRY_BYTES;
     }
 
-    /// Returns the server's id, the sequence, and true if the sequence is new.
+    /// Returns the producer instance's id, the sequence, and true if the sequence is new.
     fn add_sequence(
         &mut self,
         (name, sequence): &(Cow<'_, str>, u64),
@@ -268,7 +268,7 @@ impl Ledger {
         *self.recent.insert(id)
     }
 
-    /// Forgets the records and the looks, because the offsets now mean other records. The counts stay.
+    /// Forgets the records and the observations, because the offsets now mean other records. The counts stay.
     pub(crate) fn forget_records(&mut self) {
         self.windows
             .values_mut()
@@ -314,7 +314,7 @@ impl Ledger {
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
         self.dataset_delays.expire(since_ms);
         self.invalid.remove(0..unsigned(since_ms));
-        // A wrong count can put an old server into a kept window, so servers with a share stay.
+        // A wrong count can put an old producer instance into a kept window, so those in any window stay.
         let is_old = |server: &ProducerInstance| server.last_ms.max(server.heard_ms) < since_ms;
         if self.servers.values().any(is_old) {
             let shares = self.windows.values().flat_map(|window| &window.shares);
@@ -325,7 +325,7 @@ impl Ledger {
         }
     }
 
-    /// Compacts the ledger now and then. Call it before adding anything.
+    /// Compacts the ledger periodically. Call it before adding anything.
     #[inline]
     pub(crate) fn make_room(&mut self, topic: &TopicName) -> Result<(), Error> {
         if self.growth < GROWTH_BYTES {
@@ -335,7 +335,7 @@ impl Ledger {
         }
     }
 
-    /// Compresses the sets and blurs the oldest trails. Fails if the ledger still exceeds [`MAX_BYTES`].
+    /// Compresses the sets and coarsens the oldest windows. Fails if the ledger still exceeds [`MAX_BYTES`].
     pub(crate) fn compact(&mut self, topic: &TopicName) -> Result<(), Error> {
         if self.growth == 0 {
             return Ok(());
@@ -364,7 +364,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Makes the clusters with these names its tiers, and forgets the records of a topic with another id.
+    /// Sets the tiers to these clusters, and forgets the records if the topic id has changed.
     pub(crate) fn adopt<'a>(
         &mut self,
         names: impl Iterator<Item = &'a str>,
@@ -373,7 +373,7 @@ impl Ledger {
     ) {
         if topic_id != self.topic_id && !self.cursors.is_empty() {
             self.forget_records();
-            // Counts reveal the marked records that went with the topic, to a fresh audit as well.
+            // Counts reveal the marked records that were deleted with the topic, even to a fresh audit.
             if settings.allow_unmarked {
                 self.note_unread(None, settings.now_ms);
             }
@@ -382,7 +382,7 @@ impl Ledger {
         let mut known = std::mem::take(&mut self.tiers);
         for name in names {
             let same = known.extract_if(.., |tier| tier.name == name).next();
-            // A new tier has no previous look, against which records could be late.
+            // A new tier has no previous observation, against which records could be late.
             self.observed_ms = self.observed_ms.filter(|_| same.is_some());
             self.tiers.push(same.unwrap_or_else(|| Tier::new(name)));
         }
@@ -414,7 +414,7 @@ impl ProducerInstance {
         self.heard_ms = self.heard_ms.max(heard_ms);
     }
 
-    /// The part of its name that its successors share.
+    /// The part of its name that stays the same across restarts.
     pub(crate) fn host(&self) -> &str {
         self.name
             .rsplit_once('/')

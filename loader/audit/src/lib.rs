@@ -3,18 +3,18 @@
 //! ```text
 //!  counts topics ─► counts ──────────────┐
 //!  manifests ─────► runs ────────────────┤
-//!  log ends ──────► clusters ────────────┼─► ledger (one file per topic, in `state`) ─► judge ─► report
-//!  new records ───► read ─► marks ───────┘
+//!  log ends ──────► clusters ────────────┼─► ledger (one file per topic, in `state`) ─► reconcile ─► report
+//!  new records ───► read ─► headers ─────┘
 //! ```
-//! - `pass` looks at everything once, and `topic` does so for one topic, in the pass's `context`;
-//! - the `ledger` maps each window to its servers' counts, and to the offsets of its records. Copies have the offsets
+//! - `pass` audits all topics once, and `topic` audits one of them, in the pass's `context`;
+//! - the `ledger` maps each window to its producers' counts, and to the offsets of its records. Copies have the offsets
 //!   of their originals, so the numbers of every tier follow from the offsets that it holds;
 //! - `partition` reads one log, and `rewrites` compares a dataset's newest positions with the logs;
 //! - `reconcile` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
 //!   these findings.
 //!
-//! A pass reads the counts first, then looks at the tiers from the last to the first. Everything that a count or a tier
-//! refers to is therefore visible in the next look.
+//! A pass reads the counts first, then observes the tiers from the last to the first. Any record that a count or a
+//! later tier mentions is therefore already visible when the earlier tier is read.
 
 mod clusters;
 mod context;

@@ -178,7 +178,7 @@ fn settle(
     Ok(None)
 }
 
-/// Names the upstream clusters that are no tier of any topic, and so go unchecked.
+/// Names the upstream clusters that are not a tier of any topic, and so go unchecked.
 fn upstream_warnings(context: &AuditContext) -> impl Iterator<Item = String> {
     let upstream = context.scope.config.upstream.iter().zip(&context.clusters);
     upstream.filter_map(|(config, cluster)| {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The end of a range without one.
+/// The end of an unbounded range.
 pub(crate) const END: u64 = u64::MAX;
 
 /// Sorted ranges that neither touch nor are empty.

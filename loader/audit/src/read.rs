@@ -15,7 +15,7 @@ use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
 use crate::unsigned;
 
-/// The offsets of one partition that are read in a row. Taking turns keeps the set of seen sequences dense.
+/// The offsets read from one partition at a time. Reading round-robin keeps the set of seen sequences dense.
 const TURN: u64 = 1 << 22;
 
 /// The logs of a topic in one cluster.

@@ -1,9 +1,9 @@
 //! Turns a topic's ledger into its report. No I/O.
 //!
 //! ```text
-//! ledger ─► servers: counts against sequences ──┐
-//!        └► holdings ─► tiers: offsets held ────┴─► findings ─► verdicts of windows, hours and the topic
-//!                                                └► sums
+//! ledger ─► producers: counts against sequences ────┐
+//!        └► tier_offsets ─► tiers: offsets present ─┴─► findings ─► verdicts of windows, hours and the topic
+//!                                                    └► sums
 //! ```
 
 mod findings;
@@ -27,7 +27,6 @@ use crate::scope::{PRODUCERS, SOURCE};
 use crate::settings::{AuditSettings, Question};
 use crate::{HOUR_MS, ceil, floor};
 
-/// The facts about one topic.
 pub(crate) struct TopicFacts<'a> {
     pub(crate) topic: &'a str,
     pub(crate) ledger: &'a Ledger,
@@ -73,7 +72,7 @@ impl TopicFacts<'_> {
         for spans in [&mut hours, &mut windows, std::slice::from_mut(&mut total)] {
             findings.give_verdicts(spans);
         }
-        // A directory of another time has rows in all these windows, so the first of them prove nothing about it.
+        // A directory grouped by another time has rows in all these windows, so a complete prefix proves nothing.
         let complete_through_ms = findings
             .complete_through()
             .filter(|through| self.settings.directory_asked_ms.is_none() || *through == range.end);
@@ -99,13 +98,13 @@ impl TopicFacts<'_> {
         }
     }
 
-    /// The time of the newest look that the verdicts may rely on: all that had arrived by then was read.
+    /// The time of the newest observation that verdicts may rely on: all that had arrived by then was read.
     fn observed_ms(&self) -> i64 {
         let observed_ms = self.ledger.observed_ms.unwrap_or(0);
         observed_ms.min(self.open_transaction_ms.unwrap_or(observed_ms))
     }
 
-    /// The windows of the records that went with a truncated or replaced log.
+    /// The windows of the records that were lost with a truncated or replaced log.
     fn replaced(&self) -> impl Iterator<Item = Range<i64>> {
         let times = self
             .dataset
@@ -125,7 +124,7 @@ impl TopicFacts<'_> {
         )
     }
 
-    /// Returns the windows to judge. Without an end, they go to the last one that is due or has records.
+    /// Returns the windows to check. Without an end, they go to the last one that is due or has records.
     fn range(&self, question: &Question) -> Range<i64> {
         let mut windows = self.ledger.windows.iter().rev();
         let last = windows.find(|(_, window)| window.has_records());
@@ -187,7 +186,7 @@ impl TopicFacts<'_> {
         hours.map(span).collect()
     }
 
-    /// Finds the times about which the audit cannot know enough, whatever their windows hold.
+    /// Reports the time ranges that cannot be verified, regardless of their counts.
     fn check_time(&self, range: &Range<i64>, findings: &mut Findings<'_>) {
         let (settings, hop) = (self.settings, self.first_hop());
         let with = |cause, time, detail| Finding {

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::finding::{Finding, Verdict};
 use crate::settings::{AuditSettings, Question};
 
-/// The errors that a summary keeps.
+/// The maximum number of errors that a summary keeps.
 const MAX_ERRORS: usize = 20;
 
 /// The result for all topics.
@@ -36,7 +36,7 @@ pub struct Summary {
     pub problems: Vec<String>,
     /// Faults that belong to no window.
     pub warnings: Vec<String>,
-    /// The first failures to look at a cluster, a dataset or a topic.
+    /// The first failures to read a cluster, a dataset or a topic.
     #[serde(skip)]
     pub errors: Vec<Error>,
 }
@@ -98,9 +98,9 @@ pub struct Span {
     pub bytes: u64,
     /// The tiers in order. An hour without records and counts has none.
     pub tiers: Vec<TierNumbers>,
-    /// The servers, starting with those whose numbers differ.
+    /// The producer instances, starting with those whose numbers differ.
     pub servers: Vec<ServerNumbers>,
-    /// The servers beyond the limit.
+    /// The producer instances beyond the limit.
     pub servers_left_out: usize,
 }
 
@@ -114,9 +114,9 @@ pub struct TierNumbers {
     pub present: u64,
     /// The records that were lost here or before.
     pub missing: u64,
-    /// The further copies of present records.
+    /// The duplicates of present records.
     pub doubled: u64,
-    /// The records that came after a look, or a load, that followed the window's deadline.
+    /// The records that arrived after the first observation or load past the window's deadline.
     pub late: u64,
     /// The records in the dataset's `_rejected`.
     pub rejected: u64,
@@ -124,7 +124,7 @@ pub struct TierNumbers {
     pub not_yet: u64,
 }
 
-/// Records of one server.
+/// Records of one producer instance.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct ServerNumbers {

@@ -27,7 +27,7 @@ pub(crate) async fn first_uncertain_offsets(
     let mut rewritten = BTreeMap::new();
     for (&partition, position) in positions {
         let copies = reader.copies(partition);
-        // A copy that is being made again has not reached the position yet.
+        // A copy that is being recreated has not reached the position yet.
         let reaching = copies
             .iter()
             .find(|(_, log)| log.end >= unsigned(position.end));

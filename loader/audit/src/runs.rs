@@ -92,7 +92,7 @@ pub(crate) struct RangeDigest {
 pub(crate) struct Rejects {
     pub(crate) offsets: SequenceSet,
     pub(crate) sequences: BTreeMap<String, SequenceSet>,
-    /// The reason for the first.
+    /// The reason that the first of them was rejected.
     pub(crate) reason: String,
 }
 

@@ -1,4 +1,4 @@
-//! The subject of an audit: its topics, its clusters in order, its datasets and its rules.
+//! The subject of an audit: its topics, its clusters in order, its datasets and its settings.
 
 use std::path::PathBuf;
 
@@ -30,7 +30,7 @@ pub struct Scope {
     pub(crate) named: Vec<TopicName>,
     pub(crate) counts_topic: TopicName,
     pub(crate) job: Option<JobConfig>,
-    /// Stands for the choice of topics and clusters. After a change, the counts are read again.
+    /// A hash of the selected topics and clusters. After a change, the counts are read again.
     pub(crate) fingerprint: u32,
     /// See [`AuditSettings::directory_asked_ms`].
     directory_asked_ms: Option<i64>,
@@ -42,7 +42,7 @@ pub(crate) struct ClusterScope {
     pub(crate) client: ClientConfig,
     /// The topics for which it is a tier; `None` for all.
     pub(crate) topics: Option<Selection>,
-    /// The rule that turns its names into the source's, which the audit goes by.
+    /// The rule that turns its names into the source's, which the audit uses.
     pub(crate) rename: Option<Rename>,
     /// True if only the copy of its counts is left. `client` then reaches the source.
     pub(crate) is_lost: bool,
@@ -81,7 +81,7 @@ impl Scope {
         &self.name
     }
 
-    /// Returns the question about the directory of one hour, which is spelled as for [`hour_of`]. If the job groups by
+    /// Returns the time range for the directory of one hour, which is spelled as for [`hour_of`]. If the job groups by
     /// another time than the producers count by, the audits of this scope then also cover the other windows that may
     /// hold records of that directory.
     ///
@@ -203,7 +203,7 @@ impl Scope {
             && (!names.any(|name| name == self.counts_topic) || self.named.contains(topic))
     }
 
-    /// Returns the rules for a pass that begins at `now_ms`.
+    /// Returns the settings for a pass that begins at `now_ms`.
     pub(crate) fn settings(&self, now_ms: i64) -> AuditSettings {
         let config = &self.config;
         AuditSettings {
@@ -219,7 +219,7 @@ impl Scope {
         }
     }
 
-    /// Stands for the settings that give a ledger its meaning.
+    /// Returns a hash of the settings on which a ledger's content depends.
     pub(crate) fn ledger_fingerprint(&self) -> u32 {
         let config = &self.config;
         let fields = [

@@ -17,10 +17,10 @@ pub(crate) struct AuditSettings {
     pub(crate) allow_unmarked: bool,
     /// The start of the oldest window that is kept.
     pub(crate) since_ms: i64,
-    /// The start of the pass. Every look comes after it.
+    /// The start of the pass. Every observation comes after it.
     pub(crate) now_ms: i64,
     pub(crate) fields: MarkSources,
-    /// The time at which the question was first asked, if it is about the directory of an hour.
+    /// The time of the first request, if the audit is about one hour's directory.
     pub(crate) directory_asked_ms: Option<i64>,
     pub(crate) max_delay_ms: Option<i64>,
 }
@@ -37,7 +37,7 @@ impl AuditSettings {
         is_kept.then(|| floor(ms, self.window_ms))
     }
 
-    /// Returns true if a pass at `earlier_ms` may have dropped things that belong into the windows: its clock was ahead,
+    /// Returns true if a pass at `earlier_ms` may have dropped data that belongs in the windows: its clock was ahead,
     /// or it was more than a day back and found times that it could not place.
     pub(crate) fn distrusts(&self, earlier_ms: i64, has_undated: impl FnOnce() -> bool) -> bool {
         earlier_ms > self.now_ms + HOUR_MS || (earlier_ms < self.now_ms - DAY_MS && has_undated())
@@ -76,7 +76,7 @@ pub struct Question {
 }
 
 impl Question {
-    /// Returns the windows of the answer. `last_ms` is the end of the last window with records.
+    /// Returns the windows to report. `last_ms` is the end of the last window with records.
     pub(crate) fn range(&self, settings: &AuditSettings, last_ms: i64) -> Range<i64> {
         let newest = self.to_ms.unwrap_or(settings.now_ms);
         let usual = floor(newest.saturating_sub(HOURS * HOUR_MS), HOUR_MS);

@@ -33,7 +33,6 @@ const USUAL_BYTES: usize = 32 << 10;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
 
-/// A file of the state.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum StateFile<'a> {
     Head,
@@ -120,7 +119,7 @@ impl StateDirectory {
         self.prepare(name, value)?.write()
     }
 
-    /// Like [`Self::write`], but leaves the thread to other topics: the rename waits for the disk.
+    /// Like [`Self::write`], but frees the thread for other topics: the rename waits for the disk.
     pub(crate) async fn write_aside(
         self: &Arc<Self>,
         name: StateFile<'_>,

@@ -1,4 +1,4 @@
-//! Audits one topic: brings its ledger up to date, stores it, and judges it.
+//! Audits one topic: brings its ledger up to date, stores it, and reconciles it.
 
 use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
@@ -15,7 +15,6 @@ use crate::rewrites;
 use crate::scope::SOURCE;
 use crate::state::StateFile;
 
-/// The result for one topic.
 pub(crate) struct TopicOutcome {
     pub(crate) report: TopicReport,
     pub(crate) errors: Vec<Error>,
@@ -23,7 +22,7 @@ pub(crate) struct TopicOutcome {
     pub(crate) is_forgotten: bool,
 }
 
-/// The clusters that a topic passes.
+/// The clusters that a topic passes through.
 #[derive(Default)]
 struct ClusterChain<'a> {
     /// The original first.
@@ -34,14 +33,14 @@ struct ClusterChain<'a> {
     former_tiers: Vec<&'a str>,
 }
 
-/// The reason that a pass cannot look at a topic.
+/// The reason that a pass cannot observe a topic.
 enum ObserveError<'a> {
     /// A cluster that may be a tier does not answer. The pass has reported that.
     Down(&'a str),
     Failed(Error),
 }
 
-/// Audits a topic. After a failure, the numbers rest on the passes before, and no window is complete.
+/// Audits a topic. After a failure, the numbers come from earlier passes, and no window is complete.
 pub(crate) async fn audit_topic(
     context: &AuditContext,
     topic: &TopicName,
@@ -192,8 +191,8 @@ async fn promoted_tier(clusters: &[&Cluster], topic: &TopicName) -> Result<Optio
     Ok(None)
 }
 
-/// Looks at the logs from the last tier to the first, reads the new records, and measures the delays. Returns
-/// the time since which an open transaction hides records.
+/// Observes the logs from the last tier to the first, reads the new records, and measures the delays. Returns the time
+/// since which an open transaction hides records.
 async fn observe(
     context: &AuditContext,
     (topic, chain): (&TopicName, &[&Cluster]),

@@ -5,7 +5,7 @@
 //! create is repeated, and a rename is resolved by checking source and target. A delayed request is harmless:
 //! its source is gone, or its name is no longer in use.
 //!
-//! Retries are limited by [`Store::patience`]. Without patience, each step is tried once.
+//! Retries are limited by [`Store::patience`]. Without a retry budget, each step is tried once.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use loader_store::{Error, Result, Store, StorePath};
 use uuid::Uuid;
 
-/// Retries `call` until it succeeds or the store's patience runs out.
+/// Retries `call` until it succeeds or the store's retry budget runs out.
 pub async fn with_retries<T, Call>(store: &dyn Store, call: impl Fn() -> Call) -> Result<T>
 where
     Call: Future<Output = Result<T>>,
@@ -89,8 +89,8 @@ pub async fn write_temp(
 
 /// Renames a path that only this run uses. `NotFound` means that neither source nor target exists.
 ///
-/// If the store's visible state is durable, a lost response is resolved by checking both paths, even without
-/// patience.
+/// If the store's visible state is durable, a lost response is resolved by checking both paths, even without a retry
+/// budget.
 pub async fn rename_idempotent(store: &dyn Store, from: &StorePath, to: &StorePath) -> Result<()> {
     let mut tries = store.patience().tries();
     let can_look = store.rename_semantics().seen_is_durable;

@@ -1,7 +1,7 @@
-//! Partition ranges to published runs: the job, its source, its runs and their upkeep.
+//! Partition ranges to published runs: the job, its source, its runs and their maintenance.
 //!
 //! ```text
-//! run::load ─► source: snapshot, columns ─► plan ─► tasks: range ─► rows ─► files ─► loader_dataset::commit
+//! run::load ─► source: snapshot, columns ─► plan ─► tasks: scan ─► rows ─► files ─► loader_dataset::commit
 //! ```
 //! Each module imports only those before it:
 //! - [`job`] is the job file;

@@ -218,7 +218,6 @@ fn clusters(pieces: &[PushedBatch], by_topic: &BTreeMap<String, String>) -> Arra
     Arc::new(column.finish())
 }
 
-/// Coordinates of each row.
 #[derive(Debug)]
 struct RowCoordinates {
     offsets: Vec<i64>,

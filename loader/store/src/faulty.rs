@@ -245,7 +245,7 @@ impl FaultyStore {
         }
     }
 
-    /// Simulates a remote store: it has this patience, and its visible state is durable.
+    /// Simulates a remote store: it has this retry budget, and its visible state is durable.
     #[must_use]
     pub fn into_remote(mut self, patience: std::time::Duration) -> Self {
         self.patience = Patience::new(patience);

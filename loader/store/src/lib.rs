@@ -7,7 +7,7 @@
 //!  rename_no_overwrite(out-000042, run=000042)      the commit: atomic, refuses to overwrite
 //! ```
 //!
-//! The commit protocol of `loader-pipeline` relies on the guarantees of [`Store`]: nothing overwrites,
+//! The commit protocol of `loader-dataset` relies on the guarantees of [`Store`]: nothing overwrites,
 //! nothing creates missing parents, a directory rename is atomic, and a change that returned `Ok` is durable.
 //! [`conformance`] (feature `conformance`) tests these guarantees on every implementation, and [`faulty`]
 //! (feature `faulty`) breaks them on demand. A store knows nothing of datasets, runs or leases, never retries

@@ -1,7 +1,7 @@
 //! Retries for transient store errors.
 //!
 //! ```text
-//!  caller ──► PatientStore ──► HdfsStore
+//!  caller ──► RetryingStore ──► HdfsStore
 //!                │ nothing was changed, and the store was healthy before: retry with backoff
 //!                └ anything else: return the error
 //! ```
@@ -83,8 +83,8 @@ impl Patience {
         !self.limit.is_zero() && !self.over.is_cancelled()
     }
 
-    /// Starts the retries of one call or file. The time runs from the first failure, and exceeding it
-    /// exhausts the patience of all clones.
+    /// Starts the retries of one call or file. The time runs from the first failure, and exceeding it exhausts the
+    /// retry budget of all clones.
     #[must_use]
     pub fn tries(&self) -> Tries {
         Tries {
@@ -137,9 +137,8 @@ pub struct Tries {
 }
 
 impl Tries {
-    /// Backs off after `error` and returns true if the caller should retry. Returns false immediately if the
-    /// error is not transient ([`Error::may_pass`]), the store was never healthy, or the patience is
-    /// exhausted. Cancel safe.
+    /// Backs off after `error` and returns true if the caller should retry. Returns false immediately if the error is
+    /// not transient ([`Error::may_pass`]), the store was never healthy, or the retry budget is exhausted. Cancel safe.
     pub async fn again(&mut self, error: &Error) -> bool {
         if !self.patience.is_left() || !self.patience.waits_after(error) {
             return false;

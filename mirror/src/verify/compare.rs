@@ -17,7 +17,7 @@ use broker_client::protocol::record::{self, Record, RecordBatch};
 
 use super::report::{Compared, Side, What};
 
-/// Most bytes that a batch may have when it is decompressed.
+/// The size limit of a decompressed batch.
 const LARGEST_DECOMPRESSED: usize = 512 << 20;
 
 /// The sides that may lack records because they compact the topic.

@@ -20,7 +20,6 @@ use futures::future::BoxFuture;
 use compare::{LogCursor, MayLack, compare};
 pub use report::{Compared, Difference, PartitionReport, Side, What};
 
-/// Partitions that are compared at a time.
 const MAX_CONCURRENT_PARTITIONS: usize = 4;
 
 /// The reason that a topic cannot be compared.

@@ -9,7 +9,7 @@
 //! - A starting mirror fences the previous one, partition by partition. The name stored with the offset shows
 //!   a fenced mirror whether another one has replaced it (`partition`).
 //! - The mirror never changes a topic that is not its copy. The owner of the first partition owns the topic.
-//! - A topic that was itself copied from the target is refused: records would go in circles.
+//! - A topic that was itself copied from the target is refused: that would create a cycle.
 
 mod offset_map;
 mod partition;

@@ -1,9 +1,9 @@
 //! A logferry broker or cluster as a target, which a separate process writes through the append API.
 //!
 //! ```text
-//!  follower ─► append ─┐                            ┌─ the new log end
-//!  follower ─► append ─┼─► one request ─► response ─┼─ unexpected log end: continue there (a response was lost)
-//!  follower ─► append ─┘    ▲  no response ──┘      └─ gone (restarted, deleted, records lost): inspect it again
+//!   fetcher ─► append ─┐                            ┌─ the new log end
+//!   fetcher ─► append ─┼─► one request ─► response ─┼─ unexpected log end: continue there (a response was lost)
+//!   fetcher ─► append ─┘    ▲  no response ──┘      └─ gone (restarted, deleted, records lost): inspect it again
 //!                           └─ retry in smaller requests (`appends`)
 //! ```
 //! - Appends that wait at the same time go in one request: many quiet partitions cost little.
@@ -72,7 +72,6 @@ struct RemoteState {
     is_failing: AtomicBool,
 }
 
-/// A topic that this mirror has begun.
 #[derive(Debug, Clone)]
 struct BegunTopic {
     right: Arc<WriteGrant>,

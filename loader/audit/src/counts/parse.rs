@@ -15,7 +15,6 @@ const MAX_COUNT_BYTES: usize = 64 << 10;
 /// The times that are milliseconds since the epoch, from 1973 on. Seconds lie below, and microseconds above.
 const MILLISECONDS: Range<i64> = 100_000_000_000..100_000_000_000_000;
 
-/// A record that is no valid count.
 pub(super) struct InvalidCount {
     pub(super) fault: String,
     pub(super) affected: AffectedRecords,
@@ -23,11 +22,11 @@ pub(super) struct InvalidCount {
 
 /// The records that an invalid count may have counted.
 pub(super) enum AffectedRecords {
-    /// None that the audit covers.
+    /// No records of an audited topic.
     NoAuditedTopic,
     /// Those of one topic, within its window if that is readable.
     Topic(TopicName, Option<Range<i64>>),
-    /// Any.
+    /// Records of any topic.
     AnyTopic,
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Histogram {
     /// The records by their delay, rounded up.
     records: BTreeMap<u64, u64>,
     pub(crate) most_ms: u64,
-    /// The longest time between two looks. A delay may be wrong by this much.
+    /// The longest time between two observations. A delay may be wrong by this much.
     pub(crate) resolution_ms: u64,
 }
 

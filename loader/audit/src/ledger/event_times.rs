@@ -1,4 +1,4 @@
-//! The event times of each window's records, for jobs whose directories go by another time than the windows.
+//! The event times of each window's records, for jobs whose directories and windows use different times.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -9,22 +9,22 @@ use super::Delays;
 use crate::ranges::{END, RangeSet};
 use crate::settings::AuditSettings;
 
-/// The arrivals that are timed while the next tier stands still. Later ones share the time of the last.
+/// The maximum number of arrival times kept while the next tier is stalled. Later arrivals share the last one.
 const MAX_ARRIVALS: usize = 1024;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tier {
     pub(crate) name: String,
     pub(crate) logs: BTreeMap<i32, TierLog>,
-    /// The delays from the tier before.
+    /// The delays from the previous tier.
     pub(crate) delays: Delays,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct TierLog {
-    /// The offsets at the last look.
+    /// The offsets at the last observation.
     pub(crate) offsets: Range<u64>,
-    /// The offsets at any look. Retention does not make a record missing.
+    /// All offsets ever observed, so that retention does not make a record count as missing.
     pub(crate) held: RangeSet,
     pub(crate) observations: EndOffsetHistory,
     /// The offsets that the next tier has not reached, oldest first.
@@ -35,16 +35,16 @@ pub(crate) struct TierLog {
 struct ArrivedRange {
     offsets: Range<u64>,
     seen_ms: i64,
-    /// The time since the look before.
+    /// The time since the previous observation.
     resolution_ms: i64,
 }
 
-/// The end of a log over time: pairs of a look's time and the end that it saw.
+/// Pairs of an observation's time and the log end offset at that time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct EndOffsetHistory(Vec<(i64, u64)>);
 
 impl EndOffsetHistory {
-    /// Adds the newest look. Of the others, it keeps those that were the first after a deadline.
+    /// Adds the newest observation. Of the others, it keeps those that were the first after a deadline.
     pub(crate) fn add(&mut self, time_ms: i64, end: u64, settings: &AuditSettings) {
         let is_needless = match self.0.as_slice() {
             [.., (_, last)] if *last == end => true,
@@ -59,7 +59,7 @@ impl EndOffsetHistory {
         self.0.push((time_ms, end));
     }
 
-    /// Returns the end at the first look after a deadline. Later offsets are late.
+    /// Returns the end at the first observation after a deadline. Later offsets are late.
     pub(crate) fn end_after(&self, deadline_ms: i64) -> u64 {
         let index = self
             .0

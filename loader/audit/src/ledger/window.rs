@@ -14,7 +14,7 @@ type SmallList<T> = SmallVec<[T; 1]>;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Window {
-    /// Sorted by server.
+    /// Sorted by producer instance.
     pub(crate) shares: SmallList<ProducerWindow>,
     /// Sorted by partition.
     pub(crate) parts: SmallList<PartitionWindow>,
@@ -22,7 +22,7 @@ pub(crate) struct Window {
     pub(crate) outside: u64,
     /// The unmarked records that it had before its logs were rewritten. No count would reveal their loss.
     pub(crate) unmarked_before: u64,
-    /// The number of trails.
+    /// The number of `OffsetToSequence` maps in `shares`.
     trails: usize,
 }
 
@@ -30,15 +30,15 @@ pub(crate) struct Window {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct PartitionWindow {
     pub(crate) partition: i32,
-    /// The first copy of each record.
+    /// The first occurrence of each record.
     pub(crate) firsts: SequenceSet,
-    /// The further copies.
+    /// The duplicates.
     pub(crate) doubles: SequenceSet,
-    /// The records among `firsts` without a server and a sequence.
+    /// The records among `firsts` without a producer instance and a sequence.
     pub(crate) unmarked: SequenceSet,
 }
 
-/// One server's part in the window.
+/// One producer instance's counts and records in the window.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ProducerWindow {
     pub(crate) server: ProducerKey,
@@ -46,14 +46,13 @@ pub(crate) struct ProducerWindow {
     pub(crate) counts: SmallList<WindowCount>,
     /// Sorted by partition.
     trails: SmallList<OffsetToSequence>,
-    /// The sequences that came again, and the number of their further copies.
+    /// The duplicated sequences. `copies` is the number of duplicates.
     pub(crate) doubled: SequenceSet,
     pub(crate) copies: u64,
-    /// The time by which the server's clock was ahead of the broker's when its last count arrived.
+    /// How far the producer's clock was ahead of the broker's when its last count arrived.
     pub(crate) skew_ms: i64,
 }
 
-/// A count.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WindowCount {
     /// May also hold sequences of other windows.
@@ -63,7 +62,7 @@ pub(crate) struct WindowCount {
     pub(crate) arrived_ms: i64,
 }
 
-/// One server's records in one partition. It leads from offsets to sequences after the records are gone.
+/// Maps offsets to sequences for one producer instance and partition, even after the records are deleted.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct OffsetToSequence {
     partition: i32,
@@ -76,7 +75,7 @@ struct OffsetToSequence {
     is_unordered: bool,
 }
 
-/// The partition of a trail that stands for all partitions, and has no offsets.
+/// The partition number of a coarsened `OffsetToSequence`, which covers all partitions and has no offsets.
 const BLURRED: i32 = -1;
 
 /// Returns the item with a key in a sorted list, after adding it if necessary.
@@ -178,7 +177,7 @@ impl Window {
         !self.parts.is_empty() || self.outside > 0 || counts.any(|count| count.records > 0)
     }
 
-    /// The number of its records that were read or counted, without doubles.
+    /// The number of its records that were read or counted, without duplicates.
     pub(super) fn known_records(&self) -> u64 {
         let of_share = |share: &ProducerWindow| {
             let counted = share.counts.iter().map(|count| count.records);
@@ -194,7 +193,7 @@ impl Window {
         self.shares.len() + self.parts.len() + self.trails
     }
 
-    /// Compresses everything but the trails, and returns its size beyond the entries.
+    /// Compresses everything but the `OffsetToSequence` maps, and returns its size beyond the entries.
     pub(super) fn compact(&mut self) -> usize {
         let parts = self.parts.iter_mut();
         let parts =
@@ -204,7 +203,7 @@ impl Window {
         parts.map(SequenceSet::compact).chain(shares).sum()
     }
 
-    /// Compresses the trails, and returns their size.
+    /// Compresses the `OffsetToSequence` maps, and returns their size.
     pub(super) fn compact_trails(&mut self) -> usize {
         let trails = self.shares.iter_mut().flat_map(|share| &mut share.trails);
         trails
@@ -214,7 +213,7 @@ impl Window {
             .sum()
     }
 
-    /// Replaces the trails of each server by one, which has only the range of its sequences.
+    /// Merges each producer instance's `OffsetToSequence` maps into one that keeps only the range of sequences.
     pub(crate) fn coarsen(&mut self) {
         for share in &mut self.shares {
             if let Some(start) = share.start() {
@@ -249,7 +248,7 @@ impl ProducerWindow {
         self.counts.len() > before
     }
 
-    /// The number of its records in the logs, without doubles.
+    /// The number of its records in the logs, without duplicates.
     pub(crate) fn records(&self) -> u64 {
         self.trails.iter().map(|trail| trail.records).sum()
     }

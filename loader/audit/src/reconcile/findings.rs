@@ -8,11 +8,11 @@ use crate::ledger::ProducerInstance;
 use crate::report::Span;
 use crate::sequence_set::SequenceSet;
 
-/// The findings that a topic's report lists.
+/// The maximum number of findings that a topic's report lists.
 const MAX_LISTED: usize = 1000;
-/// The ranges of sequences that a topic's findings list. Beyond them, a single range stands for each set.
+/// The maximum number of sequence ranges in a topic's findings. Beyond it, each set is shown as one range.
 const MAX_RANGES: usize = 100_000;
-/// The ranges that one finding lists for one server.
+/// The maximum number of ranges that one finding lists for one producer instance.
 const MAX_RANGES_EACH: usize = 2000;
 
 pub(super) struct Findings<'a> {
@@ -62,7 +62,7 @@ impl<'a> Findings<'a> {
         self.all.push(new);
     }
 
-    /// Adds a finding about one server's records on their way to the first tier.
+    /// Adds a finding about one producer instance's records on their way to the first tier.
     pub(super) fn add_of(&mut self, cause: Cause, time: Range<i64>, records: u64, server: Named) {
         self.add(Finding {
             records,
@@ -71,12 +71,12 @@ impl<'a> Findings<'a> {
         });
     }
 
-    /// Names the sequences of a set.
+    /// Lists the sequences of a set.
     pub(super) fn name(&mut self, server: &str, set: &SequenceSet, exact: bool) -> Named {
         self.name_in(server, (set, true), &[set.hull()], exact)
     }
 
-    /// Names a server's sequences in some sorted ranges that no log has.
+    /// Lists a producer instance's sequences within the sorted ranges that are in no log.
     pub(super) fn name_unseen(
         &mut self,
         server: &ProducerInstance,
@@ -86,7 +86,7 @@ impl<'a> Findings<'a> {
         self.name_in(&server.name, (&server.seen, false), ranges, exact)
     }
 
-    /// Names the sequences of some sorted ranges that are in a set, or else those that are not.
+    /// Lists the sequences within the sorted `ranges` that are in `set` if `present`, and otherwise those not in it.
     fn name_in(
         &mut self,
         server: &str,

@@ -1,4 +1,4 @@
-//! Judges the way from the producers to the first tier, by counts and sequences.
+//! Checks the hop from the producers to the first tier, by counts and sequences.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,10 +10,10 @@ use crate::finding::{Cause, Finding, Named, time};
 use crate::ledger::{ProducerInstance, ProducerKey, ProducerWindow, Window};
 use crate::{ceil, floor};
 
-/// The least difference between a server's clock and the broker's that is reported.
+/// The least difference between a producer's clock and the broker's that is reported.
 const MIN_SKEW_MS: i64 = 60_000;
 
-/// A server's counts in one window, compared with its records.
+/// A producer instance's counts in one window, compared with its records.
 #[derive(Default)]
 struct ProducerBalance {
     counted: u64,
@@ -26,7 +26,7 @@ struct ProducerBalance {
     is_contradictory: bool,
 }
 
-/// Returns true if the server's next count may still be on its way.
+/// Returns true if the producer instance's next count may still be on its way.
 fn is_running(case: &TopicFacts<'_>, server: &ProducerInstance) -> bool {
     !server.is_closed && case.observed_ms() < case.settings.deadline(server.heard_ms)
 }
@@ -42,7 +42,7 @@ fn is_awaited(
     is_open || (is_running(case, server) && end > server.counted_to)
 }
 
-/// Finds the windows in which a server may have produced records of which the audit knows nothing.
+/// Finds the windows in which a producer instance may have produced records of which the audit knows nothing.
 pub(super) fn check_producer_sessions(case: &TopicFacts<'_>, findings: &mut Findings<'_>) {
     let (ledger, settings) = (case.ledger, case.settings);
     let mut starts: Vec<_> = ledger
@@ -97,7 +97,7 @@ fn check_chain(
 ) {
     let window_ms = case.settings.window_ms;
     let whole = || Named::new(&server.name, Vec::new(), true);
-    // Records without a count are links too.
+    // Records without a count also contribute their range of sequences.
     let mut links: Vec<(i64, Range<u64>)> = Vec::new();
     for (start, share) in chain {
         links.extend(
@@ -151,7 +151,7 @@ fn check_chain(
     }
 }
 
-/// Compares each server's counts with its records. Records that the first tier lacks are lacking in all tiers.
+/// Compares each producer instance's counts with its records. Records missing in the first tier are missing in all.
 pub(super) fn check_window(
     case: &TopicFacts<'_>,
     window: &Window,
@@ -253,7 +253,7 @@ fn check_surplus(
     }
 }
 
-/// Notes doubles and a wrong clock.
+/// Reports duplicates and clock skew.
 fn remark(
     case: &TopicFacts<'_>,
     server: &ProducerInstance,

@@ -6,7 +6,7 @@ use super::tier_offsets::OffsetsByTier;
 use crate::ledger::{Ledger, ProducerKey};
 use crate::report::{ServerNumbers, Span, TierNumbers};
 
-/// The servers that a span lists.
+/// The maximum number of producer instances that a span lists.
 const MAX_SERVERS: usize = 20;
 
 pub(super) struct WindowTotals {
@@ -14,7 +14,7 @@ pub(super) struct WindowTotals {
     pub(super) produced: u64,
     pub(super) bytes: u64,
     pub(super) tiers: Vec<TierNumbers>,
-    /// The records that each server counted, and those in the first tier. Sorted.
+    /// The records that each producer instance counted, and those in the first tier. Sorted.
     pub(super) servers: Vec<(ProducerKey, u64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! The judge, on ledgers that are filled by hand. Times are in minutes; a window has ten, and the grace five.
+//! Reconciliation, on ledgers that are filled by hand. Times are in minutes; a window has ten, and the grace five.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -321,7 +321,7 @@ fn a_server_that_reuses_its_sequences_proves_nothing() {
     ] {
         let mut world = World::new();
         world.at(90).records("a", 1, 1..=3).close("a", 0, 1..=3);
-        // The second life's record 2 is lost.
+        // The second instance's record 2 is lost.
         world
             .records("a", minute + 5, [1])
             .close("a", minute, 1..=2);

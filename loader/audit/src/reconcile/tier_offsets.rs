@@ -1,4 +1,4 @@
-//! Finds the offsets that each tier holds, still expects, or has passed over.
+//! Finds the offsets that each tier holds, still expects, or has skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::scope::{DATASET, PRODUCERS};
 use crate::settings::AuditSettings;
 use crate::{report, unsigned};
 
-/// The runs that a topic's report lists.
+/// The maximum number of runs that a topic's report lists.
 const RUNS_LISTED: usize = 3;
 
 /// A topic in its dataset.
@@ -25,13 +25,13 @@ pub(crate) struct DatasetTopic<'a> {
     pub(crate) names: BTreeSet<&'a str>,
     /// The runs that loaded from it, oldest first.
     pub(crate) runs: Vec<(&'a RunDigest, &'a LoadedTopic)>,
-    /// The place at which the next load continues, by partition.
+    /// The position at which the next load continues, by partition.
     pub(crate) positions: BTreeMap<i32, &'a PartitionState>,
     /// The offset from which the log may hold other records than were loaded, by partition.
     pub(crate) rewritten_from: BTreeMap<i32, u64>,
     /// The runs that loaded an earlier topic of its name from the same cluster.
     pub(crate) runs_of_earlier_topic: Vec<(&'a RunDigest, &'a LoadedTopic)>,
-    /// The windows of the records that went with a truncated or replaced log.
+    /// The windows of the records that were lost with a truncated or replaced log.
     pub(crate) replaced: RangeSet,
 }
 
@@ -140,7 +140,7 @@ impl<'a> DatasetTopic<'a> {
         skipped
     }
 
-    /// Replays the runs. `coming` stays empty.
+    /// Replays the runs. `pending` stays empty.
     fn holdings(&self, settings: &AuditSettings) -> BTreeMap<i32, TierOffsets> {
         let (mut holdings, mut ends) = (BTreeMap::<i32, TierOffsets>::new(), BTreeMap::new());
         for (run, loaded) in &self.runs {
@@ -214,7 +214,7 @@ impl<'a> OffsetsByTier<'a> {
         holdings
     }
 
-    /// Completes the holdings of one partition.
+    /// Completes each tier's offsets for one partition.
     fn fill(&mut self, partition: i32, case: &TopicFacts<'_>) {
         // A tier can still get the offsets that the one before has now, or will get.
         let mut available = RangeSet::of(0..END);
@@ -256,7 +256,7 @@ impl<'a> OffsetsByTier<'a> {
         }
     }
 
-    /// The name of each tier, after the name of the one before it.
+    /// Yields the names of the previous tier and of the tier itself, for each tier.
     pub(super) fn hops(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let names = self.tiers.iter().map(|(name, _)| *name);
         [PRODUCERS].into_iter().chain(names.clone()).zip(names)

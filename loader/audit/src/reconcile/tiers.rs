@@ -1,4 +1,4 @@
-//! Judges the way from the first tier to the last, by offsets.
+//! Checks the hops from the first tier to the last, by offsets.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::report::TierNumbers;
 use crate::runs::{MAX_NAMED_REJECTS, Rejects};
 use crate::sequence_set::SequenceSet;
 
-/// The servers and the ranges of offsets that one finding names.
+/// The maximum number of producer instances, and of offset ranges, that one finding lists.
 const MAX_NAMED: usize = 100;
 
 /// The offsets of a window that make a finding, by the index of the tier, cause and partition.
@@ -111,7 +111,7 @@ fn arisen(
     ]
 }
 
-/// Adds the number of the records at these offsets to a finding, and unless they are only waiting, their names.
+/// Adds the record count to the finding. Also lists offsets and sequences, unless the tier is merely behind.
 fn describe(
     mut finding: Finding,
     (case, window): (&TopicFacts<'_>, &Window),
@@ -184,7 +184,7 @@ fn check_unmarked(
     }
 }
 
-/// Moves the rejected records out of the dataset's present and doubled ones.
+/// Moves the rejected records out of the dataset's present and duplicated ones.
 fn check_rejects(
     holdings: &OffsetsByTier<'_>,
     window: &Window,

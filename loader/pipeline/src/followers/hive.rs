@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! manifests ─► definition (columns, keys) ─► create or extend the table
-//!           └► per run: one call adds its partitions; one call drops them before its data goes
+//!           └► per run: one call adds its partitions; one call drops them before its data is deleted
 //! ```
-//! The manifests are the truth, and [`register`] repairs the table from them, whatever happened before. Partitions
+//! The manifests are authoritative, and [`register`] repairs the table from them, whatever happened before. Partitions
 //! are added only for published runs, because the Metastore creates a missing directory, which would block loads.
 
 mod avro_schema;

@@ -127,7 +127,6 @@ pub fn verify(
     })
 }
 
-/// A verification in progress.
 struct Verifier<'a> {
     place: &'a DatasetLocation,
     options: VerifyOptions,

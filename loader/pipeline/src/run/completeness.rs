@@ -21,10 +21,10 @@ const QUARTER_MS: i64 = HOUR_MS / 4;
 /// The quarter hours searched for a backward transition. No zone sets its clock back by more than three
 /// hours.
 const QUARTERS_AROUND: i64 = 16;
-/// The maximum number of hours that one run claims. The next run claims the rest.
+/// The maximum number of hours that one run declares complete ("claims"). The next run claims the rest.
 const MAX_CLAIMS: i64 = 24 * 31;
 
-/// The claims of a plan.
+/// The hours that a plan declares complete.
 #[derive(Debug, Default)]
 pub(crate) struct Completeness {
     pub(crate) hours: Vec<CompleteHour>,

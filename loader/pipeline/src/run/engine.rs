@@ -145,11 +145,11 @@ pub(crate) fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
     ordered.into_iter().map(|(_, task)| task).collect()
 }
 
-/// Runs a task and retries it from its stored start offsets, up to `retries` times. Transient store errors
-/// are retried for as long as the store's patience lasts, without counting.
+/// Runs a task and retries it from its stored start offsets, up to `retries` times. Transient store errors are retried
+/// for as long as the store's retry budget lasts, without counting.
 ///
-/// An attempt that ran for `patience / retries` or longer is assumed to have hit a new problem. Its failure
-/// counts as a retry and resets the patience, so the counted attempts together last at least as long.
+/// An attempt that ran for `patience / retries` or longer is assumed to have hit a new problem. Its failure counts as a
+/// retry and resets the budget, so the counted attempts together last at least as long.
 pub(crate) async fn attempts(
     context: &TaskContext,
     task: &Task,

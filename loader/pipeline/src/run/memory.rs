@@ -124,8 +124,8 @@ impl TaskMemory {
         }
     }
 
-    /// Reserves memory up front for as many of these bytes as the store queues at a time. Reserving per read
-    /// could deadlock with the next piece of the same file.
+    /// Reserves memory up front for as many of these bytes as the store queues at a time. Reserving per read could
+    /// deadlock with the next chunk of the same file.
     pub(crate) async fn send_from_disk(&self, bytes: DiskBytes) -> UploadChunk {
         let _room = self.room(bytes.len.min(MAX_QUEUED)).await;
         UploadChunk {
@@ -152,8 +152,8 @@ pub(crate) struct UploadChunk {
     pub(crate) disk: Option<Arc<ReservedBytes<DiskBytes>>>,
     /// Keeps its reservation until the last clone or slice is dropped, including in the store's own queues.
     body: Bytes,
-    /// At most [`PACKET`] bytes without a reservation. The store may hold them until the next piece arrives,
-    /// and that piece would wait forever for their reservation.
+    /// At most [`PACKET`] bytes without a reservation. The store may hold them until the next chunk arrives, and that
+    /// chunk would wait forever for their reservation.
     tail: Bytes,
 }
 

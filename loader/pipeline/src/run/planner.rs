@@ -23,13 +23,11 @@ use crate::source::snapshot::SourceSnapshot;
 /// The inputs of [`plan`].
 #[derive(Debug)]
 pub(crate) struct PlanRequest<'a> {
-    /// The job.
     pub(crate) job: &'a JobConfig,
     /// Columns of the output.
     pub(crate) schema: &'a TableSchema,
     /// The newest run's manifest.
     pub(crate) newest: Option<&'a Manifest>,
-    /// The source.
     pub(crate) source: &'a SourceSnapshot,
     /// True if gaps are accepted (`--accept-gap`).
     pub(crate) accept_gap: bool,

@@ -114,7 +114,7 @@ pub fn in_store(session: &Session) -> BoxFuture<'_, Result<Vec<Target>, Error>> 
     })
 }
 
-/// Returns the job's dataset for a value of the placeholder, if it exists. If this user may not look, `if_denied` decides.
+/// Returns the job's dataset for a value of the placeholder, if it exists. If access is denied, `if_denied` decides.
 async fn stored_target(
     session: &Session,
     selection: &Selection,
@@ -300,7 +300,7 @@ async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
         .collect())
 }
 
-/// Looks for the topic's dataset. Returns `None` if this user may not look.
+/// Looks for the topic's dataset. Returns `None` if this user is denied access.
 async fn has_dataset(session: &Session, topic: &TopicName) -> Result<Option<bool>, Error> {
     let Ok(place) = session.locate(&location(session.job(), topic)).await else {
         return Ok(Some(false));

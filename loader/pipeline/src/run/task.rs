@@ -41,13 +41,10 @@ use crate::untaken::Untaken;
 /// The context shared by all attempts of a plan.
 #[derive(Debug, Clone)]
 pub(crate) struct TaskContext {
-    /// The dataset.
     pub(crate) place: DatasetLocation,
     /// The run's staging directory.
     pub(crate) staging: StagingLayout,
-    /// The plan.
     pub(crate) plan: Arc<Plan>,
-    /// The source.
     pub(crate) client: Client,
     /// The source of Avro schemas. Unlike the plan's copy, it may hold a password.
     pub(crate) registry: Option<RegistrySettings>,

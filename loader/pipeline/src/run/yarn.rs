@@ -6,7 +6,7 @@
 //!                        the load watches:  its output      staging/<run>/{tasks/N/done, failures/}
 //! ```
 //! Only the `done` directories decide the result. The job's own status merely explains why some are missing, so
-//! retries, speculative twins and a lost application need no rules beyond those of the commit protocol.
+//! retries, speculative attempts and a lost application need no rules beyond those of the commit protocol.
 
 pub(crate) mod failures;
 mod output;
@@ -32,7 +32,7 @@ use crate::job::JobConfig;
 use crate::run::engine::{Engine, in_turn};
 use crate::run::task::TaskContext;
 
-/// The interval between two looks at the staging directory.
+/// The interval between two polls of the staging directory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The time that a job gets to end by itself after its last task, which keeps its status and history.
 const WIND_DOWN: Duration = Duration::from_secs(30);
@@ -198,8 +198,8 @@ impl TaskMonitor<'_> {
         Ok(())
     }
 
-    /// Reports finished tasks and failed attempts. Returns the tasks that have begun and are not done.
-    /// Fails if an attempt met a fault that no retry can mend.
+    /// Reports finished tasks and failed attempts. Returns the tasks that have begun and are not done. Fails if an
+    /// attempt hit an error that no retry can fix.
     async fn look(&mut self) -> Result<BTreeSet<u32>, Error> {
         let TaskContext {
             place,

@@ -1,4 +1,4 @@
-//! The source's connection settings on their way from a job into a plan, and back for a task that runs apart.
+//! The source's connection settings on their way from a job into a plan, and back for a task that runs separately.
 //!
 //! Passwords are never serialized, so a plan holds only the places from which to read them.
 

@@ -1,4 +1,4 @@
-//! Finds Avro schemas, and keeps the registry's answers with the dataset for good.
+//! Finds Avro schemas, and keeps the registry's answers with the dataset permanently.
 //!
 //! ```text
 //! id, topic ─► the job's files ─► <dataset>/.logferry/schemas/<registry>/<subjects>/ ─► the registry
@@ -208,8 +208,8 @@ impl<'a> SchemaResolver<'a> {
         Ok(Some(fetched))
     }
 
-    /// Refuses to go on if the registry now has another schema under one of these ids, as after a rebuild. A
-    /// registry that does not answer is no obstacle.
+    /// Refuses to go on if the registry now has another schema under one of these ids, as after a rebuild. A registry
+    /// that does not answer is not an error.
     pub(crate) async fn refuse_reused_ids(
         &self,
         ids: &[(SchemaId, TopicName)],
@@ -234,7 +234,7 @@ impl<'a> SchemaResolver<'a> {
         Ok(())
     }
 
-    /// Returns a version of a subject. While the registry is away, the newest stored version stands for the latest.
+    /// Returns a version of a subject. While the registry is unreachable, the newest stored version counts as latest.
     pub(crate) async fn subject(
         &self,
         subject: &str,

@@ -414,7 +414,7 @@ impl LogAnswers {
     }
 }
 
-/// Leaves every partition out if one is unavailable. A partition that missed its topic's takeover would later start
+/// Leaves every partition out if one is unavailable. A partition that missed its topic's first load would later start
 /// at its earliest offset.
 fn all_or_none(partitions: &mut [PartitionSnapshot]) {
     if partitions

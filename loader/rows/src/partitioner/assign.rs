@@ -279,7 +279,6 @@ impl Partitioner {
     }
 }
 
-/// An assignment under construction.
 struct AssignmentBuilder {
     found: Assignment,
     by_path: HashMap<Arc<str>, u32>,

@@ -18,7 +18,6 @@ use std::str::FromStr;
 pub(super) struct OffsetMap(Vec<(i64, i64)>);
 
 impl OffsetMap {
-    /// Returns true if the map has no pairs.
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

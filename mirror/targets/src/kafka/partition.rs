@@ -34,7 +34,7 @@ use super::offset_map::OffsetMap;
 /// day.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
 
-/// The note stored with a position: it identifies the copy and its writer.
+/// The offset metadata ("note") stored with a position: it identifies the copy and its writer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PositionMetadata {
     /// The topic's id at its source.
@@ -106,7 +106,6 @@ pub(super) struct CopyPosition {
     pub(super) leader_epoch: Option<i32>,
 }
 
-/// A partition that is written.
 #[derive(Debug)]
 pub(super) struct PartitionWriter {
     client: Client,
@@ -198,8 +197,8 @@ impl PartitionWriter {
         if offsets.is_empty() {
             offsets.add(position.offset, self.log_end().await?);
         }
-        // Commit the position before the first record. Otherwise a mirror that is killed in between would
-        // find records without a position, and take them for a stranger's.
+        // Commit the position before the first record. Otherwise a mirror that is killed in between would find records
+        // without a position, and attribute them to another producer.
         let committed = self.committed(position, &offsets);
         let written = writer.commit(&[], 0, OWN_GROUP, |_| committed);
         written.await.map_err(|error| not_taken(&error))?;

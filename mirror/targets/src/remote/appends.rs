@@ -1,4 +1,4 @@
-//! Combines the appends of many followers into requests of adaptive size.
+//! Combines the appends of many fetchers into requests of adaptive size.
 //!
 //! A request without a response is retried in smaller parts, down to a single batch, and each success raises
 //! the size again. The sender waits for an unreachable target. If the target is reachable but a single batch
@@ -29,7 +29,6 @@ pub(super) type AppendQueue = Mutex<Vec<QueuedAppend>>;
 
 type AppendResult = oneshot::Sender<Result<MirrorStanding, MirrorRefusal>>;
 
-/// An append that waits to be sent.
 #[derive(Debug)]
 pub(super) struct QueuedAppend {
     append: MirrorAppend,
@@ -45,7 +44,7 @@ impl Remote {
     ) -> Result<MirrorStanding, AppendError> {
         let (outcome, settled) = oneshot::channel();
         lock(queue).push(QueuedAppend { append, outcome });
-        // Let other followers enqueue their appends. The first task to wake sends them all.
+        // Let other fetchers enqueue their appends. The first task to wake sends them all.
         tokio::task::yield_now().await;
         let waiting = std::mem::take(&mut *lock(queue));
         // Callers that get no outcome take that as a shutdown.

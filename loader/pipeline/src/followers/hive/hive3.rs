@@ -19,7 +19,7 @@ fn major(version: &str) -> Option<u32> {
 }
 
 /// Refuses files for Hive 3 in a table of Hive 4, which reads `INT96` in the Julian calendar. The record timestamp is
-/// never that old. A Metastore that does not answer stops no load.
+/// never that old. A Metastore that does not answer does not stop the load.
 pub(crate) async fn refuse_for_hive_4(
     session: &Session,
     schema: &TableSchema,

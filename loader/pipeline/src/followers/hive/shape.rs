@@ -251,7 +251,7 @@ impl Shape {
         columns::of(&self.fields, self.storage, dialect, table)
     }
 
-    /// Logs the columns that the table lacks, or shows otherwise than the job names them.
+    /// Logs the columns that the table lacks, or shows differently from the job's declaration.
     pub(super) fn warn_of_differences(&self, columns: &[TableColumn]) {
         for field in self.fields.fields() {
             let differences = match columns.iter().find(|column| column.stored == *field) {

@@ -26,7 +26,7 @@ impl<R: Read> AvroFile<R> {
             .collect()
     }
 
-    /// Counts the rows, and gives their coordinates to the audit, if any.
+    /// Counts the rows, and gives their coordinates to the `OffsetChecker`, if any.
     pub(super) fn count(
         mut self,
         audit: Option<&OffsetChecker>,

@@ -24,7 +24,7 @@ use crate::encode::avro::field_names;
 use crate::error::Error;
 use crate::rejected::rejected_schema;
 
-/// Reads a file whose length matches the manifest, and passes its offsets to the audit, if any.
+/// Reads a file whose length matches the manifest, and passes its offsets to the `OffsetChecker`, if any.
 ///
 /// # Errors
 /// Fails if the store is unusable. Defects of the file are returned as problems.
@@ -92,7 +92,6 @@ fn names(schema: &Schema) -> Vec<String> {
 
 pub(super) type FileError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A file under inspection.
 struct FileInspection {
     path: String,
     file: PublishedFile,
@@ -156,7 +155,7 @@ impl FileInspection {
         }
     }
 
-    /// Checks the footer, and gives the offsets to the audit.
+    /// Checks the footer, and gives the offsets to the `OffsetChecker`.
     fn read_parquet(
         &mut self,
         blocks: &CachedFile,
@@ -221,7 +220,7 @@ impl FileInspection {
     }
 }
 
-/// Gives a batch's coordinates to the audit, rows of one partition at a time.
+/// Gives a batch's coordinates to the `OffsetChecker`, rows of one partition at a time.
 fn collect(
     batch: &RecordBatch,
     names: [&str; 3],

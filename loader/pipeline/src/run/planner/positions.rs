@@ -9,7 +9,6 @@ use crate::error::{Error, LostOffsets};
 use crate::source::known_positions::KnownPositions;
 use crate::source::snapshot::{LogOffsets, TopicSnapshot};
 
-/// The decided positions.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
     pub(super) partitions: Vec<PlannedPartition>,

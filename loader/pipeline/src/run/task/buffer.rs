@@ -1,12 +1,12 @@
 //! Rows buffered for their row group: in memory up to a limit, then on local disk.
 //!
 //! ```text
-//! sorted batch ─► Arc<HeldBatch> ◄── pieces of file A, B, C …    (freed with the last piece)
+//! sorted batch ─► Arc<HeldBatch> ◄── slices of file A, B, C …    (freed with the last slice)
 //!                      │ over the limit
 //!                      ▼
-//!                 spill file: one segment per file, in the order of its rows
+//!                 spill file: one batch per file, in the order of its rows
 //! ```
-//! Spilling does not affect the output: a file's pieces are read back in the order in which they were added.
+//! Spilling does not affect the output: a file's slices are read back in the order in which they were added.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::spill::{SpillFile, SpilledBatch};
 use crate::encode::{EncodeError, bytes_of};
 use crate::run::memory::TaskMemory;
 
-/// Small pieces are merged on disk up to this size.
+/// Small slices are merged on disk up to this size.
 const SMALL_BYTES: usize = 1 << 20;
 /// A row group that does not fit into memory is sorted by leaf in blocks of this size.
 const BLOCK_BYTES: usize = 4 << 20;
@@ -33,7 +33,7 @@ pub(super) struct RowBuffer {
     spill: SpillFile,
 }
 
-/// A batch in memory; its bytes are counted until its last piece is gone.
+/// A batch in memory; its bytes are counted until its last slice is gone.
 pub(super) struct HeldBatch {
     pub(super) rows: RecordBatch,
     /// Its size in memory.
@@ -65,7 +65,7 @@ impl RowBuffer {
         }
     }
 
-    /// Registers a batch, so that files can hold pieces of it.
+    /// Registers a batch, so that files can hold slices of it.
     pub(super) fn hold(&self, rows: RecordBatch) -> Arc<HeldBatch> {
         let bytes = rows.get_array_memory_size();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -86,8 +86,7 @@ impl RowBuffer {
         self.spill.bytes()
     }
 
-    /// Spills a file's rows. Small pieces are merged; large ones are written as they are, to avoid a copy.
-    /// Blocks.
+    /// Spills a file's rows. Small slices are merged; large ones are written as they are, to avoid a copy. Blocks.
     pub(super) fn spill(
         &mut self,
         waiting: &mut WaitingRows,
@@ -150,7 +149,7 @@ impl RowBuffer {
         Ok(group)
     }
 
-    /// Takes a file's rows in order, one piece at a time. Blocks if they are on disk.
+    /// Takes a file's rows in order, one slice at a time. Blocks if they are on disk.
     pub(super) fn batches(
         &mut self,
         waiting: WaitingRows,

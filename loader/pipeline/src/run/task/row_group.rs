@@ -16,7 +16,7 @@ use crate::encode::{EncodeError, Leaf, LeafSource};
 /// The rows of one row group: first the blocks on disk, then the batches in memory.
 pub(super) struct RowGroup {
     file: SpillFile,
-    /// One segment per leaf for each block.
+    /// One spilled batch per leaf for each block.
     blocks: Vec<Vec<SpilledBatch>>,
     batches: Vec<RecordBatch>,
     /// Memory of the batches that were read back from disk.

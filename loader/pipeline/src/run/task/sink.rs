@@ -8,7 +8,7 @@
 //! ```
 //! The `NameNode` keeps assigning a dead `DataNode` to new blocks until it detects the failure, and a file
 //! with a broken pipeline cannot be repaired. The sink rewrites the file under a new name, within the store's
-//! patience. That is possible only while it still has the bytes: a file's first piece, or all of a file with
+//! retry budget. That is possible only while it still has the bytes: a file's first chunk, or all of a file with
 //! a single row group.
 
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::error::Error;
 use crate::run::memory::UploadChunk;
 
-/// The queued pieces per file. The memory reservation for their bytes is the real limit.
+/// The queued chunks per file. The memory reservation for their bytes is the real limit.
 const PIECES: usize = 2;
-/// Bytes of a piece on local disk that are read at a time.
+/// Bytes of a chunk on local disk that are read at a time.
 const READ_BYTES: usize = 1 << 20;
 
 /// The destination of an attempt's files.
@@ -34,7 +34,6 @@ pub(super) struct SinkDirectory {
     pub(super) staging: StagingLayout,
 }
 
-/// One file being written.
 pub(super) struct FileSink {
     file: AttemptFile,
     crc: u32,
@@ -174,7 +173,7 @@ impl AttemptFile {
         self.directory.join(&self.name())
     }
 
-    /// Creates the file with its first pieces.
+    /// Creates the file with its first chunks.
     async fn open(
         &self,
         store: &dyn Store,
@@ -212,7 +211,7 @@ impl AttemptFile {
         }
     }
 
-    /// Writes pieces as they arrive, closes the file and returns its length.
+    /// Writes chunks as they arrive, closes the file and returns its length.
     async fn write_pieces(
         &mut self,
         store: &dyn Store,
@@ -283,7 +282,7 @@ impl Upload {
         Self { pieces: None, done }
     }
 
-    /// Sends a piece. Returns false if the background writer has stopped.
+    /// Sends a chunk. Returns false if the background writer has stopped.
     async fn send(&self, piece: UploadChunk) -> bool {
         match &self.pieces {
             Some(pieces) => pieces.send(piece).await.is_ok(),

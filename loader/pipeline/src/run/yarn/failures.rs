@@ -92,7 +92,7 @@ pub(super) async fn collect(
     entries.sort_by_key(|entry| entry.modified_ms);
     let mut notes = Vec::new();
     for entry in entries {
-        // A note that the store does not serve now stays for the next look.
+        // A note that the store does not serve now stays for the next poll.
         if let Ok(bytes) = place.store.read(&entry.path).await
             && place.store.delete(&entry.path).await.is_ok()
         {

@@ -73,7 +73,7 @@ struct SampleReader<'a> {
 }
 
 impl SampleReader<'_> {
-    /// Feeds the first batches of a stretch to `sampler`, and returns the offset after them.
+    /// Feeds the first batches of a range to `sampler`, and returns the offset after them.
     async fn read(
         &self,
         (topic, partition, offsets): SampleRange<'_>,

@@ -70,7 +70,7 @@ pub(super) fn dropped_columns(pinned: &TableSchema, planned: &TableSchema) -> Op
     })
 }
 
-/// Returns the warnings for a run with these columns and these counts of untaken values.
+/// Returns the warnings for a run with these columns and these counts of values that were not loaded.
 pub(crate) fn warnings_of_run(schema: &TableSchema, untaken: &Untaken) -> Vec<String> {
     let mut warnings = Vec::new();
     if untaken.total(Kind::MisfitValues) > 0 {

@@ -27,7 +27,6 @@ use crate::error::{Error, chain};
 use crate::job::JobConfig;
 use crate::job::clients::store_config;
 
-/// The maximum number of listings in flight.
 const MAX_CONCURRENT_LISTINGS: usize = 16;
 
 /// The maximum number of write-ahead logs that are read at once.
