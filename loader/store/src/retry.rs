@@ -13,7 +13,6 @@
 //! read, the caller must check the outcome, rewrite under a new name, or do without. Its [`Tries`] share the
 //! same limit.
 
-use std::hash::Hasher as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

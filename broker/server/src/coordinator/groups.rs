@@ -35,8 +35,8 @@ use super::{
     state_topic::PendingAck,
 };
 use crate::{
-    clock::Clock, cluster::node::Node, config::groups::Config, pool::budget,
-    rate_limited::warn_rate_limited, replica::partition::VerificationGuard,
+    cluster::node::Node, config::groups::Config, pool::budget, rate_limited::warn_rate_limited,
+    replica::partition::VerificationGuard,
 };
 
 mod moving;

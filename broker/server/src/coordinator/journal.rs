@@ -22,7 +22,6 @@ use super::{
     },
 };
 use crate::{
-    clock::Clock,
     cluster::{
         node::Node,
         topic_config::CONSUMER_OFFSETS as TOPIC,

@@ -42,7 +42,6 @@ use super::{
     },
 };
 use crate::{
-    clock::Clock,
     cluster::{node::Node, topic_config::TRANSACTION_STATE},
     pool::budget,
     rate_limited::warn_rate_limited,

@@ -9,7 +9,6 @@ use proptest::prelude::*;
 use serde_json::value::RawValue;
 
 use super::tests::{Cell, cell, every_type, text};
-use super::*;
 use crate::columns::{ColumnType, TableSchema};
 use crate::decode::Decoder;
 
