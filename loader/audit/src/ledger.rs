@@ -21,8 +21,8 @@ pub(crate) use self::tier::{EndOffsetHistory, Tier};
 pub(crate) use self::window::{PartitionWindow, ProducerWindow, Window, WindowCount};
 use crate::error::Error;
 use crate::headers::AuditMarks;
+use crate::number_set::NumberSet;
 use crate::ranges::RangeSet;
-use crate::sequence_set::SequenceSet;
 use crate::settings::AuditSettings;
 use crate::{ceil, floor, unsigned};
 
@@ -84,7 +84,7 @@ pub(crate) struct Ledger {
 pub(crate) struct ProducerInstance {
     pub(crate) name: String,
     /// The sequences of its records that were read.
-    pub(crate) seen: SequenceSet,
+    pub(crate) seen: NumberSet,
     /// The times of its first and its last record or count.
     pub(crate) first_ms: i64,
     pub(crate) last_ms: i64,
@@ -274,7 +274,7 @@ impl Ledger {
             .values_mut()
             .for_each(|window| window.forget_records());
         for server in self.servers.values_mut() {
-            server.seen = SequenceSet::default();
+            server.seen = NumberSet::default();
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.cursors.clear();
@@ -365,7 +365,7 @@ impl Ledger {
     }
 
     /// Sets the tiers to these clusters, and forgets the records if the topic id has changed.
-    pub(crate) fn adopt<'a>(
+    pub(crate) fn set_tiers<'a>(
         &mut self,
         names: impl Iterator<Item = &'a str>,
         topic_id: Option<Uuid>,

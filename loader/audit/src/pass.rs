@@ -64,7 +64,7 @@ pub fn audit<'a>(
         });
         let mut audits = concurrently(&context, deliveries(&context, &mut inbox));
         while let Some(audited) = audits.next().await {
-            if let Some(report) = settle(audited?, &context, &mut inbox, &mut summary)? {
+            if let Some(report) = record_outcome(audited?, &context, &mut inbox, &mut summary)? {
                 summary.add(&report);
                 each(report).map_err(Error::Report)?;
             }
@@ -154,7 +154,7 @@ fn concurrently(
 }
 
 /// Notes a topic's errors. Returns its report, unless the topic is forgotten.
-fn settle(
+fn record_outcome(
     (topic, audited): (TopicName, TopicOutcome),
     context: &AuditContext,
     inbox: &mut NewCounts<'_>,

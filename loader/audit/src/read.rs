@@ -54,7 +54,7 @@ impl<'a> TopicReader<'a> {
                     None => self.begin(partition, ledger).await?,
                 };
                 let turn = self
-                    .turn(partition, is_first_turn, &mut cursor, ledger)
+                    .read_next_part(partition, is_first_turn, &mut cursor, ledger)
                     .await;
                 ledger.cursors.insert(partition, cursor);
                 waiting.extend(turn?.then_some(partition));
@@ -95,7 +95,7 @@ impl<'a> TopicReader<'a> {
     }
 
     /// Reads the next part of a partition. Returns false if there is none.
-    async fn turn(
+    async fn read_next_part(
         &self,
         partition: i32,
         is_first_turn: bool,

@@ -12,7 +12,7 @@ use loader_dataset::manifest::{FileKind, GapReason, LoadedRange, Manifest, Parti
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::sequence_set::SequenceSet;
+use crate::number_set::NumberSet;
 use crate::settings::AuditSettings;
 use crate::{DAY_MS, unsigned};
 
@@ -90,8 +90,8 @@ pub(crate) struct RangeDigest {
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Rejects {
-    pub(crate) offsets: SequenceSet,
-    pub(crate) sequences: BTreeMap<String, SequenceSet>,
+    pub(crate) offsets: NumberSet,
+    pub(crate) sequences: BTreeMap<String, NumberSet>,
     /// The reason that the first of them was rejected.
     pub(crate) reason: String,
 }

@@ -96,7 +96,7 @@ pub(crate) async fn audit_topic(
         .iter()
         .any(|cluster| cluster.topics.contains_key(topic));
     let is_forgotten = !exists && problem.is_none() && ledger.windows.is_empty();
-    let case = TopicFacts {
+    let facts = TopicFacts {
         topic: topic.as_str(),
         ledger: &ledger,
         dataset,
@@ -110,7 +110,7 @@ pub(crate) async fn audit_topic(
         unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
     };
     TopicOutcome {
-        report: case.report(&context.question),
+        report: facts.report(&context.question),
         errors,
         is_forgotten,
     }
@@ -168,7 +168,7 @@ async fn join_chain<'a>(
         }
     }
     ledger.former_tiers = former_tiers.iter().map(|name| (*name).to_owned()).collect();
-    ledger.adopt(
+    ledger.set_tiers(
         clusters.iter().map(|cluster| &*cluster.name),
         topic_id,
         &context.settings,
@@ -235,7 +235,7 @@ async fn observe(
         tier.observe(logs, ledger.observed_ms, settings);
         if let Some(before) = before {
             for (partition, log) in logs {
-                before.pass_on((*partition, log.end), settings.now_ms, &mut tier.delays);
+                before.measure_delays((*partition, log.end), settings.now_ms, &mut tier.delays);
             }
         }
         before = Some(tier);
@@ -245,11 +245,11 @@ async fn observe(
             for (run, loaded) in &dataset.runs {
                 for taken in &loaded.ranges {
                     let end = (taken.partition, taken.offsets.end);
-                    last.pass_on(end, run.published_ms, &mut ledger.dataset_delays);
+                    last.measure_delays(end, run.published_ms, &mut ledger.dataset_delays);
                 }
             }
         }
-        (Some(last), None) => last.end_here(),
+        (Some(last), None) => last.clear_arrivals(),
         (None, _) => {}
     }
     read?;

@@ -108,7 +108,7 @@ impl Tier {
     }
 
     /// Measures the delay of a partition's offsets below `end`, which the next tier had at `time_ms`.
-    pub(crate) fn pass_on(
+    pub(crate) fn measure_delays(
         &mut self,
         (partition, end): (i32, u64),
         time_ms: i64,
@@ -130,7 +130,7 @@ impl Tier {
     }
 
     /// Forgets the arrivals, because no tier follows.
-    pub(crate) fn end_here(&mut self) {
+    pub(crate) fn clear_arrivals(&mut self) {
         self.logs.values_mut().for_each(|log| log.arrivals.clear());
     }
 

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
 use super::ProducerKey;
+use crate::number_set::NumberSet;
 use crate::ranges::RangeSet;
-use crate::sequence_set::SequenceSet;
 
 /// A list that often has one item. An audit of many topics decodes millions of them.
 type SmallList<T> = SmallVec<[T; 1]>;
@@ -31,11 +31,11 @@ pub(crate) struct Window {
 pub(crate) struct PartitionWindow {
     pub(crate) partition: i32,
     /// The first occurrence of each record.
-    pub(crate) firsts: SequenceSet,
+    pub(crate) firsts: NumberSet,
     /// The duplicates.
-    pub(crate) doubles: SequenceSet,
+    pub(crate) doubles: NumberSet,
     /// The records among `firsts` without a producer instance and a sequence.
-    pub(crate) unmarked: SequenceSet,
+    pub(crate) unmarked: NumberSet,
 }
 
 /// One producer instance's counts and records in the window.
@@ -47,7 +47,7 @@ pub(crate) struct ProducerWindow {
     /// Sorted by partition.
     trails: SmallList<OffsetToSequence>,
     /// The duplicated sequences. `copies` is the number of duplicates.
-    pub(crate) doubled: SequenceSet,
+    pub(crate) doubled: NumberSet,
     pub(crate) copies: u64,
     /// How far the producer's clock was ahead of the broker's when its last count arrived.
     pub(crate) skew_ms: i64,
@@ -67,8 +67,8 @@ pub(crate) struct WindowCount {
 struct OffsetToSequence {
     partition: i32,
     records: u64,
-    offsets: SequenceSet,
-    sequences: SequenceSet,
+    offsets: NumberSet,
+    sequences: NumberSet,
     /// The sequence after the highest one.
     end: u64,
     /// False if the nth offset holds the nth sequence.
@@ -76,7 +76,7 @@ struct OffsetToSequence {
 }
 
 /// The partition number of a coarsened `OffsetToSequence`, which covers all partitions and has no offsets.
-const BLURRED: i32 = -1;
+const ALL_PARTITIONS: i32 = -1;
 
 /// Returns the item with a key in a sorted list, after adding it if necessary.
 #[expect(clippy::indexing_slicing, reason = "the search found the index")]
@@ -166,7 +166,7 @@ impl Window {
         self.shares.retain(|share| !share.counts.is_empty());
         for share in &mut self.shares {
             (share.trails, share.doubled, share.copies) =
-                (SmallList::new(), SequenceSet::default(), 0);
+                (SmallList::new(), NumberSet::default(), 0);
         }
         (self.parts, self.outside, self.trails) = (SmallList::new(), 0, 0);
     }
@@ -200,7 +200,7 @@ impl Window {
             parts.flat_map(|part| [&mut part.firsts, &mut part.doubles, &mut part.unmarked]);
         let shares = self.shares.iter_mut();
         let shares = shares.map(|share| share.doubled.compact() + size_of_val(&*share.counts));
-        parts.map(SequenceSet::compact).chain(shares).sum()
+        parts.map(NumberSet::compact).chain(shares).sum()
     }
 
     /// Compresses the `OffsetToSequence` maps, and returns their size.
@@ -218,9 +218,9 @@ impl Window {
         for share in &mut self.shares {
             if let Some(start) = share.start() {
                 let (records, end) = (share.records(), share.end());
-                let sequences = SequenceSet::Run(start..end);
+                let sequences = NumberSet::Run(start..end);
                 share.trails = smallvec![OffsetToSequence {
-                    partition: BLURRED,
+                    partition: ALL_PARTITIONS,
                     records,
                     sequences,
                     end,
@@ -271,10 +271,10 @@ impl ProducerWindow {
     pub(crate) fn sequences_at<'a>(
         &self,
         offsets: impl Fn(i32) -> Option<&'a RangeSet>,
-    ) -> (SequenceSet, bool) {
+    ) -> (NumberSet, bool) {
         let (mut parts, mut is_exact) = (Vec::new(), true);
         for trail in &self.trails {
-            if trail.partition == BLURRED {
+            if trail.partition == ALL_PARTITIONS {
                 is_exact = false;
                 parts.push(trail.sequences.clone());
             }
@@ -295,10 +295,10 @@ impl ProducerWindow {
             }
         }
         if !is_exact {
-            let hull = parts.iter().map(SequenceSet::hull).reduce(around);
-            return (SequenceSet::Run(hull.unwrap_or_default()), false);
+            let hull = parts.iter().map(NumberSet::hull).reduce(around);
+            return (NumberSet::Run(hull.unwrap_or_default()), false);
         }
-        let mut all = SequenceSet::default();
+        let mut all = NumberSet::default();
         parts.into_iter().for_each(|part| all.extend(part));
         (all, true)
     }

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use crate::finding::{Cause, Finding, Kind, Named, Verdict};
 use crate::ledger::ProducerInstance;
+use crate::number_set::NumberSet;
 use crate::report::Span;
-use crate::sequence_set::SequenceSet;
 
 /// The maximum number of findings that a topic's report lists.
 const MAX_LISTED: usize = 1000;
@@ -72,7 +72,7 @@ impl<'a> Findings<'a> {
     }
 
     /// Lists the sequences of a set.
-    pub(super) fn name(&mut self, server: &str, set: &SequenceSet, exact: bool) -> Named {
+    pub(super) fn name(&mut self, server: &str, set: &NumberSet, exact: bool) -> Named {
         self.name_in(server, (set, true), &[set.hull()], exact)
     }
 
@@ -90,7 +90,7 @@ impl<'a> Findings<'a> {
     fn name_in(
         &mut self,
         server: &str,
-        (set, present): (&SequenceSet, bool),
+        (set, present): (&NumberSet, bool),
         ranges: &[Range<u64>],
         exact: bool,
     ) -> Named {

@@ -27,24 +27,24 @@ struct ProducerBalance {
 }
 
 /// Returns true if the producer instance's next count may still be on its way.
-fn is_running(case: &TopicFacts<'_>, server: &ProducerInstance) -> bool {
-    !server.is_closed && case.observed_ms() < case.settings.deadline(server.heard_ms)
+fn is_running(facts: &TopicFacts<'_>, server: &ProducerInstance) -> bool {
+    !server.is_closed && facts.observed_ms() < facts.settings.deadline(server.heard_ms)
 }
 
 /// Returns true if the count of a window, or of the sequences below `end`, may still come in time.
 fn is_awaited(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     server: &ProducerInstance,
     window_start_ms: i64,
     end: u64,
 ) -> bool {
-    let is_open = case.observed_ms() < case.settings.deadline(window_start_ms);
-    is_open || (is_running(case, server) && end > server.counted_to)
+    let is_open = facts.observed_ms() < facts.settings.deadline(window_start_ms);
+    is_open || (is_running(facts, server) && end > server.counted_to)
 }
 
 /// Finds the windows in which a producer instance may have produced records of which the audit knows nothing.
-pub(super) fn check_producer_sessions(case: &TopicFacts<'_>, findings: &mut Findings<'_>) {
-    let (ledger, settings) = (case.ledger, case.settings);
+pub(super) fn check_producer_sessions(facts: &TopicFacts<'_>, findings: &mut Findings<'_>) {
+    let (ledger, settings) = (facts.ledger, facts.settings);
     let mut starts: Vec<_> = ledger
         .servers
         .values()
@@ -57,7 +57,7 @@ pub(super) fn check_producer_sessions(case: &TopicFacts<'_>, findings: &mut Find
             server.through_ms.unwrap_or(server.first_ms),
             settings.window_ms,
         );
-        if is_running(case, server) {
+        if is_running(facts, server) {
             findings.add_of(Cause::CountAwaited, from_ms..i64::MAX, 0, named);
             continue;
         }
@@ -83,19 +83,19 @@ pub(super) fn check_producer_sessions(case: &TopicFacts<'_>, findings: &mut Find
     }
     for (id, chain) in chains {
         if let Some(server) = ledger.servers.get(&id) {
-            check_chain(case, server, &chain, findings);
+            check_chain(facts, server, &chain, findings);
         }
     }
 }
 
 /// Finds the sequences that were lost together with their count.
 fn check_chain(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     server: &ProducerInstance,
     chain: &[(i64, &ProducerWindow)],
     findings: &mut Findings<'_>,
 ) {
-    let window_ms = case.settings.window_ms;
+    let window_ms = facts.settings.window_ms;
     let whole = || Named::new(&server.name, Vec::new(), true);
     // Records without a count also contribute their range of sequences.
     let mut links: Vec<(i64, Range<u64>)> = Vec::new();
@@ -119,7 +119,7 @@ fn check_chain(
         let absent = unseen(server, &gap);
         if absent > 0 {
             let time = before_ms.min(start)..before_ms.max(start) + window_ms;
-            if is_awaited(case, server, before_ms.max(start), gap.end) {
+            if is_awaited(facts, server, before_ms.max(start), gap.end) {
                 findings.add_of(Cause::CountAwaited, time, 0, whole());
             } else {
                 let named = findings.name_unseen(server, &[gap], true);
@@ -141,7 +141,7 @@ fn check_chain(
         if all > absent.fold(explained, u64::saturating_add) {
             for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
                 // They may belong to the next window.
-                let cause = match is_awaited(case, server, start + window_ms, end) {
+                let cause = match is_awaited(facts, server, start + window_ms, end) {
                     true => Cause::CountAwaited,
                     false => Cause::Gap,
                 };
@@ -153,13 +153,13 @@ fn check_chain(
 
 /// Compares each producer instance's counts with its records. Records missing in the first tier are missing in all.
 pub(super) fn check_window(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     window: &Window,
     sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
     for share in &window.shares {
-        let Some(server) = case.ledger.servers.get(&share.server) else {
+        let Some(server) = facts.ledger.servers.get(&share.server) else {
             continue;
         };
         let balance = ProducerBalance::of(server, share);
@@ -169,10 +169,10 @@ pub(super) fn check_window(
         sum.servers
             .push((share.server, balance.counted, share.records()));
         if balance.absent > 0 {
-            check_absent(case, (server, share), &balance, sum, findings);
+            check_absent(facts, (server, share), &balance, sum, findings);
         }
-        check_surplus(case, (server, share), &balance, &sum.time, findings);
-        remark(case, server, share, &sum.time, findings);
+        check_surplus(facts, (server, share), &balance, &sum.time, findings);
+        check_duplicates_and_skew(facts, server, share, &sum.time, findings);
     }
     if window.outside > 0 {
         findings.add(Finding {
@@ -183,7 +183,7 @@ pub(super) fn check_window(
 }
 
 fn check_absent(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     (server, share): (&ProducerInstance, &ProducerWindow),
     balance: &ProducerBalance,
     sum: &mut WindowTotals,
@@ -191,7 +191,7 @@ fn check_absent(
 ) {
     let TopicFacts {
         ledger, settings, ..
-    } = case;
+    } = facts;
     let lacking = share
         .counts
         .iter()
@@ -200,9 +200,9 @@ fn check_absent(
         .clone()
         .map(|count| count.arrived_ms)
         .fold(sum.time.end, i64::max);
-    let cause = if case.observed_ms() <= counted_ms + settings.grace_ms {
+    let cause = if facts.observed_ms() <= counted_ms + settings.grace_ms {
         Cause::InFlight
-    } else if case.replaced().any(|time| time.contains(&sum.time.start)) {
+    } else if facts.replaced().any(|time| time.contains(&sum.time.start)) {
         Cause::Replaced
     } else if ledger
         .unread
@@ -234,7 +234,7 @@ fn check_absent(
 }
 
 fn check_surplus(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     (server, share): (&ProducerInstance, &ProducerWindow),
     balance: &ProducerBalance,
     time: &Range<i64>,
@@ -244,7 +244,7 @@ fn check_surplus(
     if balance.is_contradictory {
         findings.add_of(Cause::Contradiction, time.clone(), 0, named());
     } else if balance.uncounted > 0 {
-        let cause = if is_awaited(case, server, time.start, share.end()) {
+        let cause = if is_awaited(facts, server, time.start, share.end()) {
             Cause::CountAwaited
         } else {
             Cause::Uncounted
@@ -254,8 +254,8 @@ fn check_surplus(
 }
 
 /// Reports duplicates and clock skew.
-fn remark(
-    case: &TopicFacts<'_>,
+fn check_duplicates_and_skew(
+    facts: &TopicFacts<'_>,
     server: &ProducerInstance,
     share: &ProducerWindow,
     time: &Range<i64>,
@@ -265,7 +265,7 @@ fn remark(
         let named = findings.name(&server.name, &share.doubled, true);
         findings.add_of(Cause::Doubled, time.clone(), share.copies, named);
     }
-    if share.skew_ms.saturating_abs() > case.settings.grace_ms.max(MIN_SKEW_MS) {
+    if share.skew_ms.saturating_abs() > facts.settings.grace_ms.max(MIN_SKEW_MS) {
         let minutes = (share.skew_ms.unsigned_abs() + 30_000) / 60_000;
         findings.add(Finding {
             servers: vec![Named::new(&server.name, Vec::new(), true)],

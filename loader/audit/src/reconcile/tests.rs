@@ -125,7 +125,7 @@ impl World {
         self.ledger.observed_ms = Some(self.settings.now_ms);
         self.ledger.compact(&"t".parse().unwrap()).unwrap();
         self.ledger = postcard::from_bytes(&postcard::to_allocvec(&self.ledger).unwrap()).unwrap();
-        let case = TopicFacts {
+        let facts = TopicFacts {
             topic: "t",
             ledger: &self.ledger,
             dataset: None,
@@ -135,7 +135,7 @@ impl World {
             open_transaction_ms: None,
             unread_counts: Vec::new(),
         };
-        case.report(&Question {
+        facts.report(&Question {
             from_ms: Some(ms(0)),
             to_ms: Some(ms(minutes)),
             windows: true,

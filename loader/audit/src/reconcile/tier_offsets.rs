@@ -191,16 +191,16 @@ impl<'a> DatasetTopic<'a> {
 }
 
 impl<'a> OffsetsByTier<'a> {
-    pub(super) fn of(case: &'a TopicFacts<'a>) -> Self {
-        let ledger = case.ledger;
+    pub(super) fn of(facts: &'a TopicFacts<'a>) -> Self {
+        let ledger = facts.ledger;
         let mut tiers: Vec<_> = ledger
             .tiers
             .iter()
             .map(|tier| (&*tier.name, BTreeMap::new()))
             .collect();
         let mut rejects = BTreeMap::<_, Vec<_>>::new();
-        if let Some(dataset) = &case.dataset {
-            tiers.push((DATASET, dataset.holdings(case.settings)));
+        if let Some(dataset) = &facts.dataset {
+            tiers.push((DATASET, dataset.holdings(facts.settings)));
             for (_, loaded) in dataset.runs.iter().filter(|(run, _)| !run.is_pruned) {
                 for (key, found) in &loaded.rejects {
                     rejects.entry(*key).or_default().push(found);
@@ -209,18 +209,18 @@ impl<'a> OffsetsByTier<'a> {
         }
         let mut holdings = Self { tiers, rejects };
         for partition in ledger.cursors.keys() {
-            holdings.fill(*partition, case);
+            holdings.fill(*partition, facts);
         }
         holdings
     }
 
     /// Completes each tier's offsets for one partition.
-    fn fill(&mut self, partition: i32, case: &TopicFacts<'_>) {
+    fn fill(&mut self, partition: i32, facts: &TopicFacts<'_>) {
         // A tier can still get the offsets that the one before has now, or will get.
         let mut available = RangeSet::of(0..END);
         for (index, (_, holdings)) in self.tiers.iter_mut().enumerate() {
             let holding = holdings.entry(partition).or_default();
-            let offsets = match case
+            let offsets = match facts
                 .ledger
                 .tiers
                 .get(index)
@@ -233,7 +233,7 @@ impl<'a> OffsetsByTier<'a> {
                 }
                 Some(None) => 0..0,
                 None => {
-                    let position = case
+                    let position = facts
                         .dataset
                         .as_ref()
                         .and_then(|dataset| dataset.positions.get(&partition));

@@ -8,10 +8,10 @@ use super::sums::WindowTotals;
 use super::tier_offsets::{OffsetsByTier, TierOffsets};
 use crate::finding::{Cause, Finding, Offsets};
 use crate::ledger::{PartitionWindow, Window};
+use crate::number_set::NumberSet;
 use crate::ranges::{END, RangeSet};
 use crate::report::TierNumbers;
 use crate::runs::{MAX_NAMED_REJECTS, Rejects};
-use crate::sequence_set::SequenceSet;
 
 /// The maximum number of producer instances, and of offset ranges, that one finding lists.
 const MAX_NAMED: usize = 100;
@@ -21,12 +21,12 @@ type SuspectOffsets = BTreeMap<(usize, Cause), BTreeMap<i32, RangeSet>>;
 
 /// Adds the records of a window to the numbers of each tier, and finds the tier at which each fault arose.
 pub(super) fn check_window(
-    (case, holdings): (&TopicFacts<'_>, &OffsetsByTier<'_>),
+    (facts, holdings): (&TopicFacts<'_>, &OffsetsByTier<'_>),
     window: &Window,
     sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
-    let deadline_ms = case.settings.deadline(sum.time.start);
+    let deadline_ms = facts.settings.deadline(sum.time.start);
     let mut suspects = SuspectOffsets::new();
     for part in &window.parts {
         let (mut before, mut late_from) = (None, END);
@@ -38,7 +38,7 @@ pub(super) fn check_window(
             let late = holding.observations.end_after(deadline_ms).min(late_from)..late_from;
             late_from = late.start;
             if !count(part, holding, late_from, numbers) {
-                for (cause, offsets) in arisen(holding, before, late) {
+                for (cause, offsets) in new_faults(holding, before, late) {
                     if part.firsts.count_in(&offsets) > 0 {
                         suspects
                             .entry((index, cause))
@@ -53,11 +53,11 @@ pub(super) fn check_window(
     for ((index, cause), offsets) in suspects {
         if let Some(hop) = holdings.hops().nth(index) {
             let finding = Finding::new(cause, sum.time.clone(), hop);
-            let finding = describe(finding, (case, window), &offsets, findings);
+            let finding = describe(finding, (facts, window), &offsets, findings);
             findings.add(finding);
         }
     }
-    check_unmarked(case, window, sum, findings);
+    check_unmarked(facts, window, sum, findings);
     check_rejects(holdings, window, sum, findings);
 }
 
@@ -86,7 +86,7 @@ fn count(
 }
 
 /// Returns the offsets with a fault that the tier before does not have.
-fn arisen(
+fn new_faults(
     holding: &TierOffsets,
     before: Option<&TierOffsets>,
     late: std::ops::Range<u64>,
@@ -114,7 +114,7 @@ fn arisen(
 /// Adds the record count to the finding. Also lists offsets and sequences, unless the tier is merely behind.
 fn describe(
     mut finding: Finding,
-    (case, window): (&TopicFacts<'_>, &Window),
+    (facts, window): (&TopicFacts<'_>, &Window),
     offsets: &BTreeMap<i32, RangeSet>,
     findings: &mut Findings<'_>,
 ) -> Finding {
@@ -135,7 +135,7 @@ fn describe(
     finding.offsets.truncate(MAX_NAMED);
     for share in window.shares.iter().filter(|_| is_named) {
         let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
-        let server = case.ledger.servers.get(&share.server);
+        let server = facts.ledger.servers.get(&share.server);
         if let Some(server) =
             server.filter(|_| sequences.len() > 0 && finding.servers.len() < MAX_NAMED)
         {
@@ -156,7 +156,7 @@ const fn at(part: &PartitionWindow, offsets: std::ops::Range<u64>) -> Offsets {
 }
 
 fn check_unmarked(
-    case: &TopicFacts<'_>,
+    facts: &TopicFacts<'_>,
     window: &Window,
     sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
@@ -169,7 +169,7 @@ fn check_unmarked(
             findings.first_hop,
         ));
     }
-    if case.settings.allow_unmarked {
+    if facts.settings.allow_unmarked {
         sum.produced = sum.produced.saturating_add(records);
     } else if records > 0 {
         let parts = window.parts.iter().filter(|part| part.unmarked.len() > 0);
@@ -198,7 +198,7 @@ fn check_rejects(
         return;
     };
     let mut finding = Finding::new(Cause::Rejected, sum.time.clone(), hop);
-    let (mut servers, mut are_all_named) = (BTreeMap::<&str, SequenceSet>::new(), true);
+    let (mut servers, mut are_all_named) = (BTreeMap::<&str, NumberSet>::new(), true);
     for part in &window.parts {
         let found = holdings.rejects.get(&(sum.time.start, part.partition));
         for Rejects {

@@ -9,18 +9,18 @@ use crate::ranges::RangeSet;
 
 /// Numbers below `u64::MAX`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) enum SequenceSet {
+pub(crate) enum NumberSet {
     Run(Range<u64>),
     Bits(Box<RoaringTreemap>),
 }
 
-impl Default for SequenceSet {
+impl Default for NumberSet {
     fn default() -> Self {
         Self::Run(0..0)
     }
 }
 
-impl SequenceSet {
+impl NumberSet {
     /// Adds a number. Returns false if it was present.
     #[inline]
     pub(crate) fn insert(&mut self, number: u64) -> bool {
@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
 
-    fn listed(numbers: &SequenceSet) -> Vec<u64> {
+    fn listed(numbers: &NumberSet) -> Vec<u64> {
         let runs = numbers.runs(numbers.hull(), true, usize::MAX);
         runs.into_iter().flatten().collect()
     }
@@ -177,7 +177,7 @@ mod tests {
             more in prop::collection::vec(0..16_u64, 0..12),
             (from, to) in (0..17_u64, 0..17_u64),
         ) {
-            let (mut numbers, mut set) = (SequenceSet::default(), BTreeSet::new());
+            let (mut numbers, mut set) = (NumberSet::default(), BTreeSet::new());
             for number in (0..run).chain(more) {
                 prop_assert_eq!(numbers.insert(base + number), set.insert(base + number));
             }
