@@ -40,7 +40,7 @@ impl Target for Embedded {
     }
 
     async fn look(&self, at: &MirroredPartition) -> Result<Standing, TargetError> {
-        std::future::ready(self.0.look(at).map(Standing::from).map_err(not_taken)).await
+        std::future::ready(self.0.look(at).map(Standing::from).map_err(write_error)).await
     }
 
     async fn append(
@@ -48,11 +48,11 @@ impl Target for Embedded {
         to: &MirroredPartition,
         batches: Vec<RecordBatch>,
     ) -> Result<i64, TargetError> {
-        self.0.append(to, batches).await.map_err(not_taken)
+        self.0.append(to, batches).await.map_err(write_error)
     }
 
     async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), TargetError> {
-        self.0.begin_at(to, offset).await.map_err(not_taken)
+        self.0.begin_at(to, offset).await.map_err(write_error)
     }
 
     async fn accepts_gaps(&self, topic: &TopicName) -> Result<bool, TargetError> {
@@ -100,7 +100,7 @@ impl Target for Embedded {
         self.0
             .advance_log_start(to, offset)
             .await
-            .map_err(not_taken)
+            .map_err(write_error)
     }
 }
 
@@ -111,7 +111,7 @@ fn refused(error: MirrorError) -> TargetError {
 
 /// Converts a write error like [`refused`], but the right to write may have ended. Following the topic again
 /// reveals the cause.
-fn not_taken(error: MirrorError) -> TargetError {
+fn write_error(error: MirrorError) -> TargetError {
     match error {
         MirrorError::Fenced { .. } => TargetError::Gone(error.to_string()),
         error => refused(error),

@@ -31,14 +31,14 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use self::offset_map::OffsetMap;
-use self::partition::{PartitionWriter, PositionMetadata, not_taken};
+use self::partition::{PartitionWriter, PositionMetadata, write_error};
 use crate::groups;
 use crate::renaming::{Naming, name_of_copy};
 
 /// The time that the target's brokers may take to learn of a new topic.
 const MADE_WITHIN: Duration = Duration::from_secs(10);
 /// The polling interval during that wait.
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which the mirror reapplies a topic's settings, overriding changes made at the target.
 const SET_AGAIN: Duration = Duration::from_secs(3600);
 
@@ -124,14 +124,14 @@ impl Kafka {
         let Some(there) = self.find(&name).await? else {
             return Ok(format!("would be created as {name}"));
         };
-        Ok(match self.refuse_strangers(&there, topic).await? {
+        Ok(match self.refuse_foreign_data(&there, topic).await? {
             0 => format!("would go into {name}, which exists and is empty"),
             begun => format!("would continue as {name}, with {begun} of its partitions started"),
         })
     }
 
     /// Refuses a target topic that holds foreign data. Returns the number of partitions already started.
-    async fn refuse_strangers(
+    async fn refuse_foreign_data(
         &self,
         there: &TopicMetadata,
         topic: &SourceTopic,
@@ -151,7 +151,7 @@ impl Kafka {
     /// Looks up a topic at the target.
     async fn find(&self, name: &TopicName) -> Result<Option<TopicMetadata>, TargetError> {
         let found = self.inner.client.topics(Some(std::slice::from_ref(name)));
-        let found = found.await.map_err(|error| not_taken(&error))?.pop();
+        let found = found.await.map_err(|error| write_error(&error))?.pop();
         match found.as_ref().and_then(|found| found.error) {
             None => Ok(found),
             Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
@@ -182,13 +182,13 @@ impl Kafka {
         } else {
             client.create_partitions(name, count).await
         };
-        made.map_err(|error| not_taken(&error))?;
+        made.map_err(|error| write_error(&error))?;
         let end = Instant::now() + MADE_WITHIN;
         while Instant::now() < end {
             if let Some(there) = self.find(name).await?.filter(is_enough) {
                 return Ok((there, is_new));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let what = format!("{name} was created, but the target's brokers do not know it yet");
         Err(TargetError::Unavailable(what))
@@ -231,7 +231,7 @@ impl Kafka {
     ) -> Result<Vec<String>, TargetError> {
         let client = &self.inner.client;
         let there = client.topic_settings(name).await;
-        let there = there.map_err(|error| not_taken(&error))?;
+        let there = there.map_err(|error| write_error(&error))?;
         let (changes, mut left_out) = changes(&there, wanted);
         let changes: Vec<(&str, Option<&str>)> = changes
             .iter()
@@ -244,7 +244,7 @@ impl Kafka {
         // records.
         for change in changes {
             let changed = client.alter_topic_config(name, &[change]).await;
-            match changed.map_err(|error| not_taken(&error)) {
+            match changed.map_err(|error| write_error(&error)) {
                 Ok(()) => {}
                 Err(TargetError::Refused(why)) => left_out.push(format!("{}: {why}", change.0)),
                 Err(error) => return Err(error),
@@ -329,7 +329,7 @@ impl Target for Kafka {
         if known.is_none() {
             // This check comes before any change.
             if let Some(there) = &there {
-                self.refuse_strangers(there, &topic).await?;
+                self.refuse_foreign_data(there, &topic).await?;
             }
         }
         let (there, is_new) = self.make(&name, there, topic.partitions).await?;

@@ -262,7 +262,7 @@ impl Target for Remote {
                 Ok(standing) => (standing.log_end_offset, None),
                 Err(AppendError::Refused(refusal)) => match refusal.standing {
                     Some(standing) => (standing.log_end_offset, Some(refusal)),
-                    None => return Err(not_taken(refusal)),
+                    None => return Err(write_error(refusal)),
                 },
                 Err(stopping @ AppendError::Stopping) => return Err(stopping.into()),
             };
@@ -273,7 +273,7 @@ impl Target for Remote {
             match refusal {
                 // An append before this one had arrived after all.
                 Some(refusal) if refusal.code == ErrorCode::OffsetOutOfRange && ends > log_end => {}
-                Some(refusal) => return Err(not_taken(refusal)),
+                Some(refusal) => return Err(write_error(refusal)),
                 None if ends == log_end => return Err(lost(ends, log_end)),
                 None => {}
             }
@@ -445,7 +445,7 @@ impl Remote {
         let client = &self.inner.client;
         let moved = self.answer(|| client.mirror_move_start(&to)).await;
         let (moved, _) = moved.ok_or(AppendError::Stopping)?;
-        moved.map_err(not_taken)
+        moved.map_err(write_error)
     }
 }
 
@@ -456,7 +456,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl From<AppendError> for TargetError {
     fn from(unsent: AppendError) -> Self {
         match unsent {
-            AppendError::Refused(refusal) => not_taken(refusal),
+            AppendError::Refused(refusal) => write_error(refusal),
             AppendError::Stopping => Self::Unavailable("the mirror is stopping".to_owned()),
         }
     }
@@ -473,7 +473,7 @@ fn refused(refusal: MirrorRefusal) -> TargetError {
 
 /// Classifies a refused write like [`refused`], but this mirror or another may have begun the topic since.
 /// Following the topic again reveals which.
-fn not_taken(refusal: MirrorRefusal) -> TargetError {
+fn write_error(refusal: MirrorRefusal) -> TargetError {
     if refusal.code == ErrorCode::FencedLeaderEpoch {
         return TargetError::Gone(refusal.message);
     }

@@ -187,7 +187,7 @@ impl PartitionWriter {
         let id = format!("{OWN_GROUP}.{}-{}", self.topic, self.partition);
         let client = &self.client;
         let writer = client.transactional_writer(&id, &self.topic, self.partition);
-        let mut writer = writer.await.map_err(|error| not_taken(&error))?;
+        let mut writer = writer.await.map_err(|error| write_error(&error))?;
         self.check_owner(has_begun).await?;
         let stored = self.read(self.partition, IsolationLevel::ReadCommitted);
         let (position, mut offsets) = match stored.await? {
@@ -201,7 +201,7 @@ impl PartitionWriter {
         // without a position, and attribute them to another producer.
         let committed = self.committed(position, &offsets);
         let written = writer.commit(&[], 0, OWN_GROUP, |_| committed);
-        written.await.map_err(|error| not_taken(&error))?;
+        written.await.map_err(|error| write_error(&error))?;
         *self.offsets() = Some(offsets);
         Ok(OpenWriter {
             writer,
@@ -213,7 +213,7 @@ impl PartitionWriter {
     /// Checks that the target topic was not recreated: produce requests address it by name only.
     async fn check_topic(&self) -> Result<(), TargetError> {
         let found = self.client.topics(Some(std::slice::from_ref(&self.topic)));
-        let found = found.await.map_err(|error| not_taken(&error))?.pop();
+        let found = found.await.map_err(|error| write_error(&error))?.pop();
         if found.and_then(|found| found.topic_id) == Some(self.note.topic_id) {
             return Ok(());
         }
@@ -267,7 +267,7 @@ impl PartitionWriter {
             .client
             .committed(OWN_GROUP, topic, &of, isolation)
             .await;
-        let committed = committed.map_err(|error| not_taken(&error))?;
+        let committed = committed.map_err(|error| write_error(&error))?;
         let Some(committed) = committed.into_values().next().flatten() else {
             return Ok(None);
         };
@@ -300,9 +300,9 @@ impl PartitionWriter {
         let (of, isolation) = ([self.partition], IsolationLevel::ReadUncommitted);
         let client = &self.client;
         let ends = client.list_offsets(&self.topic, &of, OffsetSpec::Latest, isolation);
-        let ends = ends.await.map_err(|error| not_taken(&error))?;
+        let ends = ends.await.map_err(|error| write_error(&error))?;
         let end = ends.into_values().next().transpose();
-        let end = end.map_err(|error| not_taken(&error))?;
+        let end = end.map_err(|error| write_error(&error))?;
         let unknown =
             || TargetError::Unavailable("the target did not return its log end offset".to_owned());
         end.map(|end| end.offset).ok_or_else(unknown)
@@ -322,7 +322,7 @@ impl PartitionWriter {
                 Ok(None) => return Ok(true),
                 Ok(Some(fetched)) if fetched.kind == BatchKind::Control => {}
                 Ok(Some(_)) | Err(Error::OffsetOutOfRange { .. }) => return Ok(false),
-                Err(error) => return Err(not_taken(&error)),
+                Err(error) => return Err(write_error(&error)),
             }
         }
     }
@@ -422,7 +422,7 @@ impl PartitionWriter {
             self.committed(position, &offsets)
         };
         let written = writing.writer.commit(batches, from, OWN_GROUP, committed);
-        written.await.map_err(|error| not_taken(&error))?;
+        written.await.map_err(|error| write_error(&error))?;
         *self.offsets() = Some(offsets);
         writing.position = position;
         writing.committed_at = Instant::now();
@@ -432,7 +432,7 @@ impl PartitionWriter {
 }
 
 /// The errors that a new writer overcomes, although a retry of the same request would fail.
-const MENDED: [ErrorCode; 9] = [
+const NEW_WRITER_ERRORS: [ErrorCode; 9] = [
     ErrorCode::InvalidProducerEpoch,
     ErrorCode::ProducerFenced,
     ErrorCode::InvalidTxnState,
@@ -445,13 +445,15 @@ const MENDED: [ErrorCode; 9] = [
 ];
 
 /// Classifies an error of the target cluster.
-pub(super) fn not_taken(error: &Error) -> TargetError {
+pub(super) fn write_error(error: &Error) -> TargetError {
     let said = in_full(error);
     let is_gone = matches!(
         error.root(),
         Error::UnknownTopic { .. } | Error::UnknownPartition { .. } | Error::TopicReplaced { .. }
     );
-    let is_mended = error.code().is_some_and(|code| MENDED.contains(&code));
+    let is_mended = error
+        .code()
+        .is_some_and(|code| NEW_WRITER_ERRORS.contains(&code));
     if is_gone {
         TargetError::Gone(said)
     } else if is_mended || error.kind() == ErrorKind::Retriable {
