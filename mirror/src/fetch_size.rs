@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 /// The minimum and initial response size, over all partitions.
-const LEAST: usize = 64 << 10;
+const MIN_BYTES: usize = 64 << 10;
 /// The maximum response size.
-const MOST: usize = 8 << 20;
+const MAX_BYTES: usize = 8 << 20;
 /// The intended time to deliver one response. Nothing else from that leader is delivered meanwhile.
 const ROUND: Duration = Duration::from_secs(1);
 
@@ -15,14 +15,14 @@ const ROUND: Duration = Duration::from_secs(1);
 pub(crate) struct FetchPacing {
     answer_bytes: usize,
     /// The target's base latency: round trips and transactions.
-    at_rest: Duration,
+    base_latency: Duration,
 }
 
 impl Default for FetchPacing {
     fn default() -> Self {
         Self {
-            answer_bytes: LEAST,
-            at_rest: Duration::ZERO,
+            answer_bytes: MIN_BYTES,
+            base_latency: Duration::ZERO,
         }
     }
 }
@@ -35,15 +35,15 @@ impl FetchPacing {
 
     /// Records the time that the target took to append `bytes`.
     pub(crate) fn note(&mut self, bytes: u64, took: Duration) {
-        if bytes <= LEAST as u64 {
-            self.at_rest = took;
+        if bytes <= MIN_BYTES as u64 {
+            self.base_latency = took;
         }
-        let for_bytes = took.saturating_sub(self.at_rest);
+        let for_bytes = took.saturating_sub(self.base_latency);
         let is_filled = bytes >= self.answer_bytes as u64 / 2;
         if for_bytes > ROUND {
-            self.answer_bytes = (self.answer_bytes / 2).max(LEAST);
+            self.answer_bytes = (self.answer_bytes / 2).max(MIN_BYTES);
         } else if for_bytes < ROUND / 4 && is_filled {
-            self.answer_bytes = (self.answer_bytes * 2).min(MOST);
+            self.answer_bytes = (self.answer_bytes * 2).min(MAX_BYTES);
         }
     }
 }
@@ -66,17 +66,17 @@ mod tests {
     #[test]
     fn answers_are_as_large_as_the_line_takes_in_a_second() {
         let near = Duration::from_millis(2);
-        assert_eq!(settled(near, 1e9), MOST);
+        assert_eq!(settled(near, 1e9), MAX_BYTES);
         assert!((100_000..600_000).contains(&settled(near, 3e5)));
-        assert_eq!(settled(near, 1e3), LEAST);
+        assert_eq!(settled(near, 1e3), MIN_BYTES);
         // High latency is not low bandwidth.
-        assert_eq!(settled(Duration::from_millis(1_500), 1e9), MOST);
+        assert_eq!(settled(Duration::from_millis(1_500), 1e9), MAX_BYTES);
     }
 
     #[test]
     fn little_says_nothing() {
         let mut pace = FetchPacing::default();
         pace.note(100, Duration::from_millis(1));
-        assert_eq!(pace.answer_bytes(), LEAST);
+        assert_eq!(pace.answer_bytes(), MIN_BYTES);
     }
 }

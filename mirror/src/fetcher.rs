@@ -88,7 +88,7 @@ pub(crate) struct SourceFetcher {
 enum FetchEvent {
     Answer(broker_client::Result<FetchResponse>),
     /// The inbox needs attention first.
-    Rung,
+    Notified,
     /// There is nothing to fetch.
     Nothing,
     Stop,
@@ -195,7 +195,7 @@ impl SourceFetcher {
                 FetchEvent::Stop => return,
                 FetchEvent::Nothing if self.copies.is_empty() => return,
                 FetchEvent::Nothing if !any => self.next_event(stop).await,
-                FetchEvent::Nothing | FetchEvent::Rung => {}
+                FetchEvent::Nothing | FetchEvent::Notified => {}
             }
         }
     }
@@ -435,6 +435,6 @@ async fn ask(
         biased;
         () = stop.cancelled() => FetchEvent::Stop,
         fetched = fetch => FetchEvent::Answer(fetched),
-        () = inbox.notified() => FetchEvent::Rung,
+        () = inbox.notified() => FetchEvent::Notified,
     }
 }

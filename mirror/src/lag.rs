@@ -26,7 +26,7 @@ pub(crate) async fn poll_source_ends(context: &MirrorContext, interval: Duration
         tokio::time::sleep(interval).await;
         let mut still: BTreeMap<TopicName, Vec<i32>> = BTreeMap::new();
         for ((topic, partition), status) in context.board.all() {
-            if status.stands_still() {
+            if status.is_stalled() {
                 still.entry(topic).or_default().push(partition);
             }
         }
@@ -51,7 +51,7 @@ async fn note_source_ends(context: &MirrorContext) {
         // Without a known end or a pause, the name may belong to another topic.
         let has_copy = status.end().is_some() || status.state == State::Paused;
         if has_copy
-            && status.stands_still()
+            && status.is_stalled()
             && status.source_end_offset > status.log_end_offset.max(0)
         {
             let metadata = format!("{SOURCE_END}{}", status.source_end_offset);

@@ -41,13 +41,13 @@ const MAX_CONCURRENT_TOPICS: usize = 32;
 /// Concurrent topic lookups per leader, so that an unresponsive leader does not delay the others.
 const MAX_CONCURRENT_LOOKUPS: usize = 16;
 /// A delay that combines successive leader changes into one refresh.
-const GATHER: Duration = Duration::from_millis(200);
+const REFRESH_DEBOUNCE: Duration = Duration::from_millis(200);
 
 /// The leader of each partition.
 type Leaders = BTreeMap<(TopicName, i32), Leader>;
 
 enum Event {
-    Looked(broker_client::Result<SourceMetadata>),
+    Metadata(broker_client::Result<SourceMetadata>),
     Followed {
         topic: TopicName,
         topic_id: TopicId,
@@ -192,8 +192,8 @@ impl ControlLoop {
             tokio::select! {
                 () = stop.cancelled() => break,
                 Some(done) = self.work.join_next() => match done {
-                    Ok(Event::Looked(looked)) => {
-                        let next = regular.max(Instant::now() + GATHER);
+                    Ok(Event::Metadata(looked)) => {
+                        let next = regular.max(Instant::now() + REFRESH_DEBOUNCE);
                         next_refresh = Some(next);
                         self.handle_metadata(looked);
                     }
@@ -210,7 +210,7 @@ impl ControlLoop {
                     self.lost(node_id);
                 },
                 () = context.refresh.notified(), if next_refresh.is_some() => {
-                    next_refresh = next_refresh.min(Some(Instant::now() + GATHER));
+                    next_refresh = next_refresh.min(Some(Instant::now() + REFRESH_DEBOUNCE));
                 }
                 () = look => {
                     next_refresh = None;
@@ -230,7 +230,7 @@ impl ControlLoop {
     fn handle_event(&mut self, event: Event) {
         let name = match event {
             // The loop schedules the next refresh.
-            Event::Looked(_) => return,
+            Event::Metadata(_) => return,
             Event::CopiedWithoutId(topic) => {
                 self.copied_without_id.insert(topic);
                 return self.context.refresh.notify_one();
@@ -346,11 +346,15 @@ impl ControlLoop {
             return;
         };
         let leader = match &slot.phase {
-            PartitionPhase::Placing { generation, leader } if *generation == wanted.generation => {
+            PartitionPhase::Resolving { generation, leader }
+                if *generation == wanted.generation =>
+            {
                 *leader
             }
             // A newer lookup has superseded this one.
-            PartitionPhase::Placing { .. } | PartitionPhase::Idle | PartitionPhase::Followed(_) => {
+            PartitionPhase::Resolving { .. }
+            | PartitionPhase::Idle
+            | PartitionPhase::Followed(_) => {
                 return;
             }
         };
@@ -424,7 +428,7 @@ impl ControlLoop {
         for topic in self.topics.values_mut() {
             topic.is_due |= std::mem::take(&mut topic.is_following);
             for slot in &mut topic.slots {
-                if matches!(slot.phase, PartitionPhase::Placing { .. }) {
+                if matches!(slot.phase, PartitionPhase::Resolving { .. }) {
                     slot.phase = PartitionPhase::Idle;
                     slot.again.after(true, self.config.refresh_interval);
                 }
@@ -510,7 +514,7 @@ impl ControlLoop {
             };
             let begins = match &slot.phase {
                 PartitionPhase::Idle => slot.again.is_due(),
-                PartitionPhase::Placing { leader: asked, .. } => *asked != leader,
+                PartitionPhase::Resolving { leader: asked, .. } => *asked != leader,
                 PartitionPhase::Followed(handed) if handed.leader != leader => {
                     self.fetchers.recall(slot);
                     false
@@ -522,7 +526,7 @@ impl ControlLoop {
             };
             self.generations += 1;
             let generation = self.generations;
-            slot.phase = PartitionPhase::Placing { generation, leader };
+            slot.phase = PartitionPhase::Resolving { generation, leader };
             let wanted = PositionRequest {
                 partition,
                 to,

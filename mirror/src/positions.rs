@@ -102,7 +102,7 @@ pub(crate) async fn resolve_positions(
                     end
                 };
                 let log = (said(&log_starts, copy), said(&log_ends, copy));
-                go_on(context, copy, epoch, log, end).await
+                check_resumable(context, copy, epoch, log, end).await
             }
             None => {
                 let start = match context.start {
@@ -258,7 +258,7 @@ async fn begin_at(
 /// Checks that the copy can continue from its end. The source must still have that offset, unless the copy accepts
 /// gaps. The copy's last leader epoch must also end no earlier at the source; otherwise the source lost copied records
 /// and reuses their offsets, unless the last batch's checksum matches.
-async fn go_on(
+async fn check_resumable(
     context: &MirrorContext,
     copy: &mut MirroredPartition,
     epoch: i32,

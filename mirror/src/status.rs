@@ -128,7 +128,7 @@ impl PartitionStatus {
     }
 
     /// Returns true if the partition is not being fetched, so the source's end must be [polled](crate::lag).
-    pub(crate) fn stands_still(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         match self.state {
             State::Retrying { .. } | State::Stopped { .. } | State::Paused => true,
             State::Beginning | State::Following | State::Promoted => false,
@@ -154,7 +154,7 @@ impl PartitionStatus {
     pub fn lag_ms(&self, now_ms: i64) -> Option<i64> {
         if self.lag() == Some(0) && self.state != State::Promoted {
             let silent = self.answered_at.unwrap_or(self.begun_at).elapsed();
-            let usual = if self.stands_still() {
+            let usual = if self.is_stalled() {
                 SILENT_WHILE_STILL
             } else {
                 SILENT

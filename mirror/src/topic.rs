@@ -17,7 +17,7 @@ use crate::dyn_target::TargetPartition;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum backoff for failures that need an operator.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct RetrySchedule {
@@ -49,7 +49,7 @@ impl RetrySchedule {
         if is_retriable {
             self.later(Duration::from_millis(500), refresh);
         } else {
-            self.later(refresh, LONGEST.max(refresh));
+            self.later(refresh, MAX_BACKOFF.max(refresh));
         }
     }
 }
@@ -65,7 +65,7 @@ pub(crate) enum PartitionPhase {
     /// No work is in progress.
     Idle,
     /// It is being looked up, with this leader.
-    Placing { generation: u64, leader: Leader },
+    Resolving { generation: u64, leader: Leader },
     /// A fetcher has it.
     Followed(Assignment),
 }

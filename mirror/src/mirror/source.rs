@@ -35,7 +35,8 @@ impl ControlLoop {
         let context = Arc::clone(&self.context);
         let selection = self.config.selection.clone();
         let looking = async move { discovery::discover(&context.client, &selection, ask).await };
-        self.work.spawn(async move { Event::Looked(looking.await) });
+        self.work
+            .spawn(async move { Event::Metadata(looking.await) });
     }
 
     pub(super) fn handle_metadata(&mut self, looked: broker_client::Result<SourceMetadata>) {
@@ -68,7 +69,7 @@ impl ControlLoop {
             ..
         } = look;
         for topic in &chosen {
-            self.meet(topic);
+            self.apply_topic(topic);
         }
         for topic in &chosen {
             if let Some(described) = settings.remove(&topic.name) {
@@ -85,7 +86,7 @@ impl ControlLoop {
     }
 
     /// Applies a source topic's current metadata.
-    fn meet(&mut self, topic: &TopicMetadata) {
+    fn apply_topic(&mut self, topic: &TopicMetadata) {
         let name = &topic.name;
         for partition in &topic.partitions {
             let key = (name.clone(), partition.partition);
