@@ -63,7 +63,7 @@ pub fn register<'a>(
         let table = Shape::of_run(session.job(), place, &newest)?
             .establish(metastore, place, newest.number)
             .await?;
-        let mut shown = ShownRuns::read(metastore.clone(), table).await?;
+        let mut shown = RegisteredRuns::read(metastore.clone(), table).await?;
         shown.catch_up(place, newest.number).await?;
         Ok(Some(shown.changes))
     })
@@ -84,7 +84,7 @@ pub fn prune<'a>(
             && session.metastore().is_some()
             && let Some(newest) = latest_if_any(place).await?
         {
-            shown = ShownRuns::of_existing(session, place, &newest).await?;
+            shown = RegisteredRuns::of_existing(session, place, &newest).await?;
         }
         prune_listed(
             place,
@@ -110,14 +110,14 @@ struct LastComparison {
 const FAILED: usize = usize::MAX;
 
 /// A table and the names of its partitions.
-pub(crate) struct ShownRuns {
+pub(crate) struct RegisteredRuns {
     metastore: Metastore,
     table: Table,
     names: BTreeMap<RunNumber, Vec<String>>,
     changes: Registered,
 }
 
-impl Catalog for ShownRuns {
+impl Catalog for RegisteredRuns {
     type Error = Error;
 
     fn hide(&mut self, run: RunNumber) -> BoxFuture<'_, Result<(), Error>> {
@@ -131,7 +131,7 @@ impl Catalog for ShownRuns {
     }
 }
 
-impl ShownRuns {
+impl RegisteredRuns {
     /// Reads the job's table. Returns `None` unless it exists and shows this dataset.
     pub(crate) async fn of_existing(
         session: &Session,

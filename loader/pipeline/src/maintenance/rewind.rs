@@ -25,7 +25,7 @@ use uuid::Uuid;
 use self::history::RewindHistory;
 use self::source::RewindSource;
 use crate::error::Error;
-use crate::followers::hive::ShownRuns;
+use crate::followers::hive::RegisteredRuns;
 use crate::job::JobConfig;
 use crate::run::load::{export_offsets, lease_timeout};
 use crate::run::session::Session;
@@ -126,7 +126,7 @@ impl Rewind {
             }
             failpoint!("rewind.checked");
             let session = Session::new(&self.job, place.store.patience());
-            if let Some(mut table) = ShownRuns::of_existing(&session, place, &newest).await? {
+            if let Some(mut table) = RegisteredRuns::of_existing(&session, place, &newest).await? {
                 for run in report.taken_back.iter().rev() {
                     table.hide(*run).await?;
                 }

@@ -47,7 +47,7 @@ impl Engine {
         let give_up = stop.child_token();
         // A dropped run stops its tasks, too.
         let _stops_tasks = give_up.clone().drop_guard();
-        let mut waiting = in_turn(tasks).into_iter();
+        let mut waiting = round_robin(tasks).into_iter();
         let mut running = JoinSet::new();
         let mut failure = None;
         loop {
@@ -117,7 +117,7 @@ impl Engine {
 
 /// Orders tasks round-robin by partition, largest backlog first, so that a short time budget never starves a
 /// partition.
-pub(crate) fn in_turn(tasks: Vec<Task>) -> Vec<Task> {
+pub(crate) fn round_robin(tasks: Vec<Task>) -> Vec<Task> {
     let partition = |task: &Task| {
         let first = task.ranges.first();
         first.map(|range| (range.topic.clone(), range.partition))
@@ -215,7 +215,7 @@ mod tests {
             task(4, 1, 50, 60),
             task(5, 2, 0, 5),
         ];
-        let order: Vec<u32> = in_turn(tasks).iter().map(|task| task.task).collect();
+        let order: Vec<u32> = round_robin(tasks).iter().map(|task| task.task).collect();
         assert_eq!(order, [3, 0, 5, 4, 1, 2]);
     }
 }

@@ -101,13 +101,17 @@ pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<()
         .await
         .map_err(gone)?;
     failpoint!("task.reported");
-    win(context, task.task, &directory).await?;
+    commit_attempt(context, task.task, &directory).await?;
     failpoint!("task.done");
     Ok(())
 }
 
 /// Renames the attempt to `done`. If that exists, another attempt finished first.
-async fn win(context: &TaskContext, task: u32, directory: &StorePath) -> Result<(), Error> {
+async fn commit_attempt(
+    context: &TaskContext,
+    task: u32,
+    directory: &StorePath,
+) -> Result<(), Error> {
     let store = &context.place.store;
     let done = context.staging.done(task);
     let mut last = None;

@@ -29,11 +29,11 @@ use self::output::ClientEvent;
 use self::submit::Application;
 use crate::error::{Error, Exit};
 use crate::job::JobConfig;
-use crate::run::engine::{Engine, in_turn};
+use crate::run::engine::{Engine, round_robin};
 use crate::run::task::TaskContext;
 
 /// The interval between two polls of the staging directory.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a job gets to end by itself after its last task, which keeps its status and history.
 const WIND_DOWN: Duration = Duration::from_secs(30);
 
@@ -88,7 +88,7 @@ pub(crate) async fn run(
     if tasks.is_empty() || is_past(engine.deadline) {
         return Ok(());
     }
-    let tasks = in_turn(tasks);
+    let tasks = round_robin(tasks);
     let scratch = context.place.layout.yarn(&context.staging);
     let mut interrupted = std::pin::pin!(interrupted);
     let result = async {
@@ -171,7 +171,7 @@ impl TaskMonitor<'_> {
         deadline: Option<Instant>,
     ) -> Result<(), Error> {
         let progress = &self.context.progress;
-        let mut looks = tokio::time::interval(LOOK_EVERY);
+        let mut looks = tokio::time::interval(POLL_INTERVAL);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut begun_in_time = None;
         while !self.open.is_empty() {
@@ -180,12 +180,12 @@ impl TaskMonitor<'_> {
                     Some(ClientEvent::Running(application)) => progress.submitted(&application),
                     Some(ClientEvent::AttemptFailed(reason)) => progress.attempt_failed(&reason),
                     None => {
-                        self.look().await?;
+                        self.poll().await?;
                         return if self.open.is_empty() { Ok(()) } else { Err(self.failure(application)) };
                     }
                 },
                 _ = looks.tick() => {
-                    let running = self.look().await?;
+                    let running = self.poll().await?;
                     if is_past(deadline) && begun_in_time.get_or_insert_with(|| running.clone()).is_disjoint(&running) {
                         return Ok(());
                     }
@@ -200,7 +200,7 @@ impl TaskMonitor<'_> {
 
     /// Reports finished tasks and failed attempts. Returns the tasks that have begun and are not done. Fails if an
     /// attempt hit an error that no retry can fix.
-    async fn look(&mut self) -> Result<BTreeSet<u32>, Error> {
+    async fn poll(&mut self) -> Result<BTreeSet<u32>, Error> {
         let TaskContext {
             place,
             staging,

@@ -18,7 +18,7 @@ use super::{Problem, Verifier};
 use crate::error::Error;
 
 /// The maximum attempts to list a run whose directories keep disappearing.
-const LOOKS: u32 = 100;
+const MAX_LIST_ATTEMPTS: u32 = 100;
 
 /// The state of a run's data, by its markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ impl RunState {
 impl Verifier<'_> {
     /// Lists a run recursively. A concurrent prune may remove directories during the listing.
     async fn tree(&self, directory: &StorePath) -> Result<Tree, DatasetError> {
-        for _ in 1..LOOKS {
+        for _ in 1..MAX_LIST_ATTEMPTS {
             match list_files(self.place, directory).await {
                 Err(DatasetError::Store(loader_store::Error::NotFound { .. })) => {}
                 listed => return listed,
@@ -117,7 +117,7 @@ impl Verifier<'_> {
         tree: &Tree,
     ) -> Result<(), Error> {
         self.check_documents(directory, tree);
-        self.check_strangers(manifest, directory, tree);
+        self.check_unlisted(manifest, directory, tree);
         self.report.files += manifest.files.len();
         let mut present = Vec::new();
         for file in &manifest.files {
@@ -159,7 +159,7 @@ impl Verifier<'_> {
     }
 
     /// Reports entries that are not in the manifest.
-    fn check_strangers(&mut self, manifest: &Manifest, directory: &StorePath, tree: &Tree) {
+    fn check_unlisted(&mut self, manifest: &Manifest, directory: &StorePath, tree: &Tree) {
         let mut directories = BTreeSet::new();
         let mut files = BTreeSet::from([MANIFEST, SUCCESS]);
         for file in &manifest.files {

@@ -34,7 +34,7 @@ pub(super) struct RowBuffer {
 }
 
 /// A batch in memory; its bytes are counted until its last slice is gone.
-pub(super) struct HeldBatch {
+pub(super) struct BufferedBatch {
     pub(super) rows: RecordBatch,
     /// Its size in memory.
     pub(super) bytes: usize,
@@ -44,7 +44,7 @@ pub(super) struct HeldBatch {
 /// Consecutive rows of one file.
 enum RowSlice {
     Memory {
-        batch: Arc<HeldBatch>,
+        batch: Arc<BufferedBatch>,
         rows: Range<usize>,
     },
     Disk(SpilledBatch),
@@ -66,10 +66,10 @@ impl RowBuffer {
     }
 
     /// Registers a batch, so that files can hold slices of it.
-    pub(super) fn hold(&self, rows: RecordBatch) -> Arc<HeldBatch> {
+    pub(super) fn hold(&self, rows: RecordBatch) -> Arc<BufferedBatch> {
         let bytes = rows.get_array_memory_size();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Arc::new(HeldBatch {
+        Arc::new(BufferedBatch {
             rows,
             bytes,
             total: Arc::clone(&self.bytes),
@@ -169,7 +169,7 @@ impl RowBuffer {
     }
 }
 
-impl Drop for HeldBatch {
+impl Drop for BufferedBatch {
     fn drop(&mut self) {
         self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
@@ -196,7 +196,7 @@ impl WaitingRows {
         self.pieces.is_empty()
     }
 
-    pub(super) fn push(&mut self, batch: &Arc<HeldBatch>, rows: Range<usize>) {
+    pub(super) fn push(&mut self, batch: &Arc<BufferedBatch>, rows: Range<usize>) {
         let batch = Arc::clone(batch);
         self.pieces.push(RowSlice::Memory { batch, rows });
     }

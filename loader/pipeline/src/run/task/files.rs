@@ -20,10 +20,10 @@ use loader_store::StorePath;
 use tokio::task::JoinSet;
 
 use super::TaskContext;
-use super::buffer::{HeldBatch, RowBuffer, WaitingRows};
+use super::buffer::{BufferedBatch, RowBuffer, WaitingRows};
 use super::encoder::Encoder;
 use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
-use super::spill::blame;
+use super::spill::classify_error;
 use crate::encode::RowGroupCut;
 use crate::error::Error;
 use crate::rejected::rejected_schema;
@@ -94,7 +94,7 @@ impl<'a> TaskFiles<'a> {
             for rows in file.full.iter_mut().chain([&mut file.waiting]) {
                 self.held
                     .spill(rows, &file.schema)
-                    .map_err(|error| blame(&self.context.memory.spill_dir, error))?;
+                    .map_err(|error| classify_error(&self.context.memory.spill_dir, error))?;
             }
         }
         Ok(())
@@ -126,7 +126,7 @@ impl<'a> TaskFiles<'a> {
         &mut self,
         kind: FileKind,
         group: GroupRows,
-        batch: &Arc<HeldBatch>,
+        batch: &Arc<BufferedBatch>,
     ) -> Result<(), Error> {
         if !self.open.contains_key(&group.directory) {
             let file = self.begin(kind, &group.directory)?;
@@ -299,7 +299,7 @@ impl OpenFile {
             return Ok(UploadChunk::default());
         }
         let memory = &context.memory;
-        let failed = |error| blame(&memory.spill_dir, error);
+        let failed = |error| classify_error(&memory.spill_dir, error);
         // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;
         let encoded = self

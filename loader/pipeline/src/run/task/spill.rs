@@ -124,7 +124,7 @@ impl SpillFile {
 }
 
 /// Distinguishes a disk error in `directory` from a bug. Spilling and encoding do no other I/O.
-pub(super) fn blame(directory: &Path, error: EncodeError) -> Error {
+pub(super) fn classify_error(directory: &Path, error: EncodeError) -> Error {
     let source = match error {
         EncodeError::Arrow(ArrowError::IoError(_, source)) => source,
         EncodeError::Parquet(ParquetError::External(cause)) => match cause.downcast() {
