@@ -38,6 +38,11 @@ fn subjects_are_listed_shown_and_checked_without_a_change() {
     );
     assert_eq!(node.ok(&at(advice(&said))), "a/b\n");
     ends(
+        &node.run(&at("subjects show ..")),
+        2,
+        &["cannot address a subject"],
+    );
+    ends(
         &node.run(&at("subjects show a/b --schema-version 3")),
         2,
         &["only [1, 2]"],

@@ -93,6 +93,14 @@ impl Http<'_> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, StatusCode, Bytes), Error> {
+        // A URL's parser would resolve these segments, however they are escaped.
+        if path
+            .split(['/', '?'])
+            .any(|name| matches!(name, "." | ".."))
+        {
+            let problem = "a URL cannot address a subject named `.` or `..`; use another name";
+            return Err(Error::Config(problem.to_owned()));
+        }
         let bases = self
             .config
             .urls()
