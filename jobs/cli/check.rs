@@ -204,10 +204,10 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
                     Ok(CheckResult::Doubtful(format!("{location}: {warning}"))),
                 );
             }
-            let table = shape.check(session).await.map_err(Failure::from);
+            let table = shape.check(session.hive()).await.map_err(Failure::from);
             let table = table.map(|text| text.map_or(CheckResult::Unused, CheckResult::Fine));
             if findings.add("hive", table) {
-                match shape.hive3_warnings(session).await {
+                match shape.hive3_warnings(session.hive()).await {
                     Ok(warnings) => {
                         for warning in warnings {
                             findings.add("hive", Ok(CheckResult::Doubtful(warning)));

@@ -274,7 +274,7 @@ async fn register(session: &Session, load: &Load) -> Result<Option<Registered>, 
     let place = session.locate(&load.location).await?;
     let registered = load
         .stop
-        .run_until_cancelled(hive::register(session, &place))
+        .run_until_cancelled(hive::register(session.hive(), &place))
         .await;
     registered.unwrap_or_else(|| {
         Err(Error::Refused {

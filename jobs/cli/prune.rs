@@ -77,7 +77,7 @@ impl Prune {
             now_ms: load::now_ms(),
         };
         let report = match session {
-            Some(session) => hive::prune(session, place, options).await?,
+            Some(session) => hive::prune(session.hive(), place, options).await?,
             None => prune(place, options).await?,
         };
         let pruned = PruneOutput {

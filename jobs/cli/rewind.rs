@@ -75,7 +75,7 @@ impl RewindCommand {
         let is_table_due =
             !self.dry_run && !matches!(report, Err(Error::Hive(_) | Error::Store(_)));
         if is_table_due
-            && let Err(error) = hive::register(&session, &place).await
+            && let Err(error) = hive::register(session.hive(), &place).await
             && report.is_ok()
         {
             super::warn(&format!(

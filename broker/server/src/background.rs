@@ -1,9 +1,12 @@
 //! Background tasks: housekeeping and compaction on every broker, and `membership` in a cluster.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use crate::{replica::partition::Partition, shared::Shared};
 
 pub(crate) mod compaction;
 pub(crate) mod housekeeping;
@@ -14,5 +17,26 @@ async fn pause_unless(stop: &CancellationToken, pause: Duration) -> bool {
     tokio::select! {
         () = stop.cancelled() => false,
         () = sleep(pause) => true,
+    }
+}
+
+/// Iterates over the online partitions until the broker stops.
+fn partitions(shared: &Shared, stop: &CancellationToken) -> impl Iterator<Item = Arc<Partition>> {
+    let topics = shared.topics.all();
+    let partitions = topics
+        .into_iter()
+        .flat_map(|topic| topic.online().cloned().collect::<Vec<_>>());
+    partitions.take_while(|_| !stop.is_cancelled())
+}
+
+async fn flush(shared: &Shared, partition: Arc<Partition>) {
+    let monotonic = shared.clock.monotonic();
+    let end_offset = partition.reader().offsets().log_end;
+    let flushed = partition.flush_to(&shared.pool, end_offset, monotonic);
+    match flushed.await {
+        Ok(()) => debug!(partition = %partition.id(), end_offset, "flushed"),
+        Err(error) => {
+            warn!(partition = %partition.id(), error = error.message(), "cannot flush the log");
+        }
     }
 }

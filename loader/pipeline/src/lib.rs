@@ -7,8 +7,9 @@
 //! - [`job`] is the job file;
 //! - [`scan`] turns ranges into Arrow batches;
 //! - [`source`] queries the cluster and the registry, and infers columns;
+//! - [`followers`] keep tables in step with a dataset;
 //! - [`run`] plans a run, executes its tasks here or on YARN, and publishes it;
-//! - [`followers`] keep tables in step with a dataset, and [`maintenance`] verifies, reports on and rewinds it.
+//! - [`maintenance`] verifies, reports on and rewinds a dataset.
 //!
 //! [`loader_dataset`] holds the documents and the commit protocol. [`loader_rows`], whose modules are re-exported here,
 //! turns record batches into rows and rows into files.

@@ -1591,7 +1591,7 @@ pub mod hive {
             &'a self,
             session: &'a Session,
         ) -> BoxFuture<'a, Result<Option<String>, Error>> {
-            self.0.check(&session.successor)
+            self.0.check(session.successor.hive())
         }
     }
 
@@ -1599,7 +1599,7 @@ pub mod hive {
         session: &'a Session,
         place: &'a Place,
     ) -> BoxFuture<'a, Result<Option<Registered>, Error>> {
-        followers::hive::register(&session.successor, place)
+        followers::hive::register(session.successor.hive(), place)
     }
 
     pub fn prune<'a>(
@@ -1607,7 +1607,7 @@ pub mod hive {
         place: &'a Place,
         options: PruneOptions,
     ) -> BoxFuture<'a, Result<PruneReport, Error>> {
-        followers::hive::prune(&session.successor, place, options)
+        followers::hive::prune(session.successor.hive(), place, options)
     }
 
     pub mod ddl {

@@ -14,10 +14,7 @@ use broker_log::{CompactionLimits, Dirtiness, TopicPartition};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{
-    housekeeping::{flush, partitions},
-    pause_unless,
-};
+use super::{flush, partitions, pause_unless};
 use crate::{
     pool::JobFailed,
     quantity::millis,

@@ -17,9 +17,9 @@ use std::{future::Future, sync::Arc, time::Duration};
 use futures::{StreamExt as _, future::ready, stream};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tracing::{debug, warn};
+use tracing::warn;
 
-use super::compaction;
+use super::{compaction, flush, partitions};
 use crate::{
     background::pause_unless,
     coordinator::transactions,
@@ -100,18 +100,6 @@ async fn run(
     if shared.pool.run(move || work(&this, &token)).await == Err(JobFailed) {
         warn!("internal error during housekeeping");
     }
-}
-
-/// Iterates over the online partitions until the broker stops.
-pub(crate) fn partitions(
-    shared: &Shared,
-    stop: &CancellationToken,
-) -> impl Iterator<Item = Arc<Partition>> {
-    let topics = shared.topics.all();
-    let partitions = topics
-        .into_iter()
-        .flat_map(|topic| topic.online().cloned().collect::<Vec<_>>());
-    partitions.take_while(|_| !stop.is_cancelled())
 }
 
 fn upkeep(shared: &Shared, stop: &CancellationToken) {
@@ -198,18 +186,6 @@ async fn flush_due(shared: &Arc<Shared>, stop: &CancellationToken) {
     let due = stream::iter(due).take_while(|_| ready(!stop.is_cancelled()));
     due.for_each_concurrent(FLUSHES, |partition| flush(shared, partition))
         .await;
-}
-
-pub(crate) async fn flush(shared: &Shared, partition: Arc<Partition>) {
-    let monotonic = shared.clock.monotonic();
-    let end_offset = partition.reader().offsets().log_end;
-    let flushed = partition.flush_to(&shared.pool, end_offset, monotonic);
-    match flushed.await {
-        Ok(()) => debug!(partition = %partition.id(), end_offset, "flushed"),
-        Err(error) => {
-            warn!(partition = %partition.id(), error = error.message(), "cannot flush the log");
-        }
-    }
 }
 
 /// Checks the certificates and users every `reload_interval` and on request, until `stop`.

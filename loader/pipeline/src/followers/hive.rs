@@ -30,7 +30,15 @@ use serde::{Deserialize, Serialize};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use crate::error::Error;
-use crate::run::session::Session;
+use crate::job::JobConfig;
+
+/// A job, and the client of its Metastore if it has one.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct HiveContext<'a> {
+    pub(crate) job: &'a JobConfig,
+    pub(crate) metastore: Option<&'a Metastore>,
+}
 
 /// The changes that [`register`] made.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -49,18 +57,18 @@ pub struct Registered {
 /// # Errors
 /// [`Error::Hive`]; [`Error::Refused`] for a table or partition of another shape; any store error.
 pub fn register<'a>(
-    session: &'a Session,
+    context: HiveContext<'a>,
     place: &'a DatasetLocation,
 ) -> BoxFuture<'a, Result<Option<Registered>, Error>> {
     Box::pin(async move {
-        let Some(metastore) = session.metastore() else {
+        let Some(metastore) = context.metastore else {
             return Ok(None);
         };
         let Some(newest) = latest_if_any(place).await? else {
             return Ok(None);
         };
         failpoint!("hive.before_register");
-        let table = Shape::of_run(session.job(), place, &newest)?
+        let table = Shape::of_run(context.job, place, &newest)?
             .establish(metastore, place, newest.number)
             .await?;
         let mut shown = RegisteredRuns::read(metastore.clone(), table).await?;
@@ -74,17 +82,17 @@ pub fn register<'a>(
 /// # Errors
 /// Same as [`loader_dataset::commit::prune::prune`]. A run keeps its data if the Metastore does not drop its partitions.
 pub fn prune<'a>(
-    session: &'a Session,
+    context: HiveContext<'a>,
     place: &'a DatasetLocation,
     options: PruneOptions,
 ) -> BoxFuture<'a, Result<PruneReport, Error>> {
     Box::pin(async move {
         let mut shown = None;
         if !options.dry_run
-            && session.metastore().is_some()
+            && context.metastore.is_some()
             && let Some(newest) = latest_if_any(place).await?
         {
-            shown = RegisteredRuns::of_existing(session, place, &newest).await?;
+            shown = RegisteredRuns::of_existing(context, place, &newest).await?;
         }
         prune_listed(
             place,
@@ -134,14 +142,14 @@ impl Catalog for RegisteredRuns {
 impl RegisteredRuns {
     /// Reads the job's table. Returns `None` unless it exists and shows this dataset.
     pub(crate) async fn of_existing(
-        session: &Session,
+        context: HiveContext<'_>,
         place: &DatasetLocation,
         newest: &Manifest,
     ) -> Result<Option<Self>, Error> {
-        let Some(metastore) = session.metastore() else {
+        let Some(metastore) = context.metastore else {
             return Ok(None);
         };
-        let shape = Shape::of_run(session.job(), place, newest)?;
+        let shape = Shape::of_run(context.job, place, newest)?;
         let table = metastore.table(&shape.name).await?;
         match table.filter(|table| is_same_location(&table.location(), &shape.location)) {
             Some(table) => Self::read(metastore.clone(), table).await.map(Some),

@@ -126,7 +126,9 @@ impl Rewind {
             }
             failpoint!("rewind.checked");
             let session = Session::new(&self.job, place.store.patience());
-            if let Some(mut table) = RegisteredRuns::of_existing(&session, place, &newest).await? {
+            if let Some(mut table) =
+                RegisteredRuns::of_existing(session.hive(), place, &newest).await?
+            {
                 for run in report.taken_back.iter().rev() {
                     table.hide(*run).await?;
                 }

@@ -13,6 +13,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, config};
+use crate::followers::hive::HiveContext;
 use crate::job::JobConfig;
 use crate::job::clients::{client_config, metastore, store_config};
 use crate::quantity::in_bytes;
@@ -139,8 +140,13 @@ impl Session {
         })
     }
 
-    pub(crate) fn metastore(&self) -> Option<&Metastore> {
-        self.shared.metastore.as_ref()
+    /// Returns the context for the job's Hive tables.
+    #[must_use]
+    pub fn hive(&self) -> HiveContext<'_> {
+        HiveContext {
+            job: self.job(),
+            metastore: self.shared.metastore.as_ref(),
+        }
     }
 
     pub(crate) fn memory(&self) -> TaskMemory {

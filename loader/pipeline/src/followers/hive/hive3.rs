@@ -2,6 +2,7 @@
 
 use arrow_schema::{DataType, Field, Schema, TimeUnit};
 
+use super::HiveContext;
 use super::columns::map_leaves;
 use crate::columns::TableSchema;
 use crate::encode::avro::Codec;
@@ -9,7 +10,6 @@ use crate::encode::contains_type;
 use crate::encode::parquet::{Compatibility, Compression};
 use crate::error::Error;
 use crate::job::OutputConfig;
-use crate::run::session::Session;
 
 /// The most digits of a decimal that Parquet stores as an integer.
 const INTEGER_DIGITS: u8 = 18;
@@ -21,10 +21,10 @@ fn major(version: &str) -> Option<u32> {
 /// Refuses files for Hive 3 in a table of Hive 4, which reads `INT96` in the Julian calendar. The record timestamp is
 /// never that old. A Metastore that does not answer does not stop the load.
 pub(crate) async fn refuse_for_hive_4(
-    session: &Session,
+    context: HiveContext<'_>,
     schema: &TableSchema,
 ) -> Result<(), Error> {
-    if session.job().output.parquet.compatibility.is_standard() {
+    if context.job.output.parquet.compatibility.is_standard() {
         return Ok(());
     }
     let fields = schema.to_arrow();
@@ -39,7 +39,7 @@ pub(crate) async fn refuse_for_hive_4(
         .iter()
         .map(|column| &column.name)
         .find(has_timestamps);
-    if let Some((column, metastore)) = shifted.zip(session.metastore())
+    if let Some((column, metastore)) = shifted.zip(context.metastore)
         && let Ok(Some(version)) = metastore.version().await
         && major(&version) > Some(3)
     {

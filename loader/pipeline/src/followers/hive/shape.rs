@@ -12,11 +12,10 @@ use loader_hive::{Column, Definition, Metastore, Storage, Table, TableChange, Ta
 
 use super::columns::{self, TableColumn};
 use super::ddl::Dialect;
-use super::{avro_schema, hive3};
+use super::{HiveContext, avro_schema, hive3};
 use crate::error::{Error, config};
 use crate::job::placeholders::{ORIGINAL, TOPIC, name_in, placeholder};
 use crate::job::{JobConfig, OutputConfig};
-use crate::run::session::Session;
 
 /// A dataset as a table.
 #[derive(Debug, Clone)]
@@ -85,10 +84,10 @@ impl Shape {
     /// Same as [`super::register`].
     pub fn check<'a>(
         &'a self,
-        session: &'a Session,
+        context: HiveContext<'a>,
     ) -> BoxFuture<'a, Result<Option<String>, Error>> {
         Box::pin(async move {
-            let Some(metastore) = session.metastore() else {
+            let Some(metastore) = context.metastore else {
                 return Ok(None);
             };
             let Some(table) = self.existing(metastore).await? else {
@@ -157,10 +156,10 @@ impl Shape {
     /// [`Error::Hive`].
     pub fn hive3_warnings<'a>(
         &'a self,
-        session: &'a Session,
+        context: HiveContext<'a>,
     ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
-            match session.metastore() {
+            match context.metastore {
                 Some(metastore) => self.hive3_warnings_from(metastore).await,
                 None => Ok(Vec::new()),
             }

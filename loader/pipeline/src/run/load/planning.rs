@@ -176,7 +176,7 @@ impl Load {
             plan.clusters = source.clusters(job);
         }
         self.check(&plan.schema)?;
-        hive::hive3::refuse_for_hive_4(&driver.session, &plan.schema).await?;
+        hive::hive3::refuse_for_hive_4(driver.session.hive(), &plan.schema).await?;
         Ok(plan)
     }
 
