@@ -41,7 +41,7 @@ pub enum Error {
         path: PathBuf,
         /// The cause.
         #[source]
-        source: crate::security::FileFault,
+        source: FileFault,
     },
     /// The logs could not be opened, flushed or closed.
     #[error("cannot use the logs in {}", path.display())]
@@ -324,6 +324,47 @@ impl Problem {
             })
             .collect()
     }
+}
+
+/// The reason that a certificate, key or users file is unusable. Never includes the file's content.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileFault {
+    /// It cannot be read.
+    #[error("it cannot be read")]
+    Unreadable(#[source] io::Error),
+    /// A PEM section is malformed.
+    #[error("it contains a malformed PEM section")]
+    NotPem,
+    /// It has no certificate.
+    #[error("it contains no certificate")]
+    NoCertificate,
+    /// It has no private key.
+    #[error("it contains no private key (PKCS#8, PKCS#1 or SEC1, not encrypted)")]
+    NoKey,
+    /// The private key does not match the certificate.
+    #[error("key_file does not match certificate_file")]
+    OtherKey,
+    /// The first certificate is X.509 version 1, which clients reject.
+    #[error("it is X.509 version 1; version 3 with subjectAltName is needed")]
+    Version1,
+    /// Certificate, key or authority cannot be used.
+    #[error("it cannot be used for TLS")]
+    Tls(#[source] tokio_rustls::rustls::Error),
+    /// The client CA certificates are unusable.
+    #[error("it cannot be used to verify clients: {0}")]
+    ClientCa(String),
+    /// A line is not a valid user entry.
+    #[error("line {line}: {what}")]
+    Line {
+        /// The line number, from 1.
+        line: usize,
+        /// The problem, without the line's content.
+        what: String,
+    },
+    /// The OS cannot supply random bytes for salts.
+    #[error("cannot get random bytes from the operating system")]
+    NoRandom,
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub use config::acls::AclConfig;
 pub use config::host_and_port;
 pub use config::{groups::Config as GroupConfig, transactions::Config as TransactionConfig};
 pub use error::Problem;
-pub use error::{Error, Kind as ErrorKind};
+pub use error::{Error, FileFault, Kind as ErrorKind};
 pub use mirrored::{
     FollowedTopic, GroupPosition, MirrorError, MirrorErrorKind, MirrorReport, MirrorStatus,
     MirrorTarget, MirroredAt, MirroredPartition, MirroredTopic,
@@ -94,7 +94,6 @@ pub use {
     },
     http_access::HttpAccess,
     security::{
-        FileFault,
         reload::Reloader,
         user_line::{UserLineFault, user_line},
     },

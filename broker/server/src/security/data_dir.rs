@@ -10,8 +10,11 @@ use std::{
 use broker_protocol::sasl::random;
 use zeroize::Zeroizing;
 
-use super::{FileFault, unusable};
-use crate::{durable::sync_folder, error::Error};
+use super::unusable;
+use crate::{
+    durable::sync_folder,
+    error::{Error, FileFault},
+};
 
 const SEED_FILE: &str = "scram.seed";
 

@@ -90,7 +90,7 @@ pub(super) fn log_outcomes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::FileFault;
+    use crate::error::FileFault;
 
     #[test]
     fn an_outcome_says_why_in_one_line() {

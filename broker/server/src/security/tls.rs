@@ -23,10 +23,10 @@ use tokio_rustls::{
 use x509_cert::{certificate::Version, der::Decode};
 use zeroize::Zeroizing;
 
-use super::{FileFault, FileStamp, reload::ReloadTrigger, unusable, validity::Validity};
+use super::{FileStamp, reload::ReloadTrigger, unusable, validity::Validity};
 use crate::{
     config::security::{ClientAuth, SecurityProtocol, TlsConfig, TlsVersion},
-    error::Error,
+    error::{Error, FileFault},
 };
 
 /// The loaded files of `[broker.tls]`.

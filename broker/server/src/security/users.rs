@@ -24,10 +24,12 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use super::{
-    FileFault, FileStamp, data_dir::SaltSeed, reload::ReloadTrigger, stored_user::StoredUser,
-    unusable,
+    FileStamp, data_dir::SaltSeed, reload::ReloadTrigger, stored_user::StoredUser, unusable,
 };
-use crate::{config::security::SaslConfig, error::Error};
+use crate::{
+    config::security::SaslConfig,
+    error::{Error, FileFault},
+};
 
 /// All SASL users.
 #[derive(Debug)]
