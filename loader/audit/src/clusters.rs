@@ -133,11 +133,11 @@ impl Cluster {
         upstream: &Self,
     ) -> Result<bool, Error> {
         match self.has_copy(topic).await {
-            Err(error) if matches!(&error, Error::Cluster { source, .. } if source.code() == Some(ErrorCode::TopicAuthorizationFailed)) => {
-                match self.has_diverged(topic, upstream).await? {
-                    true => Err(error),
-                    false => Ok(false),
-                }
+            Err(Error::Cluster { source, .. })
+                if source.code() == Some(ErrorCode::TopicAuthorizationFailed)
+                    && !self.has_diverged(topic, upstream).await? =>
+            {
+                Ok(false)
             }
             is_copy => Ok(!is_copy? && self.takes_mirrors && self.topics.contains_key(topic)),
         }

@@ -27,7 +27,7 @@ pub(crate) mod range;
 
 /// The number of decoded rows that triggers a sort, unless the byte limit comes first. Sized to stay in the
 /// CPU caches.
-const DRAIN_ROWS: usize = 16 * 1024;
+pub(crate) const DRAIN_ROWS: usize = 16 * 1024;
 
 /// A cluster, and the settings with which its ranges are read.
 #[derive(Debug, Clone, Copy)]

@@ -49,7 +49,7 @@ pub(crate) struct ProducerWindow {
     /// The duplicated sequences. `copies` is the number of duplicates.
     pub(crate) doubled: NumberSet,
     pub(crate) copies: u64,
-    /// How far the producer's clock was ahead of the broker's when its last count arrived.
+    /// The lead of the producer's clock over the broker's when the producer's last count arrived.
     pub(crate) skew_ms: i64,
 }
 

@@ -28,13 +28,11 @@ use crate::job::clients::{client_config, isolation};
 use crate::run::load::{Load, Outcome};
 use crate::run::memory::TaskMemory;
 use crate::run::session::Session;
+use crate::scan::DRAIN_ROWS;
 use crate::scan::progress::{Progress, Stage, cpu_time};
 use crate::scan::range::records_of;
 use crate::source::schemas::SchemaResolver;
 use crate::transform::{TransformError, coordinates};
-
-/// The number of rows decoded per batch, as in a load.
-const ROWS: usize = 16 * 1024;
 
 /// CPU times of one round.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -223,7 +221,7 @@ fn decode_all(
                 timestamps.push(record.timestamp);
             }
         }
-        if offsets.len() >= ROWS {
+        if offsets.len() >= DRAIN_ROWS {
             end(decoder, &mut offsets, &mut timestamps).map_err(as_bug)?;
         }
     }

@@ -6,7 +6,7 @@
 //!                        the load watches:  its output      staging/<run>/{tasks/N/done, failures/}
 //! ```
 //! Only the `done` directories decide the result. The job's own status merely explains why some are missing, so
-//! retries, speculative attempts and a lost application need no rules beyond those of the commit protocol.
+//! the commit protocol already covers retries, speculative attempts and a lost application.
 
 pub(crate) mod failures;
 mod output;

@@ -171,10 +171,8 @@ impl Consumers {
                     .values()
                     .filter(|member| member.details.pattern.as_ref() == Some(pattern))
                 {
-                    let held = member
-                        .target
-                        .iter()
-                        .filter_map(|(id, _)| catalog.name_of(*id));
+                    let ids: BTreeSet<_> = member.target.iter().map(|(id, _)| *id).collect();
+                    let held = ids.into_iter().filter_map(|id| catalog.name_of(id));
                     adopted
                         .names
                         .extend(held.filter(|name| !member.details.topics.contains(name)));
