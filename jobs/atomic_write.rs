@@ -3,24 +3,24 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use broker_common::atomic_file;
+
 /// Writes a file under another name, then renames it.
 pub(crate) fn file(file: &Path, text: &str) -> io::Result<()> {
     // Renaming would replace a device such as /dev/stdout.
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return fs::write(file, text);
     }
-    let beside = beside(file);
-    let written = fs::write(&beside, text).and_then(|()| fs::rename(&beside, file));
-    written.inspect_err(|_| drop(fs::remove_file(&beside)))
+    atomic_file::replace(file, &temp_path(file), |temp| fs::write(temp, text))
 }
 
 /// Checks that [`file`] can create its temporary file.
 pub(crate) fn probe(file: &Path) -> io::Result<()> {
-    let beside = beside(file);
-    fs::write(&beside, "").and_then(|()| fs::remove_file(&beside))
+    let temp = temp_path(file);
+    fs::write(&temp, "").and_then(|()| fs::remove_file(&temp))
 }
 
 /// Returns a name that the exporter ignores, because it does not end in `.prom`.
-fn beside(file: &Path) -> PathBuf {
+fn temp_path(file: &Path) -> PathBuf {
     file.with_added_extension(format!("{}.tmp", std::process::id()))
 }

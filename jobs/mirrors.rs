@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
-use broker_client::protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_server::{MirrorReport, MirrorStatus};
 use mirror::{Board, Error, Mirror, MirrorConfig, Selection, Target};
 use mirror_targets::Naming as _;

@@ -4,8 +4,8 @@
 //! thread, because the reader may stall. Commands log directly, in order with their other output.
 
 use std::io::IsTerminal;
-use std::sync::{Mutex, PoisonError};
 
+use broker_common::sync::Mutex;
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::field::RecordFields;
@@ -92,12 +92,12 @@ pub fn start(default: &str, lines: Lines) {
         .with_writer(writer);
     // A second start (tests in one process) keeps the first logger.
     drop(logger.try_init());
-    *WRITER.lock().unwrap_or_else(PoisonError::into_inner) = guard;
+    *WRITER.lock() = guard;
 }
 
 /// Waits up to a second for queued lines. Later lines are dropped.
 pub fn finish() {
-    drop(WRITER.lock().unwrap_or_else(PoisonError::into_inner).take());
+    drop(WRITER.lock().take());
 }
 
 /// Parses a filter. Empty text means the default.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use broker_client::Client;
 use broker_client::manage::QuotaEntity;
-use broker_client::protocol::{error_code::ErrorCode, quantity};
+use broker_client::protocol::error_code::ErrorCode;
+use broker_common::quantity;
 use clap::{Args, Subcommand};
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! `logferry splits`, and the reading of its lines.
 
-use broker_client::protocol::saved_text::without_bom;
 use broker_client::{Client, IsolationLevel};
+use broker_common::saved_text::without_bom;
 use clap::Args;
 use loader_dataset::skip::Skip;
 use loader_pipeline::error::Exit;

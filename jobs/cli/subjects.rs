@@ -4,7 +4,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use broker_avro::schema::MAX_SCHEMA_BYTES;
-use broker_client::protocol::saved_text::without_bom;
+use broker_common::saved_text::without_bom;
 use broker_registry::client::SubjectDescription;
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;

@@ -2,7 +2,8 @@
 
 use std::io::{self, IsTerminal, Read};
 
-use broker_client::{Mechanism, Secret, protocol::saved_text::without_bom};
+use broker_client::{Mechanism, Secret};
+use broker_common::saved_text::without_bom;
 use broker_server::user_line;
 use clap::Args;
 

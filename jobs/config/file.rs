@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use broker_client::protocol::saved_text::without_bom;
+use broker_common::saved_text::without_bom;
 use figment::providers::{Format as _, Toml};
 use figment::value::{Dict, Value};
 use loader_pipeline::error::Exit;

@@ -1,11 +1,12 @@
 //! The admin pages of a mirror process, with the same paths and metric names as a broker's.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::{Client, Clock as _, SystemClock};
+use broker_common::causes::in_full;
+use broker_common::sync::Mutex;
 use broker_server::{MirrorReport, Pages, mirror_metrics};
 use mirror::State;
 use tokio::time::Instant;
@@ -43,7 +44,7 @@ impl MirrorPages {
     }
 
     pub(super) fn add(&self, mirror: &Arc<ConfiguredMirror>) {
-        let mut mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut mirrors = self.mirrors.lock();
         mirrors.push(Arc::clone(mirror));
     }
 
@@ -56,26 +57,22 @@ impl MirrorPages {
             match (target.ping().await, failing_since) {
                 (Ok(()), _) => {
                     failing_since = None;
-                    *self.outage() = None;
+                    *self.outage.lock() = None;
                 }
                 // One failure may be no more than a closed connection.
                 (Err(_), None) => failing_since = Some(Instant::now()),
                 (Err(error), Some(since)) => {
                     let reason = format!("the target does not respond: {}", in_full(&error));
-                    *self.outage() = Some((reason, since));
+                    *self.outage.lock() = Some((reason, since));
                 }
             }
         }
     }
 
-    fn outage(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
-        self.outage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn reports(&self) -> Vec<MirrorReport> {
         let now_ms = SystemClock.now_ms();
-        let outage = self.outage().clone();
-        let mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner);
+        let outage = self.outage.lock().clone();
+        let mirrors = self.mirrors.lock();
         let mut reports: Vec<_> = mirrors.iter().map(|mirror| mirror.report(now_ms)).collect();
         if let Some((reason, since)) = outage {
             let healthy = [State::Beginning.word(), State::Following.word()];
@@ -95,7 +92,8 @@ impl Pages for MirrorPages {
     fn reasons(&self) -> Vec<String> {
         if self.is_ready.load(Ordering::Acquire) {
             return self
-                .outage()
+                .outage
+                .lock()
                 .iter()
                 .map(|(reason, _)| reason.clone())
                 .collect();

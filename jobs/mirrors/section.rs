@@ -5,8 +5,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use broker_client::protocol::ids::{InvalidTopicName, TopicName};
-use broker_client::protocol::quantity::deserialize_optional_size;
 use broker_client::{ClientConfig, Rename, SaslConfig, TlsConfig};
+use broker_common::quantity::deserialize_optional_size;
 use broker_server::host_and_port;
 use bytesize::ByteSize;
 use loader_pipeline::job::StartAt;

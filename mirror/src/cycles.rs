@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{
     Client, CommittedOffset, Error, IsolationLevel, TopicMetadata, TopicOrigin, TopicSetting,
 };
+use broker_common::causes::in_full;
 
 use crate::groups::OWN_GROUP;
 use crate::target::TargetError;

@@ -1,7 +1,7 @@
 //! Errors that prevent a mirror from starting or halt a partition.
 
 use broker_client::ErrorKind;
-use broker_client::protocol::causes::in_full;
+use broker_common::causes::in_full;
 
 use crate::target::TargetError;
 

@@ -12,12 +12,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicId;
 use broker_client::protocol::messages::{FetchRequest, FetchResponse};
 use broker_client::{
     Client, ErrorKind, FetchLimits, FetchedPartition, IsolationLevel, LeaderFetch,
 };
+use broker_common::causes::in_full;
 use broker_follow::{Answer, Key, Lane, Sink, Slot, record_bytes};
 use tokio::sync::Notify;
 use tokio::time::Instant;

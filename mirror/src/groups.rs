@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use broker_client::CommittedOffset;
 use broker_client::manage::Listing;
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
+use broker_common::causes::in_full;
 use futures::StreamExt as _;
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -1,7 +1,6 @@
 //! A queue with a wakeup signal, which passes copies between the mirror and its fetchers.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use broker_common::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::partition::MirroredPartition;
@@ -23,17 +22,13 @@ impl Default for Mailbox {
 }
 
 impl Mailbox {
-    fn lock(&self) -> MutexGuard<'_, Vec<MirroredPartition>> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn give(&self, copy: MirroredPartition) {
-        self.lock().push(copy);
+        self.copies.lock().push(copy);
         self.wake();
     }
 
     pub(crate) fn take(&self) -> Vec<MirroredPartition> {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.copies.lock())
     }
 
     /// Wakes the receiver.

@@ -1,9 +1,9 @@
 //! The rate limit for reading from the source.
 
 use std::num::NonZeroU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use tokio::time::Instant;
 
 /// Minimum responses per second, to keep the flow smooth.
@@ -35,19 +35,15 @@ impl RateLimit {
         share.map_or(most, |share| share.clamp(1, most))
     }
 
-    fn paid_at(&self) -> MutexGuard<'_, Instant> {
-        self.paid_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns true if more may be read now.
     pub(crate) fn is_paid(&self) -> bool {
-        self.bytes_per_second.is_none() || *self.paid_at() <= Instant::now()
+        self.bytes_per_second.is_none() || *self.paid_at.lock() <= Instant::now()
     }
 
     /// Waits until more may be read. Cancel safe.
     pub(crate) async fn paid(&self) {
         if !self.is_paid() {
-            let paid_at = *self.paid_at();
+            let paid_at = *self.paid_at.lock();
             tokio::time::sleep_until(paid_at).await;
         }
     }
@@ -58,7 +54,7 @@ impl RateLimit {
             return;
         };
         let takes = Duration::from_secs_f64(bytes as f64 / rate.get() as f64);
-        let mut paid_at = self.paid_at();
+        let mut paid_at = self.paid_at.lock();
         // Unused budget does not accumulate.
         *paid_at = (*paid_at).max(Instant::now()) + takes;
     }

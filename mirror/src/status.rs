@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
+use broker_common::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -204,7 +205,7 @@ impl FailureState {
 
 impl StatusHandle {
     fn lock(&self) -> MutexGuard<'_, PartitionStatus> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+        self.status.lock()
     }
 
     /// Updates the partition's status.
@@ -215,7 +216,7 @@ impl StatusHandle {
     /// Sets the state, and logs it if it changed and persists.
     pub(crate) fn set_state(&self, state: State) {
         let is_new = self.set_state_quietly(state.clone()).is_some();
-        let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trouble = self.trouble.lock();
         let (topic, partition) = (&self.topic, self.partition);
         match state {
             State::Retrying { reason } if trouble.is_due(is_new) => {
@@ -273,9 +274,7 @@ pub struct Board {
 
 impl Board {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(TopicName, i32), StatusHandle>> {
-        self.partitions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.partitions.lock()
     }
 
     /// Returns a snapshot of all partitions, by topic and index.
@@ -291,30 +290,24 @@ impl Board {
     /// Returns the reason that the source is unavailable, if it is.
     #[must_use]
     pub fn source_error(&self) -> Option<String> {
-        let error = self.source_error.lock();
-        error.unwrap_or_else(PoisonError::into_inner).clone()
+        self.source_error.lock().clone()
     }
 
     /// Sets or clears the source's error.
     pub fn set_source_error(&self, error: Option<String>) {
-        let mut source_error = self
-            .source_error
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut source_error = self.source_error.lock();
         *source_error = error;
     }
 
     /// The last time that all wanted consumer groups were in sync; `None` before the first.
     #[must_use]
     pub fn groups_synced_at(&self) -> Option<Instant> {
-        let at = self.groups_synced_at.lock();
-        *at.unwrap_or_else(PoisonError::into_inner)
+        *self.groups_synced_at.lock()
     }
 
     /// Notes that all wanted consumer groups are in sync now.
     pub(crate) fn note_groups_synced(&self) {
-        let at = self.groups_synced_at.lock();
-        *at.unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.groups_synced_at.lock() = Some(Instant::now());
     }
 
     /// Bytes of batches copied by this mirror, also of topics that are gone.
@@ -328,13 +321,12 @@ impl Board {
     /// Returns the names and patterns that match no source topic.
     #[must_use]
     pub fn unmet(&self) -> Vec<String> {
-        let unmet = self.unmet.lock().unwrap_or_else(PoisonError::into_inner);
-        unmet.clone()
+        self.unmet.lock().clone()
     }
 
     /// Records the unmatched patterns and returns the newly unmatched ones.
     pub(crate) fn note_unmet(&self, now: Vec<String>) -> Vec<String> {
-        let mut unmet = self.unmet.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unmet = self.unmet.lock();
         let new = now.iter().filter(|pattern| !unmet.contains(pattern));
         let new = new.cloned().collect();
         *unmet = now;

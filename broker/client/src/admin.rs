@@ -22,12 +22,13 @@ use broker_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Message,
 };
 
-use crate::backoff::{RetryContext, retry};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::retry;
+use crate::client::Client;
 use crate::connection::FrameFault;
 use crate::error::{Error, Result};
 use crate::metadata::Leader;
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// Kafka's resource type for a topic in config requests.
@@ -73,14 +74,9 @@ pub(crate) fn check(
             topic: topic.clone(),
         });
     }
-    ItemStatus {
-        operation,
-        code,
-        topic: Some(topic),
-        partition: None,
-        message,
-    }
-    .check()
+    RequestContext::new(operation)
+        .topic(topic)
+        .check(code, message)
 }
 
 /// Unwraps the response entry for the single requested item.
@@ -248,16 +244,10 @@ impl Client {
             let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
             let result = results.find(|result| result.partition_index == partition);
             let result = only(result, "partition whose records were deleted")?;
-            let (operation, code) = (DeleteRecordsRequest::NAME, result.error_code);
-            let (topic, partition) = (Some(topic), Some(partition));
-            ItemStatus {
-                operation,
-                code,
-                topic,
-                partition,
-                message: None,
-            }
-            .check()?;
+            RequestContext::new(DeleteRecordsRequest::NAME)
+                .topic(topic)
+                .partition(partition)
+                .check(result.error_code, None)?;
             Ok(result.low_watermark)
         };
         self.on_leader(topic, partition, &ANY, request, read).await
@@ -286,12 +276,7 @@ impl Client {
 
     async fn describe(&self, topic: &TopicName, key: Option<&str>) -> Result<Vec<TopicSetting>> {
         let operation = DescribeConfigsRequest::NAME;
-        let subject = RetryContext {
-            operation,
-            topic: Some(topic),
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(operation).topic(topic);
         retry(&self.policy(), subject, || async move {
             let request = |_| DescribeConfigsRequest {
                 resources: vec![DescribeConfigsResource {
@@ -318,12 +303,7 @@ impl Client {
         &self,
         topics: &[TopicName],
     ) -> Result<BTreeMap<TopicName, Result<Vec<TopicSetting>>>> {
-        let subject = RetryContext {
-            operation: DescribeConfigsRequest::NAME,
-            topic: None,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(DescribeConfigsRequest::NAME);
         let resource = |topic: &TopicName| DescribeConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: topic.to_byte_string(),
@@ -393,12 +373,7 @@ impl Client {
     /// [`Error::Timeout`].
     pub async fn partition_sizes(&self, topic: &TopicName) -> Result<BTreeMap<i32, u64>> {
         let operation = DescribeLogDirsRequest::NAME;
-        let subject = RetryContext {
-            operation,
-            topic: Some(topic),
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(operation).topic(topic);
         retry(&self.policy(), subject, || async move {
             let entry = self.topic(topic).await?;
             let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();

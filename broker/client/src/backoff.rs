@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
-use broker_protocol::causes::in_full;
-use broker_protocol::ids::TopicName;
+use broker_common::causes::in_full;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::config::ClientConfig;
 use crate::error::{Error, ErrorKind, Result};
+use crate::request_context::RequestContext;
 
 /// The backoff and deadline for retries.
 #[derive(Debug, Clone, Copy)]
@@ -97,33 +97,6 @@ impl WarnThrottle {
     }
 }
 
-/// The context of an operation, for its timeout error.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RetryContext<'a> {
-    pub(crate) operation: &'static str,
-    pub(crate) topic: Option<&'a TopicName>,
-    pub(crate) partition: Option<i32>,
-    pub(crate) offset: Option<i64>,
-}
-
-impl RetryContext<'_> {
-    /// Builds the error to return at the deadline. `NoLeader` passes through; any other error becomes the
-    /// cause of a timeout.
-    pub(crate) fn timed_out(&self, after: Duration, last: Option<Error>) -> Error {
-        match last {
-            Some(error @ (Error::NoLeader { .. } | Error::Timeout { .. })) => error,
-            last => Error::Timeout {
-                operation: self.operation,
-                topic: self.topic.cloned(),
-                partition: self.partition,
-                offset: self.offset,
-                after,
-                source: last.map(Box::new),
-            },
-        }
-    }
-}
-
 /// Returns true if an error that occurred `elapsed` after the first attempt should be retried.
 pub(crate) fn worth_retrying(policy: &RetryPolicy, error: &Error, elapsed: Duration) -> bool {
     match error.kind() {
@@ -137,7 +110,7 @@ pub(crate) fn worth_retrying(policy: &RetryPolicy, error: &Error, elapsed: Durat
 /// the deadline, so it must be cancel safe; so is this function.
 pub(crate) async fn retry<T, F>(
     policy: &RetryPolicy,
-    subject: RetryContext<'_>,
+    subject: RequestContext<'_>,
     mut attempt: impl FnMut() -> F,
 ) -> Result<T>
 where
@@ -187,12 +160,7 @@ mod tests {
 
     use super::*;
 
-    const SUBJECT: RetryContext<'static> = RetryContext {
-        operation: "Test",
-        topic: None,
-        partition: None,
-        offset: None,
-    };
+    const SUBJECT: RequestContext<'static> = RequestContext::new("Test");
 
     fn policy() -> RetryPolicy {
         RetryPolicy {
@@ -283,7 +251,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn unknown_topic_is_doubted_only_for_a_short_time() {
         let started = Instant::now();
-        let topic = TopicName::new("t").unwrap();
+        let topic = broker_protocol::TopicName::new("t").unwrap();
         let error = retry(&policy(), SUBJECT, async || -> Result<()> {
             Err(Error::UnknownTopic {
                 topic: topic.clone(),

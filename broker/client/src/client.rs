@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use broker_protocol::ByteString;
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
+use broker_common::sync::Mutex;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::Request;
@@ -14,12 +14,13 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use crate::backoff::{RetryContext, RetryPolicy, WarnThrottle, retry};
+use crate::backoff::{RetryPolicy, WarnThrottle, retry};
 use crate::config::ClientConfig;
 use crate::connection::ConnectionSettings;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Leader, MetadataCache};
 use crate::pool::{ConnectionPool, ConnectionPurpose};
+use crate::request_context::RequestContext;
 use crate::tasks::TaskSpawner;
 
 /// A client of one cluster. Clones share connections and metadata. Everything closes once the last clone, and
@@ -193,12 +194,9 @@ impl Client {
         request: impl Fn(&Leader) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<T> + Send + Sync,
     ) -> Result<T> {
-        let subject = RetryContext {
-            operation: R::NAME,
-            topic: Some(topic),
-            partition: Some(partition),
-            offset: None,
-        };
+        let subject = RequestContext::new(R::NAME)
+            .topic(topic)
+            .partition(partition);
         let (request, read) = (&request, &read);
         retry(&self.policy(), subject, || async move {
             let leader = self.leader(topic, partition).await?;
@@ -222,12 +220,7 @@ impl Client {
         request: impl Fn(i16) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<()> + Send + Sync,
     ) -> Result<()> {
-        let subject = RetryContext {
-            operation: R::NAME,
-            topic: topic.into(),
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(R::NAME).topic(topic);
         let (request, read) = (&request, &read);
         retry(&self.policy(), subject, || async move {
             self.ask_metadata(Some(&[])).await?;
@@ -248,30 +241,5 @@ impl Client {
             partition: None,
             message: Some("the cluster currently has no controller".to_owned()),
         })
-    }
-}
-
-/// The status of one item in a response.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ItemStatus<'a> {
-    pub(crate) operation: &'static str,
-    pub(crate) code: i16,
-    pub(crate) topic: Option<&'a TopicName>,
-    pub(crate) partition: Option<i32>,
-    pub(crate) message: Option<&'a ByteString>,
-}
-
-impl ItemStatus<'_> {
-    /// Converts a non-zero error code to an error.
-    pub(crate) fn check(self) -> Result<()> {
-        ErrorCode::from_i16(self.code)
-            .into_result()
-            .map_err(|code| Error::Kafka {
-                operation: self.operation,
-                code,
-                topic: self.topic.cloned(),
-                partition: self.partition,
-                message: self.message.map(ToString::to_string),
-            })
     }
 }

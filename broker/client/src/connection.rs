@@ -16,10 +16,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use broker_protocol::ByteString;
 use broker_protocol::EncodeError;
 use broker_protocol::frame::{
@@ -196,14 +197,9 @@ struct ConnectionShared {
 }
 
 impl ConnectionShared {
-    fn state(&self) -> MutexGuard<'_, ConnectionState> {
-        // Every state change is a single assignment or queue operation, so the state is always consistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails all pending calls. The first error is kept.
     fn poison(&self, error: &Error) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let ConnectionState::Open(waiting) = &mut *state {
             let waiting = std::mem::take(waiting);
             *state = ConnectionState::Poisoned(error.clone());
@@ -217,7 +213,7 @@ impl ConnectionShared {
 
     /// Fails only the oldest call, whose response cannot be read.
     fn fail_oldest(&self, error: Error) {
-        let oldest = match &mut *self.state() {
+        let oldest = match &mut *self.state.lock() {
             ConnectionState::Open(waiting) => waiting.pop_front(),
             ConnectionState::Poisoned(_) => None,
         };
@@ -227,7 +223,7 @@ impl ConnectionShared {
     }
 
     fn failure(&self) -> Option<Error> {
-        match &*self.state() {
+        match &*self.state.lock() {
             ConnectionState::Open(_) => None,
             ConnectionState::Poisoned(error) => Some(error.clone()),
         }
@@ -264,7 +260,7 @@ impl ConnectionShared {
             return Err(FrameFault::Unexpected.at(&self.address));
         };
         let call = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let ConnectionState::Open(waiting) = &mut *state else {
                 return Ok(());
             };
@@ -402,7 +398,7 @@ impl Connection {
 
     /// Returns true if no response is pending, even for a dropped call.
     pub(crate) fn is_idle(&self) -> bool {
-        matches!(&*self.shared.state(), ConnectionState::Open(waiting) if waiting.is_empty())
+        matches!(&*self.shared.state.lock(), ConnectionState::Open(waiting) if waiting.is_empty())
     }
 
     /// Sends a request in the highest common version within `wanted` and waits for its response.
@@ -560,7 +556,7 @@ impl Connection {
         frame: Frame,
         call: PendingResponse,
     ) -> Result<()> {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         let waiting = match &mut *state {
             ConnectionState::Open(waiting) => waiting,
             ConnectionState::Poisoned(error) => return Err(error.clone()),

@@ -10,11 +10,11 @@ use broker_protocol::messages::{FetchRequest, FetchResponse, Payload};
 use broker_protocol::record::{self, Batches, RecordBatch};
 
 use crate::aborted::{AbortedTransactions, BatchKind};
-use crate::client::ItemStatus;
 use crate::connection::{Connection, FrameFault};
 use crate::error::{BatchFault, Error, Result};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
+use crate::request_context::RequestContext;
 
 /// Versions that identify topics by name.
 pub(crate) const BY_NAME: RangeInclusive<i16> = 4..=12;
@@ -119,14 +119,10 @@ impl FetchParams<'_> {
 
     fn check(&self, code: i16) -> Result<()> {
         let (topic, partition) = (Some(self.topic), Some(self.partition));
-        ItemStatus {
-            operation: "Fetch",
-            code,
-            topic,
-            partition,
-            message: None,
-        }
-        .check()
+        RequestContext::new("Fetch")
+            .topic(topic)
+            .partition(partition)
+            .check(code, None)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::record::{RecordBatch, RecordFingerprint};
@@ -11,11 +11,12 @@ use broker_protocol::topic_settings::MIRROR_LAST_EPOCH;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tracing::debug;
 
-use crate::backoff::{RetryContext, retry};
+use crate::backoff::retry;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::fetch::{FetchParams, PartitionResponse, ReadPosition};
 use crate::offsets::IsolationLevel;
+use crate::request_context::RequestContext;
 
 /// Open transactions must not hide the record.
 const ISOLATION: IsolationLevel = IsolationLevel::ReadUncommitted;
@@ -171,12 +172,10 @@ impl Client {
         offset: i64,
     ) -> Result<Option<RecordBatch>> {
         let (config, policy) = (&self.inner.config, self.policy());
-        let subject = RetryContext {
-            operation: "Fetch",
-            topic: Some(topic),
-            partition: Some(partition),
-            offset: Some(offset),
-        };
+        let subject = RequestContext::new("Fetch")
+            .topic(topic)
+            .partition(partition)
+            .offset(offset);
         let place = ReadPosition {
             topic: topic.clone(),
             partition,

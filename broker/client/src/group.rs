@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
@@ -19,13 +19,14 @@ use broker_protocol::messages::{
     OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse, Request,
 };
 
-use crate::backoff::{RetryContext, retry};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::retry;
+use crate::client::Client;
 use crate::config::join_address;
 use crate::connection::FrameFault;
 use crate::error::{Error, Result};
 use crate::offsets::IsolationLevel;
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// First version of `FindCoordinator` that asks for several keys.
@@ -220,15 +221,10 @@ impl Client {
         let read = |response: OffsetCommitResponse| {
             for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
                 let partition = Some(result.partition_index);
-                let (operation, code) = (OffsetCommitRequest::NAME, result.error_code);
-                ItemStatus {
-                    operation,
-                    code,
-                    topic: Some(topic),
-                    partition,
-                    message: None,
-                }
-                .check()?;
+                RequestContext::new(OffsetCommitRequest::NAME)
+                    .topic(topic)
+                    .partition(partition)
+                    .check(result.error_code, None)?;
             }
             Ok(())
         };
@@ -251,12 +247,7 @@ impl Client {
         request: impl Fn(i16) -> R + Send + Sync,
         read: impl Fn(R::Response) -> Result<T> + Send + Sync,
     ) -> Result<T> {
-        let subject = RetryContext {
-            operation: R::NAME,
-            topic,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(R::NAME).topic(topic);
         let (request, read) = (&request, &read);
         retry(&self.policy(), subject, || async move {
             let address = self.coordinator(of).await?;
@@ -268,23 +259,16 @@ impl Client {
                 .as_ref()
                 .is_err_and(|error| error.wants_refresh() || has_moved(error))
             {
-                self.coordinators().remove(&of.key());
+                self.inner.coordinators.lock().remove(&of.key());
             }
             outcome
         })
         .await
     }
 
-    fn coordinators(&self) -> MutexGuard<'_, BTreeMap<(i8, String), Arc<str>>> {
-        self.inner
-            .coordinators
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn coordinator(&self, of: CoordinatorKey<'_>) -> Result<Arc<str>> {
         let (key_type, id) = of.key();
-        if let Some(address) = self.coordinators().get(&of.key()) {
+        if let Some(address) = self.inner.coordinators.lock().get(&of.key()) {
             return Ok(Arc::clone(address));
         }
         let request = |version| {
@@ -303,7 +287,9 @@ impl Client {
             }
         };
         let address = coordinator_in(&self.on_any(&ANY, request).await?)?;
-        self.coordinators()
+        self.inner
+            .coordinators
+            .lock()
             .insert((key_type, id), Arc::clone(&address));
         Ok(address)
     }
@@ -331,15 +317,7 @@ fn coordinator_in(response: &FindCoordinatorResponse) -> Result<Arc<str>> {
             response.port,
         ),
     };
-    let operation = FindCoordinatorRequest::NAME;
-    ItemStatus {
-        operation,
-        code,
-        topic: None,
-        partition: None,
-        message: message.as_ref(),
-    }
-    .check()?;
+    RequestContext::new(FindCoordinatorRequest::NAME).check(code, message.as_ref())?;
     if host.is_empty() {
         return Err(FrameFault::Incomplete("coordinator").at(&Arc::from("the broker")));
     }
@@ -420,14 +398,10 @@ impl<'a> OffsetRow<'a> {
 }
 
 fn check(code: i16, topic: Option<&TopicName>, partition: Option<i32>) -> Result<()> {
-    ItemStatus {
-        operation: OffsetFetchRequest::NAME,
-        code,
-        topic,
-        partition,
-        message: None,
-    }
-    .check()
+    RequestContext::new(OffsetFetchRequest::NAME)
+        .topic(topic)
+        .partition(partition)
+        .check(code, None)
 }
 
 /// The partitions in a response of either form.

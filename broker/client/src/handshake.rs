@@ -10,9 +10,9 @@ use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::messages::{ApiVersionsRequest, Message};
 
-use crate::client::ItemStatus;
 use crate::connection::Connection;
 use crate::error::Result;
+use crate::request_context::RequestContext;
 use crate::versions::Versions;
 
 /// First version of `ApiVersions` that names the client.
@@ -35,15 +35,7 @@ pub(crate) async fn versions(connection: &Connection, limit: Duration) -> Result
             .await?;
     }
     let response = connection.decode::<ApiVersionsRequest>(version, answer)?;
-    let (operation, code) = (ApiVersionsRequest::NAME, response.error_code);
-    ItemStatus {
-        operation,
-        code,
-        topic: None,
-        partition: None,
-        message: None,
-    }
-    .check()?;
+    RequestContext::new(ApiVersionsRequest::NAME).check(response.error_code, None)?;
     Ok(Versions::new(
         Arc::clone(connection.address()),
         &response.api_keys,

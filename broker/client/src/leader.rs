@@ -15,12 +15,13 @@ use broker_protocol::messages::{FetchRequest, FetchResponse};
 use bytes::Bytes;
 
 use crate::aborted::AbortedTransactions;
-use crate::client::{Client, ItemStatus};
+use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
 use crate::fetch::{BY_ID, BY_NAME, size};
 use crate::metadata::error_of;
 use crate::offsets::IsolationLevel;
+use crate::request_context::RequestContext;
 
 /// A partition and the position to fetch from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,14 +163,7 @@ impl LeaderFetch {
             .connection
             .call(versions, self.limit + wait, |_| request)
             .await?;
-        ItemStatus {
-            operation: "Fetch",
-            code: response.error_code,
-            topic: None,
-            partition: None,
-            message: None,
-        }
-        .check()?;
+        RequestContext::new("Fetch").check(response.error_code, None)?;
         Ok(response)
     }
 }

@@ -54,6 +54,7 @@ mod range;
 mod remedy;
 mod rename;
 mod replicas;
+mod request_context;
 mod sasl;
 mod secret;
 pub mod selection;

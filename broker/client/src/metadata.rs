@@ -2,9 +2,10 @@
 //! error shows that it is stale.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use broker_common::sync::Mutex;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -12,10 +13,11 @@ use broker_protocol::messages::{MetadataRequest, MetadataResponse};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
-use crate::backoff::{RetryContext, retry};
+use crate::backoff::retry;
 use crate::client::Client;
 use crate::config::join_address;
 use crate::error::{Error, Result};
+use crate::request_context::RequestContext;
 use crate::single_flight::SingleFlight;
 
 /// The first version of `MetadataCache` (Kafka 2.4) whose leader epochs are right during a reassignment. A leader
@@ -107,18 +109,14 @@ pub(crate) struct MetadataCache {
 }
 
 impl MetadataCache {
-    fn cached(&self) -> MutexGuard<'_, CachedMetadata> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn turns(&self, topic: &TopicName) -> Arc<SingleFlight> {
-        let mut asking = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut asking = self.asking.lock();
         Arc::clone(asking.entry(topic.clone()).or_default())
     }
 
     /// Evicts a topic, unless it has been refreshed since `generation`.
     pub(crate) fn forget(&self, topic: &TopicName, generation: u64) {
-        let mut cached = self.cached();
+        let mut cached = self.cached.lock();
         if cached
             .topics
             .get(topic)
@@ -130,7 +128,7 @@ impl MetadataCache {
 
     /// Returns the addresses to try, best first.
     pub(crate) fn addresses(&self, bootstrap: &[Arc<str>]) -> Vec<Arc<str>> {
-        let cached = self.cached();
+        let cached = self.cached.lock();
         let known = cached.cluster.brokers.iter().map(|broker| &broker.address);
         let mut addresses: Vec<Arc<str>> = Vec::new();
         for address in cached.preferred.iter().chain(known).chain(bootstrap) {
@@ -142,11 +140,11 @@ impl MetadataCache {
     }
 
     pub(crate) fn prefer(&self, address: &Arc<str>) {
-        self.cached().preferred = Some(Arc::clone(address));
+        self.cached.lock().preferred = Some(Arc::clone(address));
     }
 
     pub(crate) fn address_of(&self, node_id: i32) -> Option<Arc<str>> {
-        let cached = self.cached();
+        let cached = self.cached.lock();
         let broker = cached
             .cluster
             .brokers
@@ -157,26 +155,26 @@ impl MetadataCache {
 
     /// Address of the controller, if there is one.
     pub(crate) fn controller(&self) -> Option<Arc<str>> {
-        let controller = self.cached().cluster.controller?;
+        let controller = self.cached.lock().cluster.controller?;
         self.address_of(controller)
     }
 
     fn cluster(&self) -> Cluster {
-        self.cached().cluster.clone()
+        self.cached.lock().cluster.clone()
     }
 
     fn topic(&self, topic: &TopicName, max_age: std::time::Duration) -> Option<Arc<CachedTopic>> {
-        let cached = self.cached();
+        let cached = self.cached.lock();
         let entry = cached.topics.get(topic)?;
         (entry.read_at.elapsed() < max_age).then(|| Arc::clone(entry))
     }
 
     fn store_cluster(&self, response: &MetadataResponse) {
-        self.cached().cluster = cluster_of(response);
+        self.cached.lock().cluster = cluster_of(response);
     }
 
     fn store_topic(&self, topic: TopicMetadata) -> Arc<CachedTopic> {
-        let mut cached = self.cached();
+        let mut cached = self.cached.lock();
         cached.generation += 1;
         let generation = cached.generation;
         let name = topic.name.clone();
@@ -252,12 +250,7 @@ impl Client {
     /// # Errors
     /// [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topics(&self, names: Option<&[TopicName]>) -> Result<Vec<TopicMetadata>> {
-        let subject = RetryContext {
-            operation: "Metadata",
-            topic: None,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new("Metadata");
         retry(&self.policy(), subject, || self.ask_metadata(names)).await
     }
 
@@ -267,12 +260,7 @@ impl Client {
     /// # Errors
     /// [`Error::UnknownTopic`]; [`Error::Kafka`]; [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
-        let subject = RetryContext {
-            operation: "Metadata",
-            topic: Some(name),
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new("Metadata").topic(name);
         let found = retry(&self.policy(), subject, || self.ask_topic(name)).await?;
         Ok(found.topic.topic_id)
     }

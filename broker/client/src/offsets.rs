@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -20,12 +20,13 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use crate::backoff::{RetryContext, WarnThrottle, worth_retrying};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::{WarnThrottle, worth_retrying};
+use crate::client::Client;
 use crate::connection::FrameFault;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::Leader;
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 
 /// The time limit of a lookup that only serves a warning.
 const WARNING_LOOKUP: Duration = Duration::from_secs(2);
@@ -336,7 +337,7 @@ impl Client {
                 let end = match &answered {
                     Ok(Ok(response)) => epoch_end(topic, *partition, response),
                     Ok(Err(error)) => Err(error.clone()),
-                    Err(_) => Err(RetryContext {
+                    Err(_) => Err(RequestContext {
                         operation: OffsetForLeaderEpochRequest::NAME,
                         ..subject(topic, *partition)
                     }
@@ -440,13 +441,10 @@ impl Client {
     }
 }
 
-fn subject(topic: &TopicName, partition: i32) -> RetryContext<'_> {
-    RetryContext {
-        operation: "ListOffsets",
-        topic: Some(topic),
-        partition: Some(partition),
-        offset: None,
-    }
+fn subject(topic: &TopicName, partition: i32) -> RequestContext<'_> {
+    RequestContext::new("ListOffsets")
+        .topic(topic)
+        .partition(partition)
 }
 
 fn epoch_end(
@@ -463,14 +461,10 @@ fn epoch_end(
         .ok_or_else(|| {
             FrameFault::Incomplete("leader epoch end offset").at(&Arc::from("the leader"))
         })?;
-    ItemStatus {
-        operation: OffsetForLeaderEpochRequest::NAME,
-        code: found.error_code,
-        topic: Some(topic),
-        partition: Some(partition),
-        message: None,
-    }
-    .check()?;
+    RequestContext::new(OffsetForLeaderEpochRequest::NAME)
+        .topic(topic)
+        .partition(partition)
+        .check(found.error_code, None)?;
     Ok(EpochEnd {
         leader_epoch: found.leader_epoch,
         end_offset: found.end_offset,
@@ -490,14 +484,10 @@ fn listed(
         .flat_map(|found| &found.partitions)
         .find(|found| found.partition_index == partition)
         .ok_or_else(|| FrameFault::Incomplete("partition offset").at(address))?;
-    ItemStatus {
-        operation: "ListOffsets",
-        code: found.error_code,
-        topic: Some(topic),
-        partition: Some(partition),
-        message: None,
-    }
-    .check()?;
+    RequestContext::new("ListOffsets")
+        .topic(topic)
+        .partition(partition)
+        .check(found.error_code, None)?;
     Ok(ListedOffset {
         offset: found.offset,
         timestamp: found.timestamp,

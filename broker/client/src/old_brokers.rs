@@ -14,10 +14,11 @@ use broker_protocol::messages::{
 };
 
 use crate::admin::{TOPIC_RESOURCE, check, only};
-use crate::backoff::{RetryContext, retry};
+use crate::backoff::retry;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// The version of `Fetch` that came with Kafka 2.0.
@@ -135,11 +136,6 @@ impl Client {
     }
 }
 
-const fn subject(operation: &'static str) -> RetryContext<'static> {
-    RetryContext {
-        operation,
-        topic: None,
-        partition: None,
-        offset: None,
-    }
+const fn subject(operation: &'static str) -> RequestContext<'static> {
+    RequestContext::new(operation)
 }

@@ -4,7 +4,9 @@
 //! later calls. Each range therefore leases a dedicated connection.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use broker_common::sync::Mutex;
 
 use crate::connection::{Connection, ConnectionSettings};
 use crate::error::Result;
@@ -43,13 +45,12 @@ struct ConnectionSlot {
 impl ConnectionSlot {
     fn healthy(&self) -> Option<Arc<Connection>> {
         let connection = self.connection.lock();
-        let connection = connection.unwrap_or_else(PoisonError::into_inner).clone();
+        let connection = connection.clone();
         connection.filter(|connection| connection.is_healthy())
     }
 
     fn keep(&self, connection: &Arc<Connection>) {
-        let kept = self.connection.lock();
-        *kept.unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(connection));
+        *self.connection.lock() = Some(Arc::clone(connection));
     }
 }
 
@@ -81,7 +82,7 @@ impl ConnectionPool {
         purpose: ConnectionPurpose,
     ) -> Result<Arc<Connection>> {
         let slot = {
-            let mut slots = self.shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut slots = self.shared.lock();
             Arc::clone(slots.entry((Arc::clone(address), purpose)).or_default())
         };
         if let Some(connection) = slot.healthy() {
@@ -103,7 +104,7 @@ impl ConnectionPool {
     /// Leases a connection for exclusive use. Return it with [`give_back`](Self::give_back).
     pub(crate) async fn lease(&self, address: &Arc<str>) -> Result<Connection> {
         let idle = {
-            let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut idle = self.idle.lock();
             let connections = idle.get_mut(address);
             connections.and_then(|connections| {
                 connections.retain(Connection::is_healthy);
@@ -121,7 +122,7 @@ impl ConnectionPool {
         if !connection.is_idle() {
             return;
         }
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         let connections = idle.entry(Arc::clone(connection.address())).or_default();
         if connections.len() < IDLE_KEPT {
             connections.push(connection);

@@ -1,10 +1,11 @@
 //! The pauses that a broker announces to a client above its quota. The broker reads nothing from the connection
 //! meanwhile, so the client's timeouts start again at the end of a pause.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -24,16 +25,12 @@ impl ThrottleState {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.last_end.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes the throttle time of a response.
     pub(crate) fn note(&self, address: &str, throttle_time_ms: i32) {
         let Ok(pause_ms @ 1..) = u64::try_from(throttle_time_ms) else {
             return;
         };
-        *self.lock() = Some(Instant::now() + Duration::from_millis(pause_ms));
+        *self.last_end.lock() = Some(Instant::now() + Duration::from_millis(pause_ms));
         if !self.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 address,
@@ -44,7 +41,7 @@ impl ThrottleState {
 
     /// Returns the end of the last pause.
     pub(crate) fn last_end(&self) -> Option<Instant> {
-        *self.lock()
+        *self.last_end.lock()
     }
 
     /// Returns the deadline of a call that began at `begun` and may take `limit`.

@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -22,13 +22,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use crate::backoff::{RetryContext, RetryDelays, WarnThrottle, worth_retrying};
+use crate::backoff::{RetryDelays, WarnThrottle, worth_retrying};
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fetch::{FetchParams, FetchedBatch, PartitionResponse, ReadPosition};
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
+use crate::request_context::RequestContext;
 
 /// Chunks (one per response) in the channel; the byte permits are the real bound.
 const CHUNKS: usize = 64;
@@ -463,13 +464,11 @@ impl RangeFetcher {
         })
     }
 
-    fn subject(&self) -> RetryContext<'_> {
-        RetryContext {
-            operation: "Fetch",
-            topic: Some(&self.place.topic),
-            partition: Some(self.place.partition),
-            offset: Some(self.place.position),
-        }
+    fn subject(&self) -> RequestContext<'_> {
+        RequestContext::new("Fetch")
+            .topic(&self.place.topic)
+            .partition(self.place.partition)
+            .offset(self.place.position)
     }
 }
 

@@ -13,10 +13,11 @@ use broker_protocol::messages::{
     DescribeClusterRequest, ElectLeadersRequest, ElectLeadersResponse, Message as _,
 };
 
-use crate::backoff::{RetryContext, retry};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::retry;
+use crate::client::Client;
 use crate::error::Result;
 use crate::metadata::metadata_request;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// Kafka's election type for any live replica.
@@ -78,12 +79,7 @@ impl Client {
     /// # Errors
     /// [`Error::Timeout`](crate::Error::Timeout) if no broker responds before the deadline.
     pub async fn replicas(&self) -> Result<Vec<Replicas>> {
-        let subject = RetryContext {
-            operation: "Metadata",
-            topic: None,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new("Metadata");
         let ask = || self.on_any(&(4..=i16::MAX), |_| metadata_request(None));
         let mut all = Vec::new();
         for topic in retry(&self.policy(), subject, ask).await?.topics {
@@ -188,13 +184,9 @@ fn checker(
 ) -> impl Fn(Option<i32>, i16, Option<&ByteString>) -> Result<()> {
     move |partition, code, message| {
         let code = if code == done.code() { 0 } else { code };
-        ItemStatus {
-            operation,
-            code,
-            topic: Some(topic),
-            partition,
-            message,
-        }
-        .check()
+        RequestContext::new(operation)
+            .topic(topic)
+            .partition(partition)
+            .check(code, message)
     }
 }

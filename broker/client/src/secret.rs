@@ -3,8 +3,8 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use broker_common::saved_text::without_bom;
 use broker_protocol::sasl::Secret;
-use broker_protocol::saved_text::without_bom;
 
 use crate::error::{Error, Result};
 

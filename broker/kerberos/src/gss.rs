@@ -30,9 +30,9 @@ struct Oid(u32, *const u8);
 #[repr(C)]
 struct OidSet(usize, *const Oid);
 #[repr(C)]
-struct Pair(*const c_char, *const c_char);
+struct KeyValue(*const c_char, *const c_char);
 #[repr(C)]
-struct Pairs(u32, *const Pair);
+struct KeyValueSet(u32, *const KeyValue);
 
 /// Declares the library's functions. Each takes the minor status first and returns the major status.
 macro_rules! functions {
@@ -57,7 +57,7 @@ functions! {
     gss_import_name(&Buffer, &Oid, &mut Handle);
     gss_display_name(Handle, &mut Buffer, Handle);
     gss_release_name(&mut Handle);
-    gss_acquire_cred_from(Handle, u32, &OidSet, c_int, Option<&Pairs>, &mut Handle, Handle, &mut u32);
+    gss_acquire_cred_from(Handle, u32, &OidSet, c_int, Option<&KeyValueSet>, &mut Handle, Handle, &mut u32);
     gss_inquire_cred(Handle, &mut Handle, &mut u32, Handle, Handle);
     gss_release_cred(&mut Handle);
     gss_init_sec_context(
@@ -146,9 +146,9 @@ impl Library {
             Some(principal) => self.name(principal, PRINCIPAL_NAME)?,
             None => Name(self, null_mut()),
         };
-        let pair = |(key, value): &(&CStr, &CStr)| Pair(key.as_ptr(), value.as_ptr());
-        let pairs: Vec<Pair> = store.iter().map(pair).collect();
-        let pairs = Pairs(u32::try_from(pairs.len()).unwrap_or(0), pairs.as_ptr());
+        let pair = |(key, value): &(&CStr, &CStr)| KeyValue(key.as_ptr(), value.as_ptr());
+        let pairs: Vec<KeyValue> = store.iter().map(pair).collect();
+        let pairs = KeyValueSet(u32::try_from(pairs.len()).unwrap_or(0), pairs.as_ptr());
         let pairs = (!store.is_empty()).then_some(&pairs);
         let kerberos = oid(KERBEROS);
         let mechanisms = OidSet(1, &raw const kerberos);

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::gss::{self, Credential};
@@ -46,7 +47,7 @@ pub struct Identity {
 /// The number of each principal's current ticket cache.
 fn caches() -> MutexGuard<'static, BTreeMap<String, u64>> {
     static CACHES: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
-    CACHES.lock().unwrap_or_else(PoisonError::into_inner)
+    CACHES.lock()
 }
 
 impl Login {

@@ -12,8 +12,9 @@
 //! may still hold, and a partition is created only when no file mentions its name.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use broker_common::sync::Mutex;
 use tracing::warn;
 
 use crate::checkpoint::{
@@ -114,13 +115,9 @@ impl Checkpoints {
         })
     }
 
-    fn tables(&self) -> MutexGuard<'_, OffsetTables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Recovery point and log start of a partition, as far as they are known.
     pub(crate) fn points(&self, id: &TopicPartition) -> (i64, Option<i64>) {
-        let tables = self.tables();
+        let tables = self.tables.lock();
         let recovery_point = tables.recovery.offsets.get(id).copied();
         let log_start = tables.log_start.offsets.get(id).copied();
         (recovery_point.unwrap_or(0), log_start)
@@ -128,7 +125,7 @@ impl Checkpoints {
 
     /// Records a partition's recovery point and log start for the next write.
     pub(crate) fn note(&self, id: &TopicPartition, recovery_point: i64, log_start: Option<i64>) {
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         tables.recovery.offsets.insert(id.clone(), recovery_point);
         match log_start {
             Some(log_start) => tables.log_start.offsets.insert(id.clone(), log_start),
@@ -138,12 +135,18 @@ impl Checkpoints {
 
     /// Returns the offset below which every batch header of a partition has its max timestamp set.
     pub(crate) fn stated_to(&self, id: &TopicPartition) -> i64 {
-        self.tables().stated.offsets.get(id).copied().unwrap_or(0)
+        self.tables
+            .lock()
+            .stated
+            .offsets
+            .get(id)
+            .copied()
+            .unwrap_or(0)
     }
 
     /// Remembers [`Self::stated_to`] for the next write.
     pub(crate) fn note_stated(&self, id: &TopicPartition, offset: i64) {
-        let offsets = &mut self.tables().stated.offsets;
+        let offsets = &mut self.tables.lock().stated.offsets;
         if offset > 0 {
             offsets.insert(id.clone(), offset);
         } else {
@@ -153,7 +156,7 @@ impl Checkpoints {
 
     /// Removes a partition from the tables. The next write updates the files.
     pub(crate) fn forget(&self, id: &TopicPartition) {
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         for which in [RECOVERY, LOG_START, CLEANED, STATED] {
             (which.of)(&mut tables).offsets.remove(id);
         }
@@ -174,7 +177,7 @@ impl Checkpoints {
     /// Returns the end of a partition's compacted range, clamped to `log_end`. The clamp remains when the log
     /// grows again.
     pub(crate) fn cleaned_to(&self, id: &TopicPartition, log_end: i64) -> i64 {
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         let Some(cleaned_to) = tables.cleaned.offsets.get_mut(id) else {
             return 0;
         };
@@ -184,7 +187,7 @@ impl Checkpoints {
 
     /// Durably records the end of a partition's compacted range.
     pub(crate) fn write_cleaned(&self, id: &TopicPartition, cleaned_to: i64) -> Result<()> {
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         tables.cleaned.offsets.insert(id.clone(), cleaned_to);
         drop(tables);
         self.write_if(CLEANED, |table| !table.is_written())
@@ -192,7 +195,7 @@ impl Checkpoints {
 
     /// Returns a lower bound on the recovery point that is on disk.
     pub(crate) fn written_recovery_point(&self, id: &TopicPartition) -> i64 {
-        let tables = self.tables();
+        let tables = self.tables.lock();
         let written = tables.recovery.written.as_ref();
         written.and_then(|w| w.get(id)).copied().unwrap_or(0)
     }
@@ -223,8 +226,8 @@ impl Checkpoints {
         which: CheckpointKind,
         is_due: impl FnOnce(&OffsetTable) -> bool,
     ) -> Result<()> {
-        let mut reserve = self.writing();
-        let mut tables = self.tables();
+        let mut reserve = self.writing.lock();
+        let mut tables = self.tables.lock();
         let table = (which.of)(&mut tables);
         if !is_due(table) {
             return Ok(());
@@ -236,12 +239,8 @@ impl Checkpoints {
         let path = self.dir.join(which.file);
         let write = || checkpoint::write_offsets(&*self.disk, &path, &offsets);
         self.with_reserve(&mut reserve, write, is_full)?;
-        (which.of)(&mut self.tables()).written = Some(offsets);
+        (which.of)(&mut self.tables.lock()).written = Some(offsets);
         Ok(())
-    }
-
-    fn writing(&self) -> MutexGuard<'_, Reserve> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes a small file for the caller. If the disk is full, retries using the space reserved for
@@ -254,7 +253,7 @@ impl Checkpoints {
         write: impl Fn() -> Result<(), E>,
         is_full: impl FnOnce(&E) -> bool,
     ) -> Result<(), E> {
-        self.with_reserve(&mut self.writing(), write, is_full)
+        self.with_reserve(&mut self.writing.lock(), write, is_full)
     }
 
     fn with_reserve<E>(
@@ -269,7 +268,7 @@ impl Checkpoints {
         }
         // Per partition: one checkpoint line, plus an allowance for the broker's own writes to the reserve.
         let line = |id: &TopicPartition| id.topic.as_str().len() as u64 + 32 + 512;
-        let bytes = self.tables().recovery.offsets.keys().map(line).sum();
+        let bytes = self.tables.lock().recovery.offsets.keys().map(line).sum();
         reserve.fill(&*self.disk, bytes);
         written
     }

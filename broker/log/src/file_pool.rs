@@ -8,7 +8,9 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use broker_common::sync::Mutex;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{Error, Result};
@@ -54,7 +56,7 @@ impl FilePool {
     }
 
     fn get(&self, id: u64) -> Option<Arc<dyn DiskFile>> {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         open.tick += 1;
         let tick = open.tick;
         open.files.get_mut(&id).map(|(file, used)| {
@@ -66,7 +68,7 @@ impl FilePool {
     fn put(&self, id: u64, file: &Arc<dyn DiskFile>) {
         // Closed after the lock is released: closing may block.
         let mut evicted = Vec::new();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if open.files.len() >= self.max_open {
             let mut ticks: Vec<u64> = open.files.values().map(|(_, used)| *used).collect();
             let quantile = ticks.len() / 16;
@@ -82,22 +84,13 @@ impl FilePool {
     }
 
     fn remove(&self, id: u64) {
-        let removed = self
-            .open
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .files
-            .remove(&id);
+        let removed = self.open.lock().files.remove(&id);
         drop(removed);
     }
 
     #[cfg(test)]
     pub(crate) fn open_files(&self) -> usize {
-        self.open
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .files
-            .len()
+        self.open.lock().files.len()
     }
 }
 

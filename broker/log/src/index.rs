@@ -14,7 +14,9 @@
 use std::io::IoSlice;
 #[cfg(test)]
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use broker_common::sync::Mutex;
 
 use crate::disk::{DiskFile, read_exact_at, write_all_vectored};
 use crate::error::{Error, Result};
@@ -169,15 +171,9 @@ impl<E: IndexEntry> Index<E> {
         self.file.path()
     }
 
-    fn published(&self) -> MutexGuard<'_, VisibleEntries<E>> {
-        self.published
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Publishes all entries in the file.
     fn publish(&self, in_file: u64, last: Option<E>) {
-        *self.published() = VisibleEntries {
+        *self.published.lock() = VisibleEntries {
             in_file,
             waiting: Vec::new(),
             last,
@@ -185,12 +181,12 @@ impl<E: IndexEntry> Index<E> {
     }
 
     pub(crate) fn last(&self) -> Option<E> {
-        self.published().last
+        self.published.lock().last
     }
 
     /// Number of entries.
     pub(crate) fn len(&self) -> u64 {
-        let published = self.published();
+        let published = self.published.lock();
         published.in_file + published.waiting.len() as u64
     }
 
@@ -291,7 +287,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Adds pending entries. Returns true if it is time to write them.
     fn push(&self, entries: &[E]) -> bool {
-        let mut published = self.published();
+        let mut published = self.published.lock();
         let before = published.waiting.len() / WORTH_A_WRITE;
         for entry in entries {
             let follows = published.last.is_none_or(|last| entry.follows(last));
@@ -305,8 +301,8 @@ impl<E: IndexEntry> Index<E> {
 
     /// Writes the pending entries. After an error they stay pending.
     pub(crate) fn write_waiting(&self) -> Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let published = self.published().clone();
+        let _writing = self.writing.lock();
+        let published = self.published.lock().clone();
         if published.waiting.is_empty() {
             return Ok(());
         }
@@ -325,7 +321,7 @@ impl<E: IndexEntry> Index<E> {
             write_all_vectored(&*file, &mut [IoSlice::new(&bytes)], position)
                 .map_err(|source| self.io("append to", source))
         });
-        let mut now = self.published();
+        let mut now = self.published.lock();
         if written.is_ok() {
             now.in_file += published.waiting.len() as u64;
             let done = published.waiting.len().min(now.waiting.len());
@@ -338,7 +334,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Keeps the leading entries for which `keep` holds; none after an error, which costs speed.
     pub(crate) fn truncate_while(&self, keep: impl Fn(E) -> bool) -> Result<()> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let cut = self.cut_while(keep);
         if cut.is_err() {
             self.publish(0, None);
@@ -347,7 +343,7 @@ impl<E: IndexEntry> Index<E> {
     }
 
     fn cut_while(&self, keep: impl Fn(E) -> bool) -> Result<()> {
-        let mut published = self.published();
+        let mut published = self.published.lock();
         let kept = published.waiting.partition_point(|entry| keep(*entry));
         if let Some(last) = kept.checked_sub(1) {
             published.waiting.truncate(kept);
@@ -373,7 +369,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Returns the last of the leading entries that satisfy `holds`.
     pub(crate) fn last_where(&self, holds: impl Fn(E) -> bool) -> Result<Option<E>> {
-        let published = self.published();
+        let published = self.published.lock();
         if let Some(last) = published.last.filter(|last| holds(*last)) {
             return Ok(Some(last));
         }
@@ -391,7 +387,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Returns the entry at a zero-based index, counting both written and pending entries.
     pub(crate) fn get(&self, at: u64) -> Result<Option<E>> {
-        let published = self.published();
+        let published = self.published.lock();
         if let Some(waits) = at.checked_sub(published.in_file) {
             let at = usize::try_from(waits).unwrap_or(usize::MAX);
             return Ok(published.waiting.get(at).copied());
@@ -402,7 +398,7 @@ impl<E: IndexEntry> Index<E> {
 
     /// Counts the leading entries that satisfy `holds`.
     pub(crate) fn count_where(&self, holds: impl Fn(E) -> bool) -> Result<u64> {
-        let published = self.published();
+        let published = self.published.lock();
         let waiting = published.waiting.partition_point(|entry| holds(*entry));
         let in_file = published.in_file;
         drop(published);

@@ -17,10 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
+use broker_common::sync::Mutex;
 use broker_protocol::TopicId;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -150,12 +151,6 @@ impl LogDir {
         free.map_err(|source| Error::io("get the free space of", &self.path, source))
     }
 
-    fn partitions(&self) -> std::sync::MutexGuard<'_, BTreeMap<TopicPartition, bool>> {
-        self.partitions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn partition_dir(&self, id: &TopicPartition) -> PathBuf {
         self.path.join(id.directory_name())
     }
@@ -280,7 +275,7 @@ impl LogDir {
                     );
                 }
             })?;
-        self.partitions().insert(id, true);
+        self.partitions.lock().insert(id, true);
         Ok(log)
     }
 
@@ -350,7 +345,7 @@ impl LogDir {
                 continue;
             }
             self.checkpoints.forget(id);
-            self.partitions().remove(id);
+            self.partitions.lock().remove(id);
             doomed.push(aside);
         }
         if doomed.is_empty() {
@@ -392,7 +387,8 @@ impl LogDir {
     }
 
     fn close_all(&self, logs: Vec<PartitionLog>, broker_epoch: i64) -> Result<()> {
-        let mut missing: BTreeSet<TopicPartition> = self.partitions().keys().cloned().collect();
+        let mut missing: BTreeSet<TopicPartition> =
+            self.partitions.lock().keys().cloned().collect();
         let mut first_error = None;
         for mut log in logs {
             match log.close() {
@@ -429,7 +425,10 @@ impl Opened {
             dir.open_partition(id, dir.config.log.clone(), clean)
         });
         for (id, result) in ids.iter().zip(results) {
-            self.dir.partitions().insert(id.clone(), result.is_ok());
+            self.dir
+                .partitions
+                .lock()
+                .insert(id.clone(), result.is_ok());
             match result {
                 Ok(opened) => self.partitions.push(opened),
                 Err(error) => self.failed.push((id.clone(), error)),
@@ -456,13 +455,13 @@ fn in_parallel<T: Send>(
                     let at = next.fetch_add(1, Ordering::Relaxed);
                     let Some(id) = ids.get(at) else { break };
                     let result = work(id);
-                    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut results = results.lock();
                     results.push((at, result));
                 }
             });
         }
     });
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut results = std::mem::take(&mut *results.lock());
     results.sort_unstable_by_key(|(at, _)| *at);
     results.into_iter().map(|(_, result)| result).collect()
 }

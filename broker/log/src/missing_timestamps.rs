@@ -8,8 +8,8 @@
 //! batch, and a checkpoint carries the start of that range over restarts: a log without such batches is surveyed once.
 
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use broker_common::sync::Mutex;
 use broker_protocol::record::{BatchHeader, RecordBatch, TimestampType};
 
 use crate::disk::{DiskFile, read_exact_at};
@@ -40,13 +40,9 @@ impl UncheckedOffsets {
         Self(Mutex::new(offsets))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Range<i64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a batch, before readers can see it.
     pub(crate) fn add(&self, header: &BatchHeader) {
-        let mut offsets = self.lock();
+        let mut offsets = self.0.lock();
         if offsets.is_empty() || header.base_offset < offsets.start {
             offsets.start = header.base_offset;
         }
@@ -54,16 +50,16 @@ impl UncheckedOffsets {
     }
 
     pub(crate) fn clear_below(&self, offset: i64) {
-        let mut offsets = self.lock();
+        let mut offsets = self.0.lock();
         offsets.start = offsets.start.max(offset);
     }
 
     pub(crate) fn first(&self) -> Option<i64> {
-        self.lock().clone().next()
+        self.0.lock().clone().next()
     }
 
     pub(crate) fn touches(&self, segment: &Segment) -> bool {
-        let Range { start, end } = self.lock().clone();
+        let Range { start, end } = self.0.lock().clone();
         start.max(segment.base_offset()) < end.min(segment.state().end_offset)
     }
 }

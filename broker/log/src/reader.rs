@@ -6,9 +6,10 @@
 //! high watermark may be overwritten.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
+use broker_common::sync::RwLock;
 use broker_protocol::record::{RecordBatch, Records};
 use bytes::Bytes;
 use tracing::debug;
@@ -227,14 +228,11 @@ impl SharedLog {
     }
 
     pub(crate) fn view(&self) -> LogView {
-        self.view
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.view.read().clone()
     }
 
     pub(crate) fn publish(&self, change: impl FnOnce(&mut LogView)) {
-        change(&mut self.view.write().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.view.write());
     }
 
     pub(crate) fn out_of_range(&self, offset: i64, start: i64, end: i64) -> Error {
@@ -271,11 +269,7 @@ impl PartitionReader {
     /// Returns a consistent snapshot of the offsets.
     #[must_use]
     pub fn offsets(&self) -> Offsets {
-        let view = self
-            .shared
-            .view
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let view = self.shared.view.read();
         Offsets {
             log_start: view.log_start,
             last_stable: view.last_stable,

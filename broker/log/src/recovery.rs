@@ -35,6 +35,7 @@ mod load;
 mod report;
 mod transactions;
 
+use broker_common::sync::RwLock;
 use damage::TailState;
 pub(crate) use headers::walk_headers;
 use load::{FoundSegment, SegmentLoader, TrustedPrefix};
@@ -42,8 +43,8 @@ pub use report::{Cut, RecoveryReport};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, RwLock};
 use std::thread;
 
 use tracing::warn;

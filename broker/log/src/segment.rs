@@ -4,9 +4,10 @@
 //! read past the size published in their view.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use broker_common::sync::Mutex;
 use broker_protocol::record::BatchHeader;
 use tracing::warn;
 
@@ -247,11 +248,11 @@ impl Segment {
     }
 
     pub(crate) fn state(&self) -> SegmentState {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.state.lock()
     }
 
     pub(crate) fn set_state(&self, state: SegmentState) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.state.lock() = state;
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
@@ -536,7 +537,7 @@ impl Segment {
 
     /// The survey of at least the first `size` bytes.
     pub(crate) fn survey(&self, size: u64, max_decompressed: usize) -> Result<SegmentTimestamps> {
-        let mut survey = self.survey.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut survey = self.survey.lock();
         survey.extend(self, size, max_decompressed)?;
         Ok(survey.clone())
     }
@@ -634,7 +635,7 @@ impl Segment {
         file.truncate(size)
             .map_err(|source| self.io("truncate", source))?;
         file.sync().map_err(|source| self.io("sync", source))?;
-        *self.survey.lock().unwrap_or_else(PoisonError::into_inner) = SegmentTimestamps::default();
+        *self.survey.lock() = SegmentTimestamps::default();
         self.truncate_indexes(size, end_offset);
         self.truncate_aborted(end_offset)?;
         let from = match self.time_index.last() {

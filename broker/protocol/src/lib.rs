@@ -20,11 +20,7 @@
 //! - [`partitioning`]: the Java client's choice of a partition for a key.
 //! - [`topic_settings`]: names of settings that only logferry has.
 //! - [`copies`]: the terms that a mirror and its target share.
-//! - [`causes`]: an error and its causes on one line.
-//! - [`quantity`]: parsing of durations and sizes in configuration.
-//! - [`saved_text`]: byte-order marks and PEM normalisation.
 
-pub mod causes;
 pub mod copies;
 pub mod error_code;
 pub mod frame;
@@ -32,16 +28,15 @@ pub mod ids;
 pub mod messages;
 pub mod partitioning;
 pub mod primitives;
-pub mod quantity;
 pub mod record;
 pub mod sasl;
-pub mod saved_text;
 #[doc(hidden)]
 pub mod successor;
 #[cfg(test)]
 mod testing;
 pub mod topic_settings;
 
+pub use broker_common::{causes, quantity, saved_text};
 pub use error_code::ErrorCode;
 pub use ids::{InvalidTopicId, InvalidTopicName, TopicId, TopicName};
 pub use partitioning::{murmur2, partition_for_key};

@@ -1,10 +1,11 @@
 //! The broker's life cycle: open the data directory, serve, shut down.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use broker_common::sync::Mutex;
 use broker_log::{
     LogDir, LogDirConfig, Opened, RecoveryReport,
     disk::{Disk, RealDisk},
@@ -65,7 +66,7 @@ fn open_topics(
     clock: &dyn Clock,
     metrics: &Metrics,
 ) -> Result<Topics, Error> {
-    let (config, flush_seconds) = (Arc::clone(config), metrics.flush_seconds.clone());
+    let (config, flush_seconds) = (Arc::clone(config), metrics.events.flush_seconds.clone());
     if config.cluster.is_some() {
         return Topics::open_in_cluster(config, opened, flush_seconds);
     }

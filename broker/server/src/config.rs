@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use broker_common::quantity::{exact_size, text_duration};
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
@@ -10,10 +11,7 @@ use self::{
     cluster::ClusterConfig,
     security::{ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig},
 };
-use crate::{
-    error::Problem,
-    quantity::{exact_size, text_duration},
-};
+use crate::error::Problem;
 
 pub(crate) mod acls;
 pub(crate) mod cluster;
@@ -163,9 +161,9 @@ pub struct BrokerConfig {
     #[serde(with = "text_duration")]
     pub drain_timeout: Duration,
     /// Consumer groups.
-    pub groups: groups::Config,
+    pub groups: groups::GroupConfig,
     /// Transactions.
-    pub transactions: transactions::Config,
+    pub transactions: transactions::TransactionConfig,
     /// Access control lists.
     pub acls: AclConfig,
     /// The cluster that this broker belongs to. Default: none, which makes it a single broker.
@@ -216,8 +214,8 @@ impl Default for BrokerConfig {
             min_free_bytes: ByteSize::mib(64),
             flush_on_shutdown: true,
             drain_timeout: Duration::from_secs(10),
-            groups: groups::Config::default(),
-            transactions: transactions::Config::default(),
+            groups: groups::GroupConfig::default(),
+            transactions: transactions::TransactionConfig::default(),
             acls: AclConfig::default(),
             cluster: None,
         }

@@ -1,11 +1,13 @@
 //! Atomic replacement of a small file: a crash leaves either the old or the new content.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Write},
     os::unix::fs::OpenOptionsExt as _,
     path::Path,
 };
+
+use broker_common::atomic_file;
 
 /// A failure to replace a file durably.
 #[derive(Debug)]
@@ -46,24 +48,19 @@ fn replace(
     mode: u32,
     sync_folder: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<(), NotReplaced> {
-    let aside = path.with_extension("new");
-    let created = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(&aside);
-    let written = created.and_then(|mut file| {
+    let write = |temp: &Path| {
+        let mut options = File::options();
+        options.write(true).create(true).truncate(true).mode(mode);
+        let mut file = options.open(temp)?;
         file.write_all(content)?;
         file.sync_all()
-    });
-    if let Err(source) = written.and_then(|()| fs::rename(&aside, path)) {
-        drop(fs::remove_file(&aside));
-        return Err(NotReplaced {
+    };
+    atomic_file::replace(path, &path.with_extension("new"), write).map_err(|source| {
+        NotReplaced {
             source,
             new_content: false,
-        });
-    }
+        }
+    })?;
     let folder = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
@@ -79,6 +76,8 @@ pub(crate) fn sync_folder(folder: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]

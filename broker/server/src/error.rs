@@ -143,6 +143,14 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn file(operation: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::File {
+            operation,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
     pub(crate) fn logs(path: &Path, source: broker_log::Error) -> Self {
         Self::Logs {
             path: path.to_owned(),

@@ -19,10 +19,11 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
     time::{Duration, Instant},
 };
 
+use broker_common::sync::Mutex;
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
     messages::{
@@ -303,7 +304,7 @@ impl FetchSessions {
 
     fn lock(&self) -> MutexGuard<'_, SessionCache> {
         // Nothing panics half-way through a change.
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Takes the topics out of a request and returns the partitions to read, in serving order.
@@ -340,7 +341,7 @@ impl FetchSessions {
             entry.used = now;
             (Arc::clone(&entry.session), room)
         };
-        let mut session = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut session = shared.lock();
         if session.owner != request.replica_state {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -414,7 +415,7 @@ impl FetchSessions {
                 return whole(id, answered);
             }
         };
-        let mut session = session.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut session = session.lock();
         if session.epoch != next_epoch {
             // A later request of the session overtook this one.
             return SessionResponse {

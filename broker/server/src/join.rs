@@ -231,11 +231,7 @@ fn become_member(broker: &Broker, content: &DirectoryContent) -> Result<(), Erro
     // Without its topics, an older build refuses the directory instead of serving it alone.
     let topics_file = path.join(FILE_NAME);
     let renamed = fs::rename(&topics_file, topics_file.with_extension("json.joined"));
-    renamed.map_err(|source| Error::File {
-        operation: "write",
-        path: topics_file,
-        source,
-    })
+    renamed.map_err(|source| Error::file("write", &topics_file, source))
 }
 
 async fn enter(

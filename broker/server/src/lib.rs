@@ -53,7 +53,6 @@ mod metrics;
 mod mirrored;
 mod pattern;
 mod pool;
-mod quantity;
 mod rate_limited;
 mod released;
 mod replica;
@@ -73,7 +72,7 @@ pub use clock::{Clock, SystemClock};
 pub use config::BrokerConfig;
 pub use config::acls::AclConfig;
 pub use config::host_and_port;
-pub use config::{groups::Config as GroupConfig, transactions::Config as TransactionConfig};
+pub use config::{groups::GroupConfig, transactions::TransactionConfig};
 pub use error::Problem;
 pub use error::{Error, FileFault, Kind as ErrorKind};
 pub use mirrored::{

@@ -405,7 +405,7 @@ fn append(
         .partition
         .append_replicated(batches, to.right, expected_end, now);
     let log_end = appended.map_err(|error| failed(&to.partition, &error))?;
-    mirrors.metrics.mirror_bytes.inc_by(bytes as u64);
+    mirrors.metrics.mirrors.copied_bytes.inc_by(bytes as u64);
     Ok(log_end)
 }
 

@@ -4,10 +4,11 @@
 use std::{
     collections::HashMap,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     thread,
 };
 
+use broker_common::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 
@@ -95,7 +96,7 @@ impl FairPool {
     }
 
     fn share_of(&self, client: ClientKey) -> Arc<Semaphore> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         if let Some(share) = shares.get(&client).and_then(Weak::upgrade) {
             return share;
         }
@@ -127,11 +128,11 @@ mod tests {
         let jobs = "aaaab".chars().map(|user| {
             let order = Arc::clone(&order);
             pool.run((user.to_string(), [127, 0, 0, 1].into()), move || {
-                order.lock().unwrap().push(user);
+                order.lock().push(user);
             })
         });
         tokio::join!(biased; futures::future::join_all(jobs), async { drop(held) });
-        assert_eq!(*order.lock().unwrap(), "abaaa");
+        assert_eq!(*order.lock(), "abaaa");
     }
 
     #[tokio::test]

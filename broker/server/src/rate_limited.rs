@@ -1,10 +1,9 @@
 //! Rate limiting for log lines that clients can trigger. Each call site logs once per ten seconds, with the
 //! number of suppressed lines.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use broker_common::sync::Mutex;
 
 /// Minimum interval between lines from one call site.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
@@ -20,7 +19,7 @@ impl RateLimiter {
 
     /// Returns the suppressed count if a line is due; otherwise increments it.
     pub(crate) fn due(&self, now: Instant, interval: Duration) -> Option<u64> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let (last, others) = &mut *state;
         if last.is_some_and(|last| now.duration_since(last) < interval) {
             *others += 1;

@@ -16,11 +16,12 @@
 //! last write, and the gap is also accepted a day later. Consumers that were down as well get that day to
 //! catch up.
 
-use std::{sync::Mutex, sync::PoisonError, time::Duration};
+use std::time::Duration;
 
+use broker_common::{quantity::millis, sync::Mutex};
 use tracing::{info, warn};
 
-use crate::{clock::Clock, quantity::millis};
+use crate::clock::Clock;
 
 /// The time for which the wall clock must run steadily after a jump before it is trusted.
 const DOUBT: Duration = Duration::from_secs(24 * 3600);
@@ -70,7 +71,7 @@ impl SteadyClock {
 
     /// Milliseconds since the epoch.
     pub(crate) fn now_ms(&self, clock: &dyn Clock) -> i64 {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         state.look(clock.now_ms(), clock.monotonic())
     }
 }

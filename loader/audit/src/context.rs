@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
+use broker_common::causes::in_full;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::PublishedFile;

@@ -5,10 +5,10 @@ mod parse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordFingerprint, TimestampType};
 use broker_client::{BatchKind, FetchedBatch};
+use broker_common::causes::in_full;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use broker_client::audit::{MAX_SERVER_BYTES, SEQUENCE_HEADER, SERVER_HEADER};
-use broker_client::protocol::saved_text::bytes_without_bom;
+use broker_common::saved_text::bytes_without_bom;
 use jiff::tz::TimeZone;
 use loader_pipeline::job::{AuditConfig, JobConfig};
 use loader_pipeline::partitioner::EventTimeSource;

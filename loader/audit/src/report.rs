@@ -1,6 +1,6 @@
 //! The result of an audit, as `logferry audit --json` prints it. Times are milliseconds since the epoch.
 
-use broker_client::protocol::causes::in_full;
+use broker_common::causes::in_full;
 use serde::Serialize;
 
 use crate::error::Error;

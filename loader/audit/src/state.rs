@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
+use broker_common::atomic_file;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -116,7 +117,7 @@ impl StateDirectory {
 
     /// Replaces a file atomically.
     pub(crate) fn write(&self, name: StateFile<'_>, value: &impl Serialize) -> Result<(), Error> {
-        self.prepare(name, value)?.write()
+        self.replacement(name, value)?()
     }
 
     /// Like [`Self::write`], but frees the thread for other topics: the rename waits for the disk.
@@ -125,10 +126,10 @@ impl StateDirectory {
         name: StateFile<'_>,
         value: &(impl Serialize + Sync),
     ) -> Result<(), Error> {
-        let (replacement, locked) = (self.prepare(name, value)?, Arc::clone(self));
+        let (replacement, locked) = (self.replacement(name, value)?, Arc::clone(self));
         let write = move || {
             let _until_written = locked;
-            replacement.write()
+            replacement()
         };
         let written = tokio::task::spawn_blocking(write).await;
         written
@@ -136,20 +137,21 @@ impl StateDirectory {
             .map_err(at(&self.directory))?
     }
 
-    fn prepare(
+    /// Encodes a value, and returns the function that writes it.
+    fn replacement(
         &self,
         name: StateFile<'_>,
         value: &impl Serialize,
-    ) -> Result<FileReplacement, Error> {
+    ) -> Result<Box<dyn FnOnce() -> Result<(), Error> + Send>, Error> {
         let path = name.below(&self.directory);
         let body =
             postcard::serialize_with_flavor(value, EncodeBuffer(Vec::with_capacity(USUAL_BYTES)));
         let body = body.map_err(io::Error::other).map_err(at(&path))?;
-        Ok(FileReplacement {
-            bytes: [MAGIC, &[VERSION], &crc(&body), &body].concat(),
-            new: name.below(&self.directory.join("new")),
-            path,
-        })
+        let bytes = [MAGIC, &[VERSION], &crc(&body), &body].concat();
+        let temp = name.below(&self.directory.join("new"));
+        Ok(Box::new(move || {
+            atomic_file::replace(&path, &temp, |temp| fs::write(temp, bytes)).map_err(at(&path))
+        }))
     }
 
     pub(crate) fn remove(&self, name: StateFile<'_>) -> Result<(), Error> {
@@ -158,20 +160,6 @@ impl StateDirectory {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(at(&path)),
         }
-    }
-}
-
-/// The next content of a file.
-struct FileReplacement {
-    bytes: Vec<u8>,
-    new: PathBuf,
-    path: PathBuf,
-}
-
-impl FileReplacement {
-    fn write(self) -> Result<(), Error> {
-        fs::write(&self.new, self.bytes).map_err(at(&self.new))?;
-        fs::rename(&self.new, &self.path).map_err(at(&self.path))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Audits one topic: brings its ledger up to date, stores it, and reconciles it.
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::TopicName;
+use broker_common::causes::in_full;
 
 use crate::clusters::Cluster;
 use crate::context::AuditContext;

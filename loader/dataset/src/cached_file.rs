@@ -2,8 +2,9 @@
 
 use std::io::{self, Read};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use broker_common::sync::Mutex;
 use bytes::{Buf as _, Bytes};
 use loader_store::{Store, StorePath};
 use parquet::errors::ParquetError;
@@ -58,11 +59,7 @@ impl CachedFile {
 
     /// Takes the store error that ended the read, if any.
     pub fn failure(&self) -> Option<loader_store::Error> {
-        let mut failure = self
-            .file
-            .failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.file.failure.lock();
         failure.take()
     }
 
@@ -79,7 +76,7 @@ impl CachedFile {
 
     fn block(&self, number: u64) -> io::Result<Bytes> {
         let file = &self.file;
-        let mut held = file.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = file.held.lock();
         let found = held.iter().position(|(known, _)| *known == number);
         let entry = match found {
             Some(at) => held.remove(at),
@@ -104,11 +101,7 @@ impl CachedFile {
 
     fn note(&self, error: loader_store::Error) -> io::Error {
         let said = io::Error::other(error.to_string());
-        let mut failure = self
-            .file
-            .failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.file.failure.lock();
         *failure = Some(error);
         said
     }
@@ -222,7 +215,7 @@ mod tests {
             let mut read = blocks.get_read(1_234).unwrap();
             read.read_to_end(&mut rest).unwrap();
             assert_eq!(rest, expected[1_234..]);
-            assert_eq!(blocks.file.held.lock().unwrap().len(), HELD);
+            assert_eq!(blocks.file.held.lock().len(), HELD);
         };
         tokio::task::spawn_blocking(check).await.unwrap();
     }

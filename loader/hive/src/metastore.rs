@@ -1,6 +1,8 @@
 //! The calls to a Metastore, on a pool of connections.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use broker_common::sync::Mutex;
 
 use crate::connection::{Connection, Settings};
 use crate::error::Error;
@@ -32,7 +34,7 @@ struct ConnectionPool {
 
 impl ConnectionPool {
     fn call(&self, method: &'static str, request: &[u8]) -> Result<Reply, Error> {
-        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = || self.idle.lock();
         let give_up = |error: Error| self.given_up.get_or_init(|| error).clone();
         loop {
             if let Some(error) = self.given_up.get() {

@@ -20,11 +20,12 @@ pub mod decode;
 pub mod encode;
 mod headers;
 pub mod partitioner;
-pub mod quantity;
 pub mod rejected;
 mod released;
 pub mod transform;
 pub mod untaken;
+
+pub use broker_common::quantity;
 
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use released::schema;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-pub use broker_protocol::causes::in_full as chain;
+pub use broker_common::causes::in_full as chain;
 
 use crate::StorePath;
 

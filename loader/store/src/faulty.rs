@@ -13,9 +13,10 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use broker_common::sync::Mutex;
 use bytes::Bytes;
 use tokio::sync::watch;
 
@@ -257,22 +258,18 @@ impl FaultyStore {
 
     /// Appends a rule. The first rule that fires decides a call, but all matching rules count it.
     pub fn add(&self, rule: Rule) {
-        self.lock().rules.push(rule);
+        self.state.lock().rules.push(rule);
     }
 
     /// Removes all rules. Gates stay as they are.
     pub fn clear(&self) {
-        self.lock().rules.clear();
+        self.state.lock().rules.clear();
     }
 
     /// Every call so far, in the order in which they were begun.
     #[must_use]
     pub fn calls(&self) -> Vec<Call> {
-        self.lock().calls.clone()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, FaultState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().calls.clone()
     }
 
     async fn call<T>(
@@ -291,7 +288,7 @@ impl FaultyStore {
 }
 
 fn strike(state: &FaultInjector, call: &Call) -> Option<Fault> {
-    let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut state = state.lock();
     state.calls.push(call.clone());
     let mut fault = None;
     for rule in &mut state.rules {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_client::TopicMetadata;
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_common::causes::in_full;
 use tracing::{info, warn};
 
 use super::{ControlLoop, Event, not_copied};

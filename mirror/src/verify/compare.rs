@@ -12,8 +12,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use broker_client::RangeFetch;
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::record::{self, Record, RecordBatch};
+use broker_common::causes::in_full;
 
 use super::report::{Compared, Side, What};
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, CommittedOffset, IsolationLevel};
+use broker_common::causes::in_full;
 use mirror::{GroupOffsets, TargetError};
 
 /// Advances a group to these offsets, never backwards and never outside the copy. Returns false, and changes

@@ -15,13 +15,14 @@ mod offset_map;
 mod partition;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::{Client, CommittedOffset, TopicMetadata, TopicSetting};
+use broker_common::sync::Mutex;
 use mirror::{
     Followed, GroupOffsets, LARGEST_BATCH, SourceTopic, Standing, Target, TargetError,
     is_clusters_own, refuse_circles,
@@ -110,8 +111,7 @@ impl Kafka {
     }
 
     fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicName, FollowedTopic>> {
-        let topics = self.inner.topics.lock();
-        topics.unwrap_or_else(PoisonError::into_inner)
+        self.inner.topics.lock()
     }
 
     /// Describes how a topic would be copied, without changing anything.

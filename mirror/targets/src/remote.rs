@@ -19,11 +19,10 @@
 mod appends;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
@@ -31,6 +30,8 @@ use broker_client::protocol::topic_settings::MIRROR_ACCEPT_GAPS;
 use broker_client::{
     Client, MirrorAppend, MirrorBegun, MirrorMove, MirrorRefusal, MirrorRefusalKind, MirrorTopic,
 };
+use broker_common::causes::in_full;
+use broker_common::sync::Mutex;
 use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
 
 use tracing::{info, warn};
@@ -352,7 +353,7 @@ impl RemotePartition {
 
 impl Remote {
     fn known(&self, topic: &SourceTopic) -> Option<BegunTopic> {
-        let topics = lock(&self.inner.topics);
+        let topics = self.inner.topics.lock();
         let known = topics.get(&topic.name).cloned();
         known.filter(|known| known.right.topic_id == topic.topic_id)
     }
@@ -385,7 +386,7 @@ impl Remote {
                 _ => false,
             };
             if must_begin_again && wanted.mirror_epoch.take().is_some() {
-                lock(&self.inner.topics).remove(&wanted.name);
+                self.inner.topics.lock().remove(&wanted.name);
             } else {
                 self.note_refused(&wanted.name, &refusal);
                 return Err(refused(refusal));
@@ -395,7 +396,7 @@ impl Remote {
 
     /// Updates this mirror's right to write after a refusal.
     fn note_refused(&self, topic: &TopicName, refusal: &MirrorRefusal) {
-        let mut topics = lock(&self.inner.topics);
+        let mut topics = self.inner.topics.lock();
         if refusal.kind == MirrorRefusalKind::Promoted {
             // If the topic becomes a copy again, it is a different one.
             topics.remove(topic);
@@ -408,7 +409,7 @@ impl Remote {
 
     /// Returns the right to write a begun topic, and reuses the previous one if it is unchanged.
     fn right(&self, name: TopicName, topic_id: TopicId, begun: &MirrorBegun) -> Arc<WriteGrant> {
-        let mut topics = lock(&self.inner.topics);
+        let mut topics = self.inner.topics.lock();
         let known = topics.get(&name).map(|known| &known.right);
         let is_same = |right: &&Arc<WriteGrant>| {
             let is_this = (right.topic_id, right.mirror_epoch) == (topic_id, begun.mirror_epoch);
@@ -447,10 +448,6 @@ impl Remote {
         let (moved, _) = moved.ok_or(AppendError::Stopping)?;
         moved.map_err(write_error)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl From<AppendError> for TargetError {

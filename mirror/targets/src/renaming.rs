@@ -1,14 +1,15 @@
 //! Gives copies other names than their sources have.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use broker_client::protocol::ErrorCode;
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::ids::{InvalidTopicName, TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_ORIGIN;
 use broker_client::{Client, TopicOrigin};
+use broker_common::causes::in_full;
+use broker_common::sync::Mutex;
 use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
 
 /// The rule that names a mirror's copies.
@@ -58,7 +59,7 @@ impl<T: Target> Renaming<T> {
     }
 
     async fn origin(&self, topic: &SourceTopic) -> Result<TopicOrigin, TargetError> {
-        let origins = || self.origins.lock().unwrap_or_else(PoisonError::into_inner);
+        let origins = || self.origins.lock();
         if let Some((_, known)) = origins()
             .get(&topic.name)
             .filter(|(id, _)| *id == topic.topic_id)

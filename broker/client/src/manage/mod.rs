@@ -22,22 +22,16 @@ pub use self::quotas::{Quota, QuotaEntity};
 pub use self::transactions::{ListedTransaction, OpenTransaction, TransactionDescription};
 pub use self::users::ScramCredential;
 pub use self::visibility::{Listing, MissingRight};
-use crate::backoff::{RetryContext, retry};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::retry;
+use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// Converts an error code that concerns no topic to a result.
 fn check<R: Request>(code: i16, message: Option<&ByteString>) -> Result<()> {
-    ItemStatus {
-        operation: R::NAME,
-        code,
-        topic: None,
-        partition: None,
-        message,
-    }
-    .check()
+    RequestContext::new(R::NAME).check(code, message)
 }
 
 impl Client {
@@ -46,12 +40,7 @@ impl Client {
         &self,
         request: impl Fn(i16) -> R + Send + Sync,
     ) -> Result<R::Response> {
-        let subject = RetryContext {
-            operation: R::NAME,
-            topic: None,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(R::NAME);
         Box::pin(retry(&self.policy(), subject, || {
             self.on_any(&ANY, &request)
         }))

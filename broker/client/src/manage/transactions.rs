@@ -15,10 +15,11 @@ use serde::Serialize;
 
 use super::check;
 use crate::admin::only;
-use crate::client::{Client, ItemStatus};
+use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::group::CoordinatorKey;
 use crate::metadata::Leader;
+use crate::request_context::RequestContext;
 use crate::versions::ANY;
 
 /// A transactional id as its coordinator lists it.
@@ -152,14 +153,10 @@ impl Client {
                 .first()
                 .and_then(|topic| topic.partitions.first());
             let found = only(found, "partition's producers")?;
-            ItemStatus {
-                operation: DescribeProducersRequest::NAME,
-                code: found.error_code,
-                topic: Some(topic),
-                partition: Some(partition),
-                message: found.error_message.as_ref(),
-            }
-            .check()?;
+            RequestContext::new(DescribeProducersRequest::NAME)
+                .topic(topic)
+                .partition(partition)
+                .check(found.error_code, found.error_message.as_ref())?;
             let open = found
                 .active_producers
                 .iter()

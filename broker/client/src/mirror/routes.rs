@@ -4,8 +4,9 @@
 //! mirror needs neither its metadata nor its advertised address.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use broker_common::sync::Mutex;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use futures::future::join_all;
@@ -29,13 +30,9 @@ struct CopyRoute {
 }
 
 impl CopyRoutes {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicId, CopyRoute>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes a copy's name, by which its leaders are looked up.
     pub(super) fn name(&self, topic_id: TopicId, name: &TopicName) {
-        let mut copies = self.lock();
+        let mut copies = self.0.lock();
         copies.retain(|id, copy| (*id == topic_id) == (copy.name == *name));
         copies.entry(topic_id).or_insert_with(|| CopyRoute {
             name: name.clone(),
@@ -44,11 +41,16 @@ impl CopyRoutes {
     }
 
     fn leader(&self, (topic_id, partition): PartitionKey) -> Option<Arc<str>> {
-        self.lock().get(&topic_id)?.leaders.get(&partition).cloned()
+        self.0
+            .lock()
+            .get(&topic_id)?
+            .leaders
+            .get(&partition)
+            .cloned()
     }
 
     fn forget(&self, address: &str) {
-        for copy in self.lock().values_mut() {
+        for copy in self.0.lock().values_mut() {
             copy.leaders.retain(|_, leader| **leader != *address);
         }
     }
@@ -141,12 +143,12 @@ impl Client {
 
     async fn look_up_leaders(&self, topic_ids: Vec<TopicId>) -> Result<()> {
         let names: Vec<TopicName> = {
-            let copies = self.inner.copies.lock();
+            let copies = self.inner.copies.0.lock();
             let wanted = copies.iter().filter(|(id, _)| topic_ids.contains(id));
             wanted.map(|(_, copy)| copy.name.clone()).collect()
         };
         let topics = self.ask_metadata(Some(&names)).await?;
-        let mut copies = self.inner.copies.lock();
+        let mut copies = self.inner.copies.0.lock();
         for topic in topics {
             if let Some(copy) = topic.topic_id.and_then(|id| copies.get_mut(&id)) {
                 let leaders = topic.partitions.iter().filter_map(|partition| {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_protocol::ids::TopicName;
 use futures::future::join_all;
 use tokio::sync::{Mutex, Notify};
@@ -109,7 +109,7 @@ impl AuditState {
         }
         let now_ms = producer.config.clock.now_ms();
         let idle_start_ms = window_start(now_ms - self.window_ms, self.window_ms);
-        for (topic, state) in &mut producer.state().topics {
+        for (topic, state) in &mut producer.state.lock().topics {
             let counts = state.tally.take(idle_start_ms);
             let last = counts.len() - 1;
             unsent.extend(counts.into_iter().enumerate().map(|(index, counted)| {

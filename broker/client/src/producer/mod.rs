@@ -21,8 +21,9 @@ mod window_counts;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use broker_common::sync::Mutex;
 use broker_protocol::ids::TopicName;
 use broker_protocol::partitioning::partition_for_key;
 use tokio::sync::{Semaphore, oneshot};
@@ -35,11 +36,12 @@ use self::queue::{BatchLimits, DeliverySender, PartitionQueue, RecordData};
 use self::sender::{ProducerIds, Sender};
 use self::transaction::TransactionProgress;
 use self::window_counts::TopicCounts;
-use crate::backoff::{RetryContext, retry};
+use crate::backoff::retry;
 use crate::client::Client;
 use crate::config::ProducerConfig;
 use crate::error::{Error, Result};
 use crate::metadata::CachedTopic;
+use crate::request_context::RequestContext;
 
 pub use self::record::{Delivery, DeliveryHandle, ProducerRecord};
 pub use self::transaction::Transaction;
@@ -74,12 +76,6 @@ struct TopicState {
     queues: BTreeMap<i32, Arc<PartitionQueue>>,
     sticky: Option<StickyPartitioner>,
     tally: TopicCounts,
-}
-
-impl ProducerShared {
-    fn state(&self) -> MutexGuard<'_, ProducerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ProducerShared {
@@ -209,7 +205,7 @@ impl Producer {
     }
 
     fn hurry(&self) -> Vec<(Arc<PartitionQueue>, u64)> {
-        let state = self.inner.state();
+        let state = self.inner.state.lock();
         let queues = state
             .topics
             .values()
@@ -238,12 +234,9 @@ impl Producer {
         {
             return Ok(topic);
         }
-        let subject = RetryContext {
-            operation: "Metadata",
-            topic: Some(name),
-            partition: record.partition,
-            offset: None,
-        };
+        let subject = RequestContext::new("Metadata")
+            .topic(name)
+            .partition(record.partition);
         let has = &has;
         retry(&client.policy(), subject, || async move {
             let topic = client.topic(name).await?;
@@ -269,7 +262,7 @@ impl Producer {
         timestamp_ms: i64,
     ) -> Result<(Arc<PartitionQueue>, i64)> {
         let name = &record.topic;
-        let mut state = self.inner.state();
+        let mut state = self.inner.state.lock();
         let state = match state.topics.get_mut(name) {
             Some(known) => known,
             None => state.topics.entry(name.clone()).or_default(),

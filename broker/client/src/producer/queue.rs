@@ -1,9 +1,9 @@
 //! The unsent records of one partition, grouped into batches.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
 use tokio::time::Instant;
@@ -142,10 +142,6 @@ impl PartitionQueue {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Fails once the queue is [closed](Self::close).
     pub(crate) fn push(
         &self,
@@ -153,7 +149,7 @@ impl PartitionQueue {
         reply: DeliverySender,
         size: usize,
     ) -> Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.closed {
             return Err(Error::Closed);
         }
@@ -167,7 +163,7 @@ impl PartitionQueue {
 
     /// Fails all waits for unacknowledged records and rejects further records.
     pub(crate) fn close(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.closed = true;
         let enqueued = state.enqueued;
         if *self.completed.borrow() < enqueued {
@@ -182,7 +178,7 @@ impl PartitionQueue {
 
     /// Makes all queued batches ready. Returns the total number of records enqueued.
     pub(crate) fn hurry(&self) -> u64 {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.urgent = state.enqueued;
         let enqueued = state.enqueued;
         drop(state);
@@ -193,7 +189,7 @@ impl PartitionQueue {
     /// Waits until [`take`](Self::take) has a batch. Supports one waiter; cancel safe.
     pub(crate) async fn ready(&self) {
         loop {
-            let readiness = self.state().readiness(self.limits, Instant::now());
+            let readiness = self.state.lock().readiness(self.limits, Instant::now());
             match readiness {
                 Readiness::Ready => return,
                 Readiness::Empty => self.wake.notified().await,
@@ -206,13 +202,16 @@ impl PartitionQueue {
     }
 
     pub(crate) fn take(&self) -> Option<ProducerBatch> {
-        self.state().take(self.limits, Instant::now())
+        self.state.lock().take(self.limits, Instant::now())
     }
 
     /// Counts records as completed, successfully or not.
     pub(crate) fn complete(&self, records: usize, error: Option<&Error>) {
         if let Some(error) = error {
-            self.state().failed.get_or_insert_with(|| error.clone());
+            self.state
+                .lock()
+                .failed
+                .get_or_insert_with(|| error.clone());
         }
         self.completed
             .send_modify(|completed| *completed += records as u64);
@@ -224,7 +223,7 @@ impl PartitionQueue {
         let mut completed = self.completed.subscribe();
         let waited = completed.wait_for(|completed| *completed >= records).await;
         waited.map_err(|_| Error::Closed)?;
-        match self.state().failed.take() {
+        match self.state.lock().failed.take() {
             Some(error) => Err(error),
             None => Ok(()),
         }

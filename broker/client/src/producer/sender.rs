@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::produce::{PartitionProduceData, TopicProduceData};
@@ -26,14 +26,15 @@ use super::queue::PartitionQueue;
 use super::record::Delivery;
 use super::transaction::TransactionProgress;
 use super::transaction_manager;
-use crate::backoff::{RetryContext, RetryDelays, WarnThrottle, retry};
-use crate::client::{Client, ItemStatus};
+use crate::backoff::{RetryDelays, WarnThrottle, retry};
+use crate::client::Client;
 use crate::config::{Acks, ProducerConfig};
 use crate::connection::{Connection, FrameFault};
 use crate::error::{Error, Result};
 use crate::metadata::Leader;
 use crate::old_brokers::PRODUCE_WITH_ZSTD;
 use crate::pool::ConnectionPurpose;
+use crate::request_context::RequestContext;
 use crate::single_flight::SingleFlight;
 
 /// Extra time to wait beyond the broker's timeout for replica acknowledgements.
@@ -90,22 +91,10 @@ impl ProducerIds {
                 ErrorCode::ProducerFenced.code(),
                 "the broker takes no more records of this transaction".into(),
             );
-            ItemStatus {
-                operation: ProduceRequest::NAME,
-                code,
-                topic: None,
-                partition: None,
-                message: Some(&message),
-            }
-            .check()?;
+            RequestContext::new(ProduceRequest::NAME).check(code, Some(&message))?;
         }
         let operation = "InitProducerId";
-        let subject = RetryContext {
-            operation,
-            topic: None,
-            partition: None,
-            offset: None,
-        };
+        let subject = RequestContext::new(operation);
         retry(&self.client.policy(), subject, || async move {
             let request = |_| InitProducerIdRequest {
                 transactional_id: None,
@@ -113,15 +102,7 @@ impl ProducerIds {
                 ..Default::default()
             };
             let response = self.client.on_any(&(0..=i16::MAX), request).await?;
-            let code = response.error_code;
-            ItemStatus {
-                operation,
-                code,
-                topic: None,
-                partition: None,
-                message: None,
-            }
-            .check()?;
+            RequestContext::new(operation).check(response.error_code, None)?;
             let InitProducerIdResponse {
                 producer_id,
                 producer_epoch,
@@ -478,14 +459,10 @@ pub(super) fn appended(
         // Appended by an earlier attempt, too long ago for the broker to know the offset.
         return Ok(AppendInfo::SOMEWHERE);
     }
-    ItemStatus {
-        operation: ProduceRequest::NAME,
-        code: found.error_code,
-        topic: Some(topic),
-        partition: Some(partition),
-        message: message.or(found.error_message.as_ref()),
-    }
-    .check()?;
+    RequestContext::new(ProduceRequest::NAME)
+        .topic(topic)
+        .partition(partition)
+        .check(found.error_code, message.or(found.error_message.as_ref()))?;
     Ok(AppendInfo {
         base_offset: found.base_offset,
         log_append_time_ms: found.log_append_time_ms,

@@ -15,9 +15,10 @@ use broker_protocol::messages::{
 use tokio::time::Instant;
 
 use super::in_flight::ProducerEpoch;
-use crate::client::{Client, ItemStatus};
+use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::group::CoordinatorKey;
+use crate::request_context::RequestContext;
 
 /// Produce versions that use topic names and expect the partition to have been added to the transaction.
 pub(super) const PRODUCE: RangeInclusive<i16> = 3..=11;
@@ -131,15 +132,11 @@ impl TransactionManager {
                     topic: topic.clone(),
                 });
             }
-            ItemStatus {
-                operation: R::NAME,
-                code,
-                topic,
-                partition,
-                message: None,
-            }
-            .check()
-            .map(|()| response)
+            RequestContext::new(R::NAME)
+                .topic(topic)
+                .partition(partition)
+                .check(code, None)
+                .map(|()| response)
         };
         loop {
             match self

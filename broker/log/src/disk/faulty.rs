@@ -10,7 +10,9 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use broker_common::sync::Mutex;
 
 use super::{Disk, DiskFile, FileInfo, OpenMode, RealDisk};
 
@@ -133,31 +135,27 @@ impl FaultyDisk {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Schedules a failure.
     pub fn inject(&self, fault: Fault) {
-        self.state().faults.push(fault);
+        self.state.lock().faults.push(fault);
     }
 
     /// Clears all injected failures.
     pub fn heal(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults.clear();
         state.space = None;
     }
 
     /// Sets the free space in bytes. Removing or truncating files frees space.
     pub fn set_space(&self, bytes: u64) {
-        self.state().space = Some(bytes);
+        self.state.lock().space = Some(bytes);
     }
 
     /// Number of syncs of files so far.
     #[must_use]
     pub fn syncs(&self) -> usize {
-        self.state().syncs
+        self.state.lock().syncs
     }
 
     /// Simulates a power failure, leaving one of the states that the fsyncs so far allow. `choose(n)` picks a
@@ -166,7 +164,7 @@ impl FaultyDisk {
     /// # Errors
     /// If the real file system fails.
     pub fn crash(&self, choose: &mut dyn FnMut(usize) -> usize) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let mut files: Vec<(PathBuf, u64)> = state.files.drain().collect();
         files.sort();
         for (path, id) in files {
@@ -203,7 +201,7 @@ impl FaultyDisk {
 
     /// Fails if an injected fault matches the operation.
     fn check(&self, operation: Operation, path: &Path) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let name = path.to_string_lossy().into_owned();
         let hit = |fault: &&mut Fault| {
             fault.operation == operation && name.ends_with(&fault.path_ends_with)
@@ -359,7 +357,7 @@ fn take_back(change: &NameChange) -> io::Result<()> {
 impl Disk for FaultyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         self.check(Operation::Open, path)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_new = !path.try_exists()?;
         if is_new && mode == OpenMode::Existing {
             return Err(io::ErrorKind::NotFound.into());
@@ -390,13 +388,16 @@ impl Disk for FaultyDisk {
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         RealDisk.create_dir(dir)?;
-        self.state().names.push(NameChange::Created(dir.to_owned()));
+        self.state
+            .lock()
+            .names
+            .push(NameChange::Created(dir.to_owned()));
         Ok(())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.check(Operation::Rename, to)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let replaced = if to.is_file() {
             Some(state.bury(to)?)
         } else {
@@ -414,7 +415,7 @@ impl Disk for FaultyDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.check(Operation::Remove, path)?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let grave = state.bury(path)?;
         state.names.push(NameChange::Removed {
             path: path.to_owned(),
@@ -429,14 +430,15 @@ impl Disk for FaultyDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.check(Operation::SyncDir, dir)?;
-        self.state()
+        self.state
+            .lock()
             .names
             .retain(|change| change.dir() != Some(dir));
         Ok(())
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        match self.state().space {
+        match self.state.lock().space {
             Some(space) => Ok(space),
             None => RealDisk.free_bytes(path),
         }
@@ -455,7 +457,7 @@ impl FaultyFile {
     /// Returns how many of the `wanted` bytes at `position` the injected faults and the free space allow.
     fn allowed(&self, wanted: usize, position: u64) -> io::Result<usize> {
         let len = self.real.len()?;
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         let name = self.path.to_string_lossy().into_owned();
         let partial = state.faults.iter_mut().find(|fault| {
             fault.operation == Operation::Write
@@ -491,7 +493,7 @@ impl DiskFile for FaultyFile {
     fn pwritev(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let wanted = bufs.iter().map(|buf| buf.len()).sum();
         let allowed = self.allowed(wanted, position)?;
-        self.disk.state().remember(self.id, position, allowed);
+        self.disk.state.lock().remember(self.id, position, allowed);
         if allowed == wanted {
             self.disk.check(Operation::Write, &self.path)?;
             return self.real.pwritev(bufs, position);
@@ -505,7 +507,7 @@ impl DiskFile for FaultyFile {
         let checked = self.disk.check(Operation::Sync, &self.path);
         let mut content = vec![0; usize::try_from(self.real.len()?).unwrap_or(0)];
         self.real.pread(&mut content, 0)?;
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         if checked.is_err() {
             let same = same_bytes(state.durable.get(&self.id), &content);
             state.forgotten.entry(self.id).or_insert(same);
@@ -526,7 +528,7 @@ impl DiskFile for FaultyFile {
         self.disk.check(Operation::Truncate, &self.path)?;
         let cut_off = self.real.len()?.saturating_sub(len);
         self.real.truncate(len)?;
-        self.disk.state().give_back(cut_off);
+        self.disk.state.lock().give_back(cut_off);
         Ok(())
     }
 

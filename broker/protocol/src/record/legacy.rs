@@ -32,7 +32,7 @@ pub(super) fn take_legacy(
     max_decompressed_bytes: usize,
 ) -> Result<Option<RecordBatch>> {
     let bytes = rest.clone();
-    let Some(first) = Message::read(&bytes)? else {
+    let Some(first) = LegacyMessage::read(&bytes)? else {
         return Ok(None);
     };
     let compression = first.compression()?;
@@ -40,7 +40,7 @@ pub(super) fn take_legacy(
     let batch = if compression == Compression::None {
         let mut gathered = vec![first];
         while size < GATHERED_BYTES
-            && let Some(next) = bytes.get(size..).and_then(Message::read_plain)
+            && let Some(next) = bytes.get(size..).and_then(LegacyMessage::read_plain)
         {
             size += next.size;
             gathered.push(next);
@@ -81,7 +81,7 @@ fn with_standard_lz4_header(frame: &[u8]) -> Option<Vec<u8>> {
 
 /// One message. Key and value borrow from the log.
 #[derive(Debug)]
-struct Message<'a> {
+struct LegacyMessage<'a> {
     offset: i64,
     magic: i8,
     attributes: i16,
@@ -93,7 +93,7 @@ struct Message<'a> {
     size: usize,
 }
 
-impl<'a> Message<'a> {
+impl<'a> LegacyMessage<'a> {
     /// The first message of `bytes`, its checksum compared; `None` if it is truncated.
     fn read(mut bytes: &'a [u8]) -> Result<Option<Self>> {
         let (Ok(base_offset), Ok(size)) = (bytes.try_get_i64(), bytes.try_get_i32()) else {
@@ -167,10 +167,10 @@ impl<'a> Message<'a> {
     }
 
     /// The messages that this one holds in its value, which is decompressed, with their offsets in the log.
-    fn inner<'b>(&self, mut set: &'b [u8]) -> Result<Vec<Message<'b>>> {
+    fn inner<'b>(&self, mut set: &'b [u8]) -> Result<Vec<LegacyMessage<'b>>> {
         let mut inner = Vec::new();
         while !set.is_empty() {
-            let message = Message::read(set)?.ok_or(Error::Truncated {
+            let message = LegacyMessage::read(set)?.ok_or(Error::Truncated {
                 needed: LENGTH_OVERHEAD,
                 available: set.len(),
             })?;
@@ -222,7 +222,7 @@ fn nullable<'a>(
     }
 }
 
-fn batch_of(messages: &[Message<'_>], compression: Compression) -> Result<RecordBatch> {
+fn batch_of(messages: &[LegacyMessage<'_>], compression: Compression) -> Result<RecordBatch> {
     let base_offset = messages.first().map_or(-1, |first| first.offset);
     let base_timestamp = messages.first().map_or(-1, |first| first.timestamp);
     let wrong = |index, fault| Error::Record {

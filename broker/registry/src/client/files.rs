@@ -5,7 +5,7 @@ use std::path::Path;
 
 use broker_avro::framing::SchemaId;
 use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema, SchemaText};
-use broker_client::protocol::saved_text::without_bom;
+use broker_common::saved_text::without_bom;
 use tokio::io::AsyncReadExt as _;
 
 use super::Error;

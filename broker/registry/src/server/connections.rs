@@ -4,9 +4,10 @@
 //! client costs only itself.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use broker_common::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The limit on open connections.
@@ -53,7 +54,7 @@ pub(super) struct AccountedBody {
 impl Connections {
     /// Returns `None` if the registry is working on a request of every connection.
     pub(super) fn admit(self: &Arc<Self>) -> Option<ConnectionPermit> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         if table.open.len() >= MAX_CONNECTIONS && !table.close_slowest(|_, _| true) {
             return None;
         }
@@ -70,10 +71,6 @@ impl Connections {
             number,
             closed,
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectionTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -101,7 +98,7 @@ impl ConnectionTable {
 impl ConnectionPermit {
     /// Notes whose turn it is.
     pub(super) fn set_working(&self, is_working: bool) {
-        if let Some(entry) = self.connections.lock().open.get_mut(&self.number) {
+        if let Some(entry) = self.connections.table.lock().open.get_mut(&self.number) {
             entry.waiting_since = (!is_working).then(Instant::now);
         }
     }
@@ -117,7 +114,7 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.lock().close(self.number);
+        self.connections.table.lock().close(self.number);
     }
 }
 
@@ -126,7 +123,7 @@ impl AccountedBody {
     pub(super) fn append(&mut self, more: &[u8]) -> bool {
         let size = self.bytes.len() + more.len();
         if size > SMALL_BYTES {
-            let (mut table, own) = (self.permit.connections.lock(), self.permit.number);
+            let (mut table, own) = (self.permit.connections.table.lock(), self.permit.number);
             let added = size - self.counted;
             let is_full = |table: &ConnectionTable| {
                 table.held_bytes > 0 && table.held_bytes + added > MAX_HELD_BYTES
@@ -156,7 +153,7 @@ impl AsRef<[u8]> for AccountedBody {
 
 impl Drop for AccountedBody {
     fn drop(&mut self) {
-        let mut table = self.permit.connections.lock();
+        let mut table = self.permit.connections.table.lock();
         if let Some(entry) = table.open.get_mut(&self.permit.number) {
             entry.held_bytes -= self.counted;
             table.held_bytes -= self.counted;

@@ -1,16 +1,17 @@
 //! The topic: reads it into the catalog, and appends changes to it.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use broker_client::{
     BatchKind, Client, FetchOptions, IsolationLevel, ProducerConfig, ProducerRecord,
 };
+use broker_common::causes::in_full;
+use broker_common::sync::RwLock;
 use bytes::Bytes;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
@@ -153,7 +154,7 @@ impl Journal {
     }
 
     fn snapshot(&self) -> Arc<Catalog> {
-        Arc::clone(&self.catalog.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.catalog.read())
     }
 
     /// Runs the request's logic, which may parse megabytes, off the runtime's threads.
@@ -297,7 +298,7 @@ impl Journal {
 
     /// Changes the catalog in place, or a copy of it while a request has a snapshot.
     fn update<T>(&self, change: impl FnOnce(&mut Catalog) -> T) -> T {
-        let lock = || self.catalog.write().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.catalog.write();
         if let Some(catalog) = Arc::get_mut(&mut lock()) {
             return change(catalog);
         }

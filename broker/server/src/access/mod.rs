@@ -12,9 +12,10 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
+    sync::{Arc, MutexGuard},
 };
 
+use broker_common::sync::{Mutex, RwLock};
 use broker_protocol::ErrorCode;
 use tracing::warn;
 
@@ -66,11 +67,7 @@ pub(crate) fn read_document(data_dir: &Path) -> Result<Option<AccessDocument>, E
             .map(Some)
             .map_err(|reason| Error::Damaged { path, reason }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(Error::File {
-            operation: "read",
-            path,
-            source,
-        }),
+        Err(source) => Err(Error::file("read", &path, source)),
     }
 }
 
@@ -95,7 +92,7 @@ impl Access {
     }
 
     pub(crate) fn rules(&self) -> Arc<AccessRules> {
-        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.rules.read())
     }
 
     fn apply(&self, document: Arc<AccessDocument>, security: &Security) {
@@ -107,14 +104,14 @@ impl Access {
             acls: AclIndex::of(&document.acls),
             document,
         });
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+        *self.rules.write() = rules;
         if has_new_quotas {
             self.debts.forgive();
         }
     }
 
     pub(crate) fn log(&self) -> MutexGuard<'_, ChangeLog> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     /// Edits a single broker's document, and replaces its file. Blocks on the disk.
@@ -163,7 +160,7 @@ impl Access {
         if !log.append(&self.path, &AccessChange::AddAcls(acls.clone())) {
             return self.rewrite(&mut log, security, |document| document.add_acls(&acls));
         }
-        let mut rules = self.rules.write().unwrap_or_else(PoisonError::into_inner);
+        let mut rules = self.rules.write();
         let rules = Arc::make_mut(&mut rules);
         for acl in &acls {
             rules.acls.insert(acl);

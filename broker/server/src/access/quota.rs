@@ -8,12 +8,13 @@ use std::{
     collections::{BTreeMap, HashMap},
     hash::{BuildHasher as _, RandomState},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Access, AccessRules};
@@ -93,15 +94,12 @@ pub(super) struct ThrottleDeadlines {
 
 impl ThrottleDeadlines {
     pub(super) fn forgive(&self) {
-        self.until
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clear();
+        self.until.lock().clear();
     }
 
     /// Adds to a debt, and returns the pause.
     fn add(&self, mut key: u64, cost: Duration, now: Duration) -> Duration {
-        let mut debts = self.until.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut debts = self.until.lock();
         if !debts.contains_key(&key) {
             let is_due = debts.len() >= MAX_DEBTS
                 && self.swept.swap(now.as_secs(), Ordering::Relaxed) != now.as_secs();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use broker_protocol::saved_text::without_bom;
+use broker_common::saved_text::without_bom;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 

@@ -2,12 +2,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -32,7 +33,7 @@ pub(crate) struct Health {
 impl Health {
     /// The logs are open.
     pub(crate) fn opened(&self, broker: &Arc<Shared>) {
-        let mut known = self.broker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.broker.lock();
         *known = Some(Arc::downgrade(broker));
     }
 
@@ -44,12 +45,12 @@ impl Health {
     /// The logs are about to be closed.
     pub(crate) fn closing(&self) {
         self.draining();
-        let mut known = self.broker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.broker.lock();
         *known = None;
     }
 
     fn broker(&self) -> Option<Arc<Shared>> {
-        let known = self.broker.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.broker.lock();
         known.as_ref()?.upgrade()
     }
 }

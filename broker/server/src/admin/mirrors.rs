@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use prometheus::Registry;
 
 use crate::{
-    metrics::{self, MirrorState},
+    metrics::{self, MirrorMetrics},
     mirrored::{MirrorReport, MirrorStatus},
 };
 
@@ -18,9 +18,10 @@ const REMEMBERED: Duration = Duration::from_secs(600);
 #[must_use]
 pub fn mirror_metrics(reports: &[MirrorReport], per_partition: bool) -> Option<String> {
     let registry = Registry::new();
-    observe(&MirrorState::new(&registry), reports, per_partition);
+    let mirrors = MirrorMetrics::new(&registry);
+    observe(&mirrors, reports, per_partition);
     let copied = reports.iter().map(|report| report.copied_bytes);
-    metrics::mirror_bytes(&registry).inc_by(copied.sum());
+    mirrors.copied_bytes.inc_by(copied.sum());
     metrics::text(&registry).ok()
 }
 
@@ -34,7 +35,7 @@ fn is_promoted(status: &MirrorStatus) -> bool {
 }
 
 /// Brings the metrics of mirrors up to date.
-pub(super) fn observe(metrics: &MirrorState, reports: &[MirrorReport], per_partition: bool) {
+pub(super) fn observe(metrics: &MirrorMetrics, reports: &[MirrorReport], per_partition: bool) {
     metrics.partitions.reset();
     metrics.partition_state.reset();
     metrics.partition_lag_records.reset();
@@ -71,7 +72,7 @@ pub(super) fn observe(metrics: &MirrorState, reports: &[MirrorReport], per_parti
         .set(most.unwrap_or_default().as_secs_f64());
 }
 
-fn observe_partition(metrics: &MirrorState, status: &MirrorStatus) {
+fn observe_partition(metrics: &MirrorMetrics, status: &MirrorStatus) {
     let partition = status.partition.to_string();
     let labels = [status.topic.as_str(), &partition];
     let [topic, partition] = labels;

@@ -6,7 +6,7 @@ use super::{lag, mirrors};
 use crate::{
     cluster::{member::Member, topics::Topic},
     descriptors,
-    metrics::cluster::ClusterState,
+    metrics::ClusterMetrics,
     replica::partition::Partition,
     shared::Shared,
 };
@@ -29,7 +29,7 @@ pub(super) fn observe(shared: &Shared) {
     let state = &shared.metrics.state;
     let each = shared.config.metrics_per_partition;
     let mirrors = shared.mirrors.claims.reports(shared.clock.now_ms());
-    mirrors::observe(&state.mirrors, &mirrors, each);
+    mirrors::observe(&shared.metrics.mirrors, &mirrors, each);
     if each {
         // Drop the series of deleted topics.
         state.partition_start.reset();
@@ -37,7 +37,7 @@ pub(super) fn observe(shared: &Shared) {
         state.partition_bytes.reset();
     }
     if let Some(member) = &shared.member {
-        observe_cluster(&state.cluster, member);
+        observe_cluster(&shared.metrics.cluster, member);
     }
     let topics = shared.topics.all();
     let mut sum = PartitionTotals::default();
@@ -68,8 +68,8 @@ pub(super) fn observe(shared: &Shared) {
     state.members.set(signed(members));
     observe_lag(shared);
     let (ids, open) = shared.transactions.count();
-    state.clients.transactional_ids.set(signed(ids));
-    state.clients.open_transactions.set(signed(open));
+    state.transactional_ids.set(signed(ids));
+    state.open_transactions.set(signed(open));
     state.max_files.set(signed(descriptors::limit()));
     if let Some(open) = descriptors::open() {
         state.open_files.set(signed(open));
@@ -95,10 +95,13 @@ impl PartitionTotals {
 }
 
 fn observe_lag(shared: &Shared) {
-    let (rows, gauges) = (
-        lag::of_groups(shared),
-        &shared.metrics.state.clients.group_lag,
-    );
+    let (rows, state) = (lag::of_groups(shared), &shared.metrics.state);
+    let gauges = [
+        &state.group_lag,
+        &state.uncommitted_partitions,
+        &state.uncommitted_records,
+        &state.unknown_partitions,
+    ];
     for gauge in gauges {
         gauge.reset();
     }
@@ -143,7 +146,7 @@ fn signed(number: impl TryInto<i64>) -> i64 {
 }
 
 /// Samples the member's view.
-fn observe_cluster(gauges: &ClusterState, member: &Member) {
+fn observe_cluster(gauges: &ClusterMetrics, member: &Member) {
     let view = member.view();
     let led = |holds: fn(&State, usize) -> bool| {
         let each = view.live_topics().map(|(_, topic)| {
@@ -158,14 +161,20 @@ fn observe_cluster(gauges: &ClusterState, member: &Member) {
     let is_controller = view
         .controller
         .is_some_and(|(node, _)| node.brokerid == member.id());
-    gauges.set([
-        usize::from(member.has_live_session()),
-        usize::from(is_controller && member.has_live_session()),
-        view.brokers.len(),
-        view.states().filter(|state| state.leader.is_none()).count(),
-        led(|_, _| true),
-        led(|state, _| state.isr.len() < state.origin().len()),
-        led(|state, min_isr| state.isr.len() < min_isr),
-        led(|state, _| state.is_moving()),
-    ]);
+    let has_session = member.has_live_session();
+    let leaderless = view.states().filter(|state| state.leader.is_none());
+    let under_replicated = led(|state, _| state.isr.len() < state.origin().len());
+    let under_min_isr = led(|state, min_isr| state.isr.len() < min_isr);
+    for (gauge, value) in [
+        (&gauges.zookeeper_session, has_session.into()),
+        (&gauges.controller, (is_controller && has_session).into()),
+        (&gauges.brokers, view.brokers.len()),
+        (&gauges.leaderless, leaderless.count()),
+        (&gauges.led, led(|_, _| true)),
+        (&gauges.under_replicated, under_replicated),
+        (&gauges.under_min_isr, under_min_isr),
+        (&gauges.reassigning, led(|state, _| state.is_moving())),
+    ] {
+        gauge.with_label_values::<&str>(&[]).set(signed(value));
+    }
 }

@@ -3,11 +3,9 @@
 //! A new connection evicts the oldest one that has not sent a complete request, so idle connections cannot
 //! lock other clients out.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{net::IpAddr, sync::Arc};
 
+use broker_common::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The connection slots, oldest first.
@@ -48,7 +46,7 @@ impl AdminSlots {
     /// Returns a slot for a connection from this address, or `None` if none is free or can be evicted.
     pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Option<AdminPermit> {
         let address = address.to_canonical();
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         let of_address = taken.iter().filter(|one| one.address == address).count();
         if of_address >= self.per_address {
             evict(&mut taken, |one| one.address == address)?;
@@ -81,8 +79,7 @@ fn evict(taken: &mut Vec<OccupiedSlot>, may: impl Fn(&OccupiedSlot) -> bool) -> 
 impl AdminPermit {
     /// Marks the request as received, which protects the connection from eviction.
     pub(super) fn has_request(&self) {
-        let taken = self.slots.taken.lock();
-        let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.slots.taken.lock();
         if let Some(taken) = taken.iter_mut().find(|one| one.number == self.number) {
             taken.has_request = true;
         }
@@ -91,8 +88,7 @@ impl AdminPermit {
 
 impl Drop for AdminPermit {
     fn drop(&mut self) {
-        let taken = self.slots.taken.lock();
-        let mut taken = taken.unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.slots.taken.lock();
         taken.retain(|one| one.number != self.number);
     }
 }
@@ -136,6 +132,6 @@ mod tests {
         third.has_request();
         assert!(slots.enter(address(1)).is_none());
         drop((first, second, third, other));
-        assert!(slots.taken.lock().unwrap().is_empty());
+        assert!(slots.taken.lock().is_empty());
     }
 }

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use broker_common::quantity::millis;
 use broker_log::{CompactionLimits, Dirtiness, TopicPartition};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -17,7 +18,6 @@ use tracing::warn;
 use super::{flush, partitions, pause_unless};
 use crate::{
     pool::JobFailed,
-    quantity::millis,
     rate_limited::warn_rate_limited,
     replica::partition::{Partition, PartitionError},
     shared::Shared,

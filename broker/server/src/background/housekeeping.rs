@@ -121,7 +121,6 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
     shared
         .metrics
         .state
-        .clients
         .hanging
         .set(i64::try_from(hanging.count()).unwrap_or(i64::MAX));
     if let Err(error) = shared.topics.dir().write_checkpoints() {

@@ -3,7 +3,8 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use broker_client::Dialer;
-use broker_protocol::{TopicId, causes::in_full};
+use broker_common::causes::in_full;
+use broker_protocol::TopicId;
 use broker_replication::Life;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};

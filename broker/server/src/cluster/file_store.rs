@@ -10,9 +10,9 @@ use std::{
     fs, io,
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use broker_common::sync::Mutex;
 use broker_protocol::{TopicId, TopicName};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::Value;
@@ -201,11 +201,8 @@ impl EmbeddedMetadata {
         let path = data_dir.join(FILE_NAME);
         let properties = data_dir.join(PROPERTIES);
         let there = |path: &Path| {
-            path.try_exists().map_err(|source| Error::File {
-                operation: "inspect",
-                path: path.to_owned(),
-                source,
-            })
+            path.try_exists()
+                .map_err(|source| Error::file("inspect", path, source))
         };
         if there(&path)? && !there(&properties)? {
             return Err(Error::Damaged {
@@ -233,13 +230,7 @@ impl EmbeddedMetadata {
                 reason,
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => TopicsFile::default(),
-            Err(source) => {
-                return Err(Error::File {
-                    operation: "read",
-                    path,
-                    source,
-                });
-            }
+            Err(source) => return Err(Error::file("read", &path, source)),
         };
         Ok(Self {
             path,
@@ -250,18 +241,9 @@ impl EmbeddedMetadata {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, TopicsFile> {
-        // Applying a change cannot fail, so a panic elsewhere leaves nothing half done.
-        self.body.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn log(&self) -> MutexGuard<'_, ChangeLog> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes a change durable, and then applies it.
     fn change(&self, body: &mut TopicsFile, change: TopicsChange) -> Result<(), Error> {
-        if self.log().append(&self.path, &change) {
+        if self.log.lock().append(&self.path, &change) {
             body.apply(change);
             return Ok(());
         }
@@ -277,13 +259,13 @@ impl EmbeddedMetadata {
         edit(&mut changed);
         let content = render(&changed);
         if let Err(failed) = replace_file_with(&self.path, content.as_bytes(), self.sync_folder) {
-            *self.log() = ChangeLog::default();
+            *self.log.lock() = ChangeLog::default();
             if failed.new_content {
                 self.roll_back(body);
             }
             return Err(self.not_written(failed.source));
         }
-        *self.log() = ChangeLog::after(content.len(), usize::MAX);
+        *self.log.lock() = ChangeLog::after(content.len(), usize::MAX);
         *body = changed;
         Ok(())
     }
@@ -303,11 +285,7 @@ impl EmbeddedMetadata {
     }
 
     fn not_written(&self, source: io::Error) -> Error {
-        Error::File {
-            operation: "write",
-            path: self.path.clone(),
-            source,
-        }
+        Error::file("write", &self.path, source)
     }
 }
 
@@ -317,7 +295,7 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn topics(&self) -> BTreeMap<TopicName, TopicRecord> {
-        let body = self.lock();
+        let body = self.body.lock();
         let named = |(name, record): (&String, &TopicRecord)| {
             Some((TopicName::new(name.as_str()).ok()?, record.clone()))
         };
@@ -325,11 +303,11 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn deleting(&self) -> Vec<PendingDeletion> {
-        self.lock().deleting.clone()
+        self.body.lock().deleting.clone()
     }
 
     fn create_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
-        let mut body = self.lock();
+        let mut body = self.body.lock();
         if body.topics.contains_key(name.as_str()) {
             return Err(Error::TopicExists {
                 topic: name.to_string(),
@@ -339,13 +317,13 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn update_topic(&self, name: &TopicName, record: &TopicRecord) -> Result<(), Error> {
-        let mut body = self.lock();
+        let mut body = self.body.lock();
         body.require(name)?;
         self.change(&mut body, TopicsChange::put(name, record))
     }
 
     fn delete_topics(&self, names: &[TopicName]) -> Result<(), Error> {
-        let mut body = self.lock();
+        let mut body = self.body.lock();
         names.iter().try_for_each(|name| body.require(name))?;
         let names = names.iter().map(ToString::to_string).collect();
         self.change(&mut body, TopicsChange::Delete(names))
@@ -353,13 +331,13 @@ impl MetadataStore for EmbeddedMetadata {
 
     fn finish_delete(&self, topic_ids: &HashSet<Uuid>) -> Result<(), Error> {
         self.change(
-            &mut self.lock(),
+            &mut self.body.lock(),
             TopicsChange::FinishDelete(topic_ids.clone()),
         )
     }
 
     fn raise_leader_epochs(&self, at_least: i32) -> Result<(), Error> {
-        self.rewrite(&mut self.lock(), |body| {
+        self.rewrite(&mut self.body.lock(), |body| {
             for epoch in body
                 .topics
                 .values_mut()
@@ -371,11 +349,11 @@ impl MetadataStore for EmbeddedMetadata {
     }
 
     fn newest_mirror_epoch(&self) -> i32 {
-        self.lock().newest_mirror_epoch
+        self.body.lock().newest_mirror_epoch
     }
 
     fn reserve_producer_ids(&self, count: u32) -> Result<Range<i64>, Error> {
-        let mut body = self.lock();
+        let mut body = self.body.lock();
         let start = body.next_producer_id;
         let end = start.saturating_add(i64::from(count));
         self.change(&mut body, TopicsChange::NextProducerId(end))?;
@@ -425,11 +403,8 @@ pub(crate) fn write_cluster_id(
         data_dir.join(PROPERTIES),
         render_properties(cluster_id, node_id),
     );
-    replace_file(&path, text.as_bytes()).map_err(|failed| Error::File {
-        operation: "write",
-        path,
-        source: failed.source,
-    })
+    replace_file(&path, text.as_bytes())
+        .map_err(|failed| Error::file("write", &path, failed.source))
 }
 
 /// Returns the cluster id in `meta.properties`, or `None` if there is no such file.
@@ -438,13 +413,7 @@ pub(crate) fn read_cluster_id(data_dir: &Path, node_id: i32) -> Result<Option<St
     let content = match fs::read_to_string(path) {
         Ok(content) => content,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => {
-            return Err(Error::File {
-                operation: "read",
-                path: path.to_owned(),
-                source,
-            });
-        }
+        Err(source) => return Err(Error::file("read", path, source)),
     };
     let (cluster_id, stored) = parse_properties(&content).map_err(|reason| Error::Damaged {
         path: path.to_owned(),

@@ -1,10 +1,8 @@
 //! The parts of an open broker that replication, the coordinators and the handlers all need.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use broker_common::sync::Mutex;
 use broker_protocol::ErrorCode;
 use broker_replication::BrokerId;
 use tokio_util::task::TaskTracker;
@@ -105,19 +103,14 @@ impl Node {
     }
 
     async fn next_producer_id(self: &Arc<Self>) -> Result<i64, Error> {
-        let take = |ids: &Mutex<std::ops::Range<i64>>| {
-            ids.lock().unwrap_or_else(PoisonError::into_inner).next()
-        };
+        let take = |ids: &Mutex<std::ops::Range<i64>>| ids.lock().next();
         if let Some(id) = take(&self.producer_ids) {
             return Ok(id);
         }
         let mut block = self.reserve_producer_ids().await?;
         let id = block.next().unwrap_or(block.start);
         // Two concurrent callers each reserve a block, and one block is wasted.
-        *self
-            .producer_ids
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner) = block;
+        *self.producer_ids.lock() = block;
         Ok(id)
     }
 

@@ -9,9 +9,10 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
 };
 
+use broker_common::sync::{Mutex, RwLock};
 use broker_log::{LogDir, Opened, PartitionLog, TopicPartition};
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 use prometheus::Histogram;
@@ -274,7 +275,7 @@ impl Topics {
 
     fn read<T>(&self, look: impl FnOnce(&TopicIndex) -> T) -> T {
         // The index is only changed by single insertions and removals, which do not panic half-way.
-        look(&self.index.read().unwrap_or_else(PoisonError::into_inner))
+        look(&self.index.read())
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Topic>> {
@@ -379,7 +380,7 @@ impl Topics {
         overrides: Overrides,
         mirror: Option<MirrorOf>,
     ) -> Result<Arc<Topic>, ChangeError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         self.check_create(name, partitions)?;
         self.check_id(topic_id)?;
         let config = TopicConfig::new(&self.config, &overrides);
@@ -409,7 +410,7 @@ impl Topics {
     /// # Errors
     /// See [`Self::create`]. Also fails if `total` does not exceed the current count.
     pub(crate) fn grow(&self, name: &str, total: usize) -> Result<(), ChangeError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let old = self.check_grow(name, total)?;
         let range = old.partitions.len()..total;
         let added = self.make_partitions(&old.name, old.topic_id, &old.config, range)?;
@@ -457,7 +458,7 @@ impl Topics {
         validate_only: bool,
         edit: impl FnOnce(&Overrides) -> Result<Overrides, ChangeError>,
     ) -> Result<(), ChangeError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let old = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
         let overrides = edit(&old.overrides)?;
         if validate_only || overrides == old.overrides {
@@ -495,7 +496,7 @@ impl Topics {
         edit: impl FnOnce(&mut Topic) -> Result<(), E>,
         before_it_shows: impl FnOnce(&Topic) -> Result<T, E>,
     ) -> Result<T, E> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let old = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
         let mut topic = Topic::clone(&old);
         edit(&mut topic)?;
@@ -516,7 +517,7 @@ impl Topics {
         name: &TopicName,
         look: impl FnOnce(&Topic) -> Result<T, E>,
     ) -> Result<T, E> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let topic = self.get(name.as_str()).ok_or(ChangeError::Unknown)?;
         look(&topic)
     }
@@ -540,7 +541,7 @@ impl Topics {
         &self,
         topic_ids: &HashSet<Uuid>,
     ) -> Result<Vec<TopicName>, ChangeError> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let topics: Vec<_> = topic_ids.iter().filter_map(|id| self.by_id(*id)).collect();
         let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
         if names.is_empty() {
@@ -549,10 +550,7 @@ impl Topics {
         let delete = || self.store()?.delete_topics(&names);
         self.dir.write_in_reserve(delete, Error::is_full_disk)?;
         for name in &names {
-            self.index
-                .write()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(name);
+            self.index.write().remove(name);
             info!(topic = %name, "topic deleted");
         }
         if self.remove_partitions(topics.iter().map(|topic| &**topic), 0) {
@@ -567,7 +565,7 @@ impl Topics {
 
     fn publish(&self, topic: Topic) -> Arc<Topic> {
         let topic = Arc::new(topic);
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.write();
         index.insert(Arc::clone(&topic));
         topic
     }
@@ -620,7 +618,7 @@ impl Topics {
 
     /// Takes all logs out, for shutdown. Every later write finds its partition closed.
     pub(crate) fn close(&self) -> Vec<PartitionLog> {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let topics = self.all();
         let partitions = topics
             .iter()

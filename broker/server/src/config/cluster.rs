@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use broker_client::{ClientConfig, SaslConfig, SecretSource, TlsConfig, zookeeper::Ensemble};
+use broker_common::quantity::{exact_size, text_duration};
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,6 @@ use super::security::{ListenerConfig, SecurityProtocol};
 use crate::{
     config::{BrokerConfig, host_and_port, is_reachable},
     error::{Problem, cluster::ClusterError},
-    quantity::{exact_size, text_duration},
 };
 
 /// The start of the client id with which a broker calls another.

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
+use broker_common::quantity::{exact_size, text_duration};
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    error::Problem,
-    quantity::{exact_size, text_duration},
-};
+use crate::error::Problem;
 
 /// Configuration of the group coordinator, `[broker.groups]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Config {
+pub struct GroupConfig {
     /// Shortest session timeout that a member may ask for. Default 6 s.
     /// Kafka: `group.min.session.timeout.ms`.
     #[serde(with = "text_duration")]
@@ -55,7 +53,7 @@ pub struct Config {
     pub offsets_partitions: usize,
 }
 
-impl Default for Config {
+impl Default for GroupConfig {
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_secs(6),
@@ -74,7 +72,7 @@ impl Default for Config {
     }
 }
 
-impl Config {
+impl GroupConfig {
     /// Returns all validation errors.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let checks = [

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
+use broker_common::quantity::text_duration;
 use broker_protocol::sasl::{Mechanism, Secret};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     config::{BrokerConfig, REACHABLE, host_and_port, is_reachable},
     error::Problem,
-    quantity::text_duration,
 };
 
 /// A listener's encryption and authentication.

@@ -2,18 +2,16 @@
 
 use std::time::Duration;
 
+use broker_common::quantity::{exact_size, text_duration};
 use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    error::Problem,
-    quantity::{exact_size, text_duration},
-};
+use crate::error::Problem;
 
 /// Configuration of the transaction coordinator, `[broker.transactions]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Config {
+pub struct TransactionConfig {
     /// Longest transaction timeout that a producer may ask for. Default 15 min. Kafka: `transaction.max.timeout.ms`.
     #[serde(with = "text_duration")]
     pub max_timeout: Duration,
@@ -32,7 +30,7 @@ pub struct Config {
     pub version: i16,
 }
 
-impl Default for Config {
+impl Default for TransactionConfig {
     fn default() -> Self {
         Self {
             max_timeout: Duration::from_secs(900),
@@ -44,7 +42,7 @@ impl Default for Config {
     }
 }
 
-impl Config {
+impl TransactionConfig {
     /// Returns all validation errors.
     pub(crate) fn problems(&self) -> Vec<Problem> {
         let timeouts = Duration::from_millis(1)..=Duration::from_millis(i32::MAX as u64);

@@ -16,7 +16,7 @@ use super::{
     requests::{JoinParams, RequestingMember, SyncParams},
     state::{Group, GroupContext, GroupState, Journal},
 };
-use crate::config::groups::Config;
+use crate::config::groups::GroupConfig;
 
 /// The number of member ids kept for later requests.
 const KNOWN: usize = 8;
@@ -78,7 +78,7 @@ impl Script<'_> {
 
 struct Bench {
     group: Group,
-    config: Config,
+    config: GroupConfig,
     notebook: Notebook,
     now: Instant,
     wall_ms: i64,
@@ -128,10 +128,10 @@ impl Bench {
         let delay = if shape & 1 == 0 { 0 } else { 3 };
         Self {
             group: Group::new("g".into(), 0),
-            config: Config {
+            config: GroupConfig {
                 initial_rebalance_delay: Duration::from_secs(delay),
                 max_members: 6,
-                ..Config::default()
+                ..GroupConfig::default()
             },
             notebook: Notebook::default(),
             now: Instant::now(),

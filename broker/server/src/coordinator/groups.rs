@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use broker_common::sync::{Mutex, RwLock};
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{
@@ -35,8 +36,8 @@ use super::{
     state_topic::PendingAck,
 };
 use crate::{
-    cluster::node::Node, config::groups::Config, pool::budget, rate_limited::warn_rate_limited,
-    replica::partition::VerificationGuard,
+    cluster::node::Node, config::groups::GroupConfig, pool::budget,
+    rate_limited::warn_rate_limited, replica::partition::VerificationGuard,
 };
 
 mod moving;
@@ -94,7 +95,7 @@ impl GroupCell {
 
     fn lock(&self) -> MutexGuard<'_, GroupSlot> {
         // A transition that panicked may have left members without a response; their timers resolve that.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 
@@ -113,7 +114,7 @@ impl GroupCoordinator {
         }
     }
 
-    fn config(&self) -> &Config {
+    fn config(&self) -> &GroupConfig {
         &self.node.config.groups
     }
 
@@ -143,7 +144,7 @@ impl GroupCoordinator {
         let groups = restore(entries, undecided, self.config(), self.node.clock.now_ms());
         let cells = groups.map(|group| {
             let (id, cell) = (group.id.clone(), GroupCell::new(group));
-            self.write_groups().insert(id, Arc::clone(&cell));
+            self.groups.write().insert(id, Arc::clone(&cell));
             cell
         });
         cells.collect()
@@ -156,7 +157,7 @@ impl GroupCoordinator {
         }
         // Topics that were deleted just before a shutdown or crash, and still have offsets.
         let unknown = self.unknown_topics();
-        let gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let gone = self.gone.lock();
         for topic in gone
             .iter()
             .map(String::as_str)
@@ -169,7 +170,7 @@ impl GroupCoordinator {
 
     /// Returns the topics that do not exist, but have offsets in a loaded group.
     fn unknown_topics(&self) -> BTreeSet<ByteString> {
-        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.groups.read().values().cloned().collect();
         let mut unknown = BTreeSet::new();
         for cell in cells {
             let inner = cell.lock();
@@ -182,14 +183,6 @@ impl GroupCoordinator {
     /// Completes all pending requests and stops the timers, for shutdown.
     pub(crate) fn stop(&self) {
         self.stop.cancel();
-    }
-
-    fn read_groups(&self) -> std::sync::RwLockReadGuard<'_, HashMap<ByteString, Arc<GroupCell>>> {
-        self.groups.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write_groups(&self) -> std::sync::RwLockWriteGuard<'_, HashMap<ByteString, Arc<GroupCell>>> {
-        self.groups.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that groups can be served.
@@ -227,20 +220,20 @@ impl GroupCoordinator {
 
     /// Returns the total numbers of groups and members.
     pub(crate) fn count(&self) -> (usize, usize) {
-        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.groups.read().values().cloned().collect();
         let members = cells.iter().map(|cell| cell.lock().group.count_members());
         (cells.len(), members.sum())
     }
 
     fn find(&self, id: &str) -> Option<Arc<GroupCell>> {
-        self.read_groups().get(id).cloned()
+        self.groups.read().get(id).cloned()
     }
 
     fn find_or_make(&self, id: &ByteString) -> Result<Arc<GroupCell>, ErrorCode> {
         if let Some(cell) = self.find(id) {
             return Ok(cell);
         }
-        let mut groups = self.write_groups();
+        let mut groups = self.groups.write();
         if let Some(cell) = groups.get(id) {
             return Ok(Arc::clone(cell));
         }
@@ -582,7 +575,7 @@ impl GroupCoordinator {
         if !self.topic.state.unloaded().is_empty() {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        let cells: Vec<Arc<GroupCell>> = self.read_groups().values().cloned().collect();
+        let cells: Vec<Arc<GroupCell>> = self.groups.read().values().cloned().collect();
         let listed = cells.iter().filter_map(|cell| cell.lock().group.listed());
         Ok(listed.collect())
     }
@@ -629,7 +622,7 @@ impl GroupCoordinator {
     /// Removes a deleted topic's offsets from all groups. Deferred while the groups are loading.
     pub(crate) fn forget_topic(&self, topic: &str) {
         self.unswept.store(true, Ordering::Release);
-        let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gone = self.gone.lock();
         if self.is_loaded() {
             drop(gone);
             self.forget_loaded(topic);
@@ -650,11 +643,11 @@ impl GroupCoordinator {
     /// Any error from `delete`, in which case the groups remain.
     pub(crate) fn reset_all<E>(&self, delete: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         // Blocks `forget_topic` until this is done.
-        let _gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
+        let _gone = self.gone.lock();
         self.loaded.store(false, Ordering::Release);
         let deleted = delete();
         if deleted.is_ok() {
-            let groups = std::mem::take(&mut *self.write_groups());
+            let groups = std::mem::take(&mut *self.groups.write());
             for cell in groups.values() {
                 cell.lock().group.disband();
             }
@@ -691,7 +684,7 @@ impl GroupCoordinator {
         failure: &'static str,
         change: impl Fn(&mut Group, &GroupContext<'_>) -> Result<(), ErrorCode>,
     ) {
-        let groups = self.read_groups();
+        let groups = self.groups.read();
         let cells: Vec<_> = groups
             .iter()
             .map(|(id, cell)| (id.clone(), Arc::clone(cell)))
@@ -707,7 +700,7 @@ impl GroupCoordinator {
 
     fn drop_dead(&self, id: &str, cell: &Arc<GroupCell>) {
         if cell.lock().group.state() == GroupState::Dead {
-            let mut groups = self.write_groups();
+            let mut groups = self.groups.write();
             if groups.get(id).is_some_and(|now| Arc::ptr_eq(now, cell)) {
                 groups.remove(id);
             }

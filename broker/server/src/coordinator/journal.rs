@@ -1,11 +1,8 @@
 //! Group persistence in `__consumer_offsets`, in Apache Kafka's record format, and its loading on a single broker.
 
-use std::{
-    cell::RefCell,
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{cell::RefCell, collections::BTreeSet, sync::Arc};
 
+use broker_common::sync::Mutex;
 use broker_protocol::{ByteString, ErrorCode, record::ControlType};
 use bytes::Bytes;
 use tracing::{error, warn};
@@ -87,7 +84,7 @@ impl OffsetsTopic {
             };
             let read = read.map(|writes| undecided.extend(writes));
             if let Err(error) = read {
-                self.unread().insert((topic.topic_id, index));
+                self.unread.lock().insert((topic.topic_id, index));
                 let error = &*error as &dyn std::error::Error;
                 error!(
                     partition = index,
@@ -133,7 +130,7 @@ impl OffsetsTopic {
             .existing()
             .ok_or(ErrorCode::CoordinatorNotAvailable)?;
         for (index, _) in topic.indexed() {
-            if !self.unread().contains(&(topic.topic_id, index)) {
+            if !self.unread.lock().contains(&(topic.topic_id, index)) {
                 let flushed = topic
                     .partition(index)?
                     .flush_blocking(self.state.node.clock.monotonic());
@@ -141,10 +138,6 @@ impl OffsetsTopic {
             }
         }
         Ok(())
-    }
-
-    fn unread(&self) -> MutexGuard<'_, BTreeSet<(Uuid, i32)>> {
-        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that a group's persisted state is available.
@@ -160,7 +153,7 @@ impl OffsetsTopic {
         };
         // Earlier builds wrote the group there, and it may not have been moved yet.
         let earlier = (topic.topic_id, modulo(java_hash(group) & i32::MAX, &topic));
-        if self.is_lost(&topic, index_of(group, &topic)) || self.unread().contains(&earlier) {
+        if self.is_lost(&topic, index_of(group, &topic)) || self.unread.lock().contains(&earlier) {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         Ok(())
@@ -178,7 +171,7 @@ impl OffsetsTopic {
     }
 
     fn is_lost(&self, topic: &Topic, index: i32) -> bool {
-        self.unread().contains(&(topic.topic_id, index)) || topic.partition(index).is_err()
+        self.unread.lock().contains(&(topic.topic_id, index)) || topic.partition(index).is_err()
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     records::{JournalEntry, StoredGroup},
     state::Group,
 };
-use crate::config::groups::Config;
+use crate::config::groups::GroupConfig;
 
 /// One group's entries.
 #[derive(Default)]
@@ -27,7 +27,7 @@ struct GroupEntries {
 pub(super) fn restore(
     entries: impl Iterator<Item = JournalEntry>,
     undecided: UndecidedEntries,
-    config: &Config,
+    config: &GroupConfig,
     wall_ms: i64,
 ) -> impl Iterator<Item = Group> {
     let mut found: HashMap<ByteString, GroupEntries> = HashMap::new();

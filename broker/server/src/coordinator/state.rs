@@ -34,7 +34,7 @@ use super::{
     offsets::GroupOffsets,
     records::{RecordKey, StoredGroup, StoredMember},
 };
-use crate::config::groups::Config;
+use crate::config::groups::GroupConfig;
 
 /// Persistent storage for group state.
 pub(crate) trait Journal {
@@ -56,7 +56,7 @@ pub(crate) struct GroupContext<'a> {
     /// Milliseconds since 1970, for persisted records.
     pub(crate) wall_ms: i64,
     /// The group configuration.
-    pub(crate) config: &'a Config,
+    pub(crate) config: &'a GroupConfig,
     /// The group's journal.
     pub(crate) journal: &'a dyn Journal,
     /// The broker's topics.

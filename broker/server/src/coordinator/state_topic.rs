@@ -3,12 +3,9 @@
 //! A key, such as a group id, always maps to the same partition. In a cluster, that partition's leader coordinates the
 //! key once it *holds* the partition: it has read it in the present leader epoch.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use broker_common::sync::Mutex;
 use broker_log::ReadLimits;
 use broker_protocol::{
     ErrorCode, TopicName,
@@ -208,7 +205,7 @@ impl StateTopic {
     }
 
     fn make_alone(&self) -> Result<(), ErrorCode> {
-        let _making = self.making.lock().unwrap_or_else(PoisonError::into_inner);
+        let _making = self.making.lock();
         if self.existing().is_some() {
             return Ok(());
         }
@@ -259,13 +256,9 @@ impl StateTopic {
         TopicName::new(self.definition.name).map_err(|_| ErrorCode::CoordinatorNotAvailable)
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<i32, i32>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the leader epoch in which a partition's state was loaded in a cluster.
     pub(super) fn held_in(&self, index: i32) -> Option<i32> {
-        self.held().get(&index).copied()
+        self.held.lock().get(&index).copied()
     }
 
     /// Returns the epoch of a key's coordinator: the leader epoch in which it has loaded the key, or −1.
@@ -298,7 +291,9 @@ impl StateTopic {
             }
             match load(&partition) {
                 Ok(state) => {
-                    self.held().insert(partition.id().partition, leader_epoch);
+                    self.held
+                        .lock()
+                        .insert(partition.id().partition, leader_epoch);
                     loaded.push(state);
                 }
                 Err(error) => {
@@ -329,7 +324,7 @@ impl StateTopic {
     fn give_up_ended(&self) -> Vec<i32> {
         let topic = self.existing();
         let present = |index| Some(topic.as_ref()?.led(index).ok()?.leader_epoch());
-        let mut held = self.held();
+        let mut held = self.held.lock();
         let ended = held.extract_if(.., |index, epoch| present(*index) != Some(*epoch));
         ended.map(|(index, _)| index).collect()
     }
@@ -339,7 +334,7 @@ impl StateTopic {
         let Some(topic) = self.existing().filter(|_| self.node.member.is_some()) else {
             return Vec::new();
         };
-        let held = self.held().clone();
+        let held = self.held.lock().clone();
         let led = topic.online().filter(|partition| partition.leads());
         led.filter(|partition| !held.contains_key(&partition.id().partition))
             .cloned()
@@ -353,7 +348,7 @@ impl StateTopic {
         let topic = topic.ok_or(ErrorCode::NotCoordinator)?;
         let index = index_of(key, &topic);
         let partition = topic.led(index).map_err(|_| ErrorCode::NotCoordinator)?;
-        let is_loaded = self.held().get(&index) == Some(&partition.leader_epoch());
+        let is_loaded = self.held.lock().get(&index) == Some(&partition.leader_epoch());
         is_loaded
             .then_some(())
             .ok_or(ErrorCode::CoordinatorLoadInProgress)

@@ -15,7 +15,7 @@ use super::{
     requests::{JoinParams, RequestingMember, SyncParams},
     state::{Group, GroupContext, GroupState, Journal},
 };
-use crate::config::groups::Config;
+use crate::config::groups::GroupConfig;
 
 type Joined = oneshot::Receiver<JoinGroupResponse>;
 type Synced = oneshot::Receiver<SyncGroupResponse>;
@@ -57,7 +57,7 @@ impl Journal for Notebook {
 /// A group, its clock and its journal.
 struct Bench {
     group: Group,
-    config: Config,
+    config: GroupConfig,
     notebook: Notebook,
     now: Instant,
     wall_ms: i64,
@@ -70,9 +70,9 @@ impl Bench {
     fn new() -> Self {
         Self {
             group: Group::new("g".into(), 0),
-            config: Config {
+            config: GroupConfig {
                 initial_rebalance_delay: Duration::ZERO,
-                ..Config::default()
+                ..GroupConfig::default()
             },
             notebook: Notebook::default(),
             now: Instant::now(),

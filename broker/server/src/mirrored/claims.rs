@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, MutexGuard, Weak},
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use broker_protocol::TopicName;
 use uuid::Uuid;
 
@@ -112,7 +113,7 @@ fn check_holder(
 
 impl TopicClaims {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicName, TopicClaim>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 
     /// Claims a topic for a mirror. Returns the topic id and epoch if the mirror has already begun it.
@@ -166,16 +167,12 @@ impl TopicClaims {
 
     /// Registers a status callback for the lifetime of the mirror.
     pub(super) fn watch(&self, source: &Arc<MirrorIdentity>, watcher: StatusCallback) {
-        self.watched().push((Arc::downgrade(source), watcher));
-    }
-
-    fn watched(&self) -> MutexGuard<'_, Vec<(Weak<MirrorIdentity>, StatusCallback)>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watched.lock().push((Arc::downgrade(source), watcher));
     }
 
     /// Returns the status of all mirrors.
     pub(crate) fn reports(&self, now_ms: i64) -> Vec<MirrorReport> {
-        let mut watched = self.watched();
+        let mut watched = self.watched.lock();
         watched.retain(|(source, _)| source.strong_count() > 0);
         watched.iter().map(|(_, watch)| watch(now_ms)).collect()
     }

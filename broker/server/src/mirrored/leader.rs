@@ -8,8 +8,9 @@
 
 use std::sync::Arc;
 
+use broker_common::causes::in_full;
 use broker_log::Visibility;
-use broker_protocol::{ErrorCode, causes::in_full, copies::Standing, record::RecordBatch};
+use broker_protocol::{ErrorCode, copies::Standing, record::RecordBatch};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 

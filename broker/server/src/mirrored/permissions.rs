@@ -15,9 +15,10 @@ use std::{
     fs, io,
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use broker_common::sync::Mutex;
 use tracing::warn;
 use uuid::Uuid;
 
@@ -98,7 +99,7 @@ impl Caller<'_> {
     /// Records this client as the owner of a copy that it has begun. Cancel safe.
     pub(super) async fn take_ownership(&self, mirrors: &Arc<Mirrors>, topic_id: Uuid) {
         let (this, user) = (Arc::clone(mirrors), self.principal.name().to_owned());
-        let before = mirrors.rights.owners().insert(topic_id, user.clone());
+        let before = mirrors.rights.owners.lock().insert(topic_id, user.clone());
         if before == Some(user) {
             return;
         }
@@ -116,7 +117,7 @@ impl Caller<'_> {
 fn owner(mirrors: &Mirrors, topic_id: Uuid) -> Option<String> {
     match &mirrors.topics.by_id(topic_id)?.view {
         Some(view) => view.origin.owner.clone(),
-        None => mirrors.rights.owners().get(&topic_id).cloned(),
+        None => mirrors.rights.owners.lock().get(&topic_id).cloned(),
     }
 }
 
@@ -149,13 +150,7 @@ impl CopyOwners {
                 reason: format!("{error} (deleting the file loses no records)"),
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
-            Err(source) => {
-                return Err(Error::File {
-                    operation: "read",
-                    path,
-                    source,
-                });
-            }
+            Err(source) => return Err(Error::file("read", &path, source)),
         };
         Ok(Self {
             path: Mutex::new(path),
@@ -163,14 +158,10 @@ impl CopyOwners {
         })
     }
 
-    fn owners(&self) -> MutexGuard<'_, BTreeMap<Uuid, String>> {
-        self.owners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Writes the owners of the copies that still exist. Blocks on the disk.
     fn store(&self, topics: &Topics) -> io::Result<()> {
-        let path = self.path.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut owners = self.owners();
+        let path = self.path.lock();
+        let mut owners = self.owners.lock();
         owners.retain(|topic_id, _| has_been_begun(topics, *topic_id));
         let content = serde_json::to_vec(&*owners)?;
         drop(owners);

@@ -8,7 +8,8 @@
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use broker_protocol::{ErrorCode, TopicId, TopicName, causes::in_full};
+use broker_common::causes::in_full;
+use broker_protocol::{ErrorCode, TopicId, TopicName};
 
 use super::{MirrorError, Mirrors, check_origin, cluster, failed, run};
 use crate::{

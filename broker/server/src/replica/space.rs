@@ -1,13 +1,11 @@
 //! Reserves free disk space, so that a full disk refuses appends while everything else keeps working.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicI64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicI64, Ordering},
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use tracing::{info, warn};
 
 /// Maximum interval between measurements during appends, since other processes also write to the disk.
@@ -71,7 +69,7 @@ impl DiskSpace {
             .left
             .fetch_sub(bytes, Ordering::AcqRel)
             .saturating_sub(bytes);
-        let mut measured = self.measured.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut measured = self.measured.lock();
         let fresh = measured.is_some_and(|at| now.saturating_sub(at) < MEASURE_INTERVAL);
         if left >= 0 && fresh {
             return Ok(());

@@ -4,10 +4,10 @@ use std::{
     collections::BTreeMap,
     fmt,
     net::SocketAddr,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use broker_common::sync::Mutex;
 use tracing::warn;
 
 /// At most one warning about failed authentication in this time; the others are counted.
@@ -147,7 +147,7 @@ impl AuthFailureLog {
 
     /// Returns the suppressed counts if another line is due.
     fn due(&self, reason: &str) -> Option<SuppressedFailures> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         let due = state
             .warned
             .is_none_or(|last| last.elapsed() >= WARN_INTERVAL);
@@ -182,7 +182,7 @@ mod tests {
         for reason in ["wrong", "late", "wrong"] {
             assert_eq!(failures.due(reason), None);
         }
-        let suppressed = std::mem::take(&mut failures.0.lock().unwrap().suppressed);
+        let suppressed = std::mem::take(&mut failures.0.lock().suppressed);
         assert_eq!(suppressed.to_string(), "1 × late; 2 × wrong");
         let mut many = suppressed;
         for n in 0..100 {

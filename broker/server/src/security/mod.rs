@@ -24,9 +24,11 @@ use std::{
     fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::SystemTime,
 };
+
+use broker_common::sync::Mutex;
 
 use self::{
     failures::AuthFailureLog,
@@ -162,7 +164,7 @@ impl Security {
             return;
         };
         let found = validity.concern(now_ms);
-        let mut known = self.concern.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.concern.lock();
         let before = std::mem::replace(&mut *known, found);
         drop(known);
         if always || found != before {

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 

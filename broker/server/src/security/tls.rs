@@ -2,10 +2,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
 
-use broker_protocol::saved_text::normalised_pem;
+use broker_common::{saved_text::normalised_pem, sync::RwLock};
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
@@ -57,7 +57,7 @@ impl Tls {
 
     /// Returns the certificate's validity period, or `None` if it cannot be parsed.
     pub(super) fn validity(&self) -> Option<Validity> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         current.validity
     }
 
@@ -68,7 +68,7 @@ impl Tls {
 
     /// Returns the acceptor for the next connection.
     pub(crate) fn acceptor(&self, protocol: SecurityProtocol) -> TlsAcceptor {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         TlsAcceptor::from(Arc::clone(if protocol == SecurityProtocol::Ssl {
             &current.ssl
         } else {
@@ -80,7 +80,7 @@ impl Tls {
     /// unaffected.
     pub(super) fn refresh(&self, why: ReloadTrigger) -> Result<bool, Error> {
         let seen = FileStamp::all(files(&self.config));
-        let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.current.write();
         if why == ReloadTrigger::Interval && lock().seen == seen {
             return Ok(false);
         }

@@ -12,14 +12,14 @@ use std::{
     collections::{BTreeMap, HashMap},
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock},
+    sync::Arc,
 };
 
+use broker_common::{saved_text::without_bom, sync::RwLock};
 use broker_protocol::sasl::{
     Mechanism, plain,
     scram::{Credential, Hash},
 };
-use broker_protocol::saved_text::without_bom;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
@@ -114,7 +114,7 @@ impl Users {
     /// connections.
     pub(super) fn refresh(&self, why: ReloadTrigger) -> Result<bool, Error> {
         let seen = FileStamp::all(&self.config.users_file);
-        let lock = || self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.current.write();
         if why == ReloadTrigger::Interval && lock().seen == seen {
             return Ok(false);
         }
@@ -139,18 +139,14 @@ impl Users {
             .iter()
             .map(|(name, stored)| (name.clone(), user(stored)))
             .collect();
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.write();
         current.stored = stored;
         current.merge();
     }
 
     /// Returns true if the configuration or the users file has this user.
     pub(crate) fn is_configured(&self, username: &str) -> bool {
-        self.current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .configured
-            .contains_key(username)
+        self.current.read().configured.contains_key(username)
     }
 
     /// A token that is cancelled when the user is removed; `None` if that has happened.
@@ -196,7 +192,7 @@ impl Users {
     }
 
     fn users(&self) -> Arc<HashMap<String, User>> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         Arc::clone(&current.users)
     }
 }

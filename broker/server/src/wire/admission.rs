@@ -6,9 +6,10 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use broker_common::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::rate_limited::warn_rate_limited;
@@ -50,19 +51,13 @@ impl Admission {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Vec<ListenerConnections>> {
-        self.listeners
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Finds a slot for a listener's connection. `end` is cancelled if the connection is evicted.
     pub(crate) fn enter(
         self: &Arc<Self>,
         listener: usize,
         end: &CancellationToken,
     ) -> Option<AdmissionPermit> {
-        let mut all = self.lock();
+        let mut all = self.listeners.lock();
         let taken: usize = all.iter().map(|one| one.open.len().max(self.kept)).sum();
         if taken >= self.limit && all.get(listener)?.open.len() >= self.kept {
             let others = all.iter_mut().enumerate();
@@ -92,7 +87,7 @@ impl Admission {
 impl AdmissionPermit {
     /// Marks the connection as authenticated, which protects it from eviction.
     pub(crate) fn confirm(&self) {
-        if let Some(own) = self.admission.lock().get_mut(self.listener) {
+        if let Some(own) = self.admission.listeners.lock().get_mut(self.listener) {
             own.unknown.remove(&self.number);
         }
     }
@@ -100,7 +95,7 @@ impl AdmissionPermit {
 
 impl Drop for AdmissionPermit {
     fn drop(&mut self) {
-        if let Some(own) = self.admission.lock().get_mut(self.listener) {
+        if let Some(own) = self.admission.listeners.lock().get_mut(self.listener) {
             own.unknown.remove(&self.number);
             own.open.remove(&self.number);
         }

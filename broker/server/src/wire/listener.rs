@@ -7,10 +7,11 @@ use std::{
     collections::HashMap,
     io,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use prometheus::IntGauge;
 use tokio::{
     net::TcpListener,
@@ -191,7 +192,7 @@ impl Acceptor {
             };
             let metrics = &self.shared.metrics;
             let Some(of_address) = self.addresses.enter(peer.ip()) else {
-                metrics.above_address_limit.inc();
+                metrics.events.above_address_limit.inc();
                 warn_rate_limited!(
                     limit = self.addresses.limit, %peer,
                     "connection rejected: max_connections_per_address reached"
@@ -200,7 +201,7 @@ impl Acceptor {
             };
             let end = self.abort.child_token();
             let Some(ticket) = self.admission.enter(self.index, &end) else {
-                metrics.above_limit.inc();
+                metrics.events.above_limit.inc();
                 let limit = self.shared.max_connections;
                 warn_rate_limited!(limit, %peer, "connection rejected: max_connections reached");
                 continue;
@@ -209,10 +210,10 @@ impl Acceptor {
             let Ok(place) = Arc::clone(&self.places).acquire_owned().await else {
                 return;
             };
-            metrics.accepted.inc();
-            metrics.connections.inc();
+            metrics.events.accepted.inc();
+            metrics.events.connections.inc();
             let place = ConnectionPermit {
-                open: metrics.connections.clone(),
+                open: metrics.events.connections.clone(),
                 _all: place,
                 _of_address: of_address,
             };
@@ -279,7 +280,7 @@ impl ConnectionsByAddress {
     /// Takes a slot if one is free. IPv4-mapped IPv6 addresses count as IPv4.
     fn enter(self: &Arc<Self>, address: IpAddr) -> Option<OfAddress> {
         let address = address.to_canonical();
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         let count = open.entry(address).or_default();
         if *count >= self.limit {
             return None;
@@ -294,8 +295,7 @@ impl ConnectionsByAddress {
 
 impl Drop for OfAddress {
     fn drop(&mut self) {
-        let open = self.addresses.open.lock();
-        let mut open = open.unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.addresses.open.lock();
         if let Some(count) = open.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -333,6 +333,6 @@ mod tests {
         let again = addresses.enter(one);
         assert!(again.is_some());
         drop((mapped, again));
-        assert!(addresses.open.lock().unwrap().is_empty());
+        assert!(addresses.open.lock().is_empty());
     }
 }

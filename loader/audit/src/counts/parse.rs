@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use broker_client::audit::{Count, MAX_SERVER_BYTES};
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::saved_text::bytes_without_bom;
+use broker_common::saved_text::bytes_without_bom;
 use serde::Deserialize;
 
 use crate::floor;

@@ -7,13 +7,14 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_array::{BinaryArray, RecordBatch};
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{Record, Records};
 use broker_client::{BatchKind, Client, FetchOptions, FetchedBatch};
+use broker_common::sync::Mutex;
 use futures::future::BoxFuture;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
@@ -270,7 +271,7 @@ struct StageTimes {
 
 impl StageTimes {
     fn take(&self) -> BTreeMap<&'static str, Duration> {
-        std::mem::take(&mut self.stages.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.stages.lock())
     }
 }
 
@@ -289,7 +290,7 @@ impl Progress for StageTimes {
             Stage::Group => "group",
             Stage::Encode => "encode",
         };
-        let mut stages = self.stages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stages = self.stages.lock();
         *stages.entry(name).or_default() += cpu;
     }
 }

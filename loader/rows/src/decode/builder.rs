@@ -160,10 +160,7 @@ impl VarBytes {
     /// Ends a value whose bytes were appended to [`Self::data_mut`].
     #[inline]
     pub(crate) fn close_value(&mut self) -> Result<(), Fault> {
-        let end = i32::try_from(self.data.len()).map_err(|_| Fault {
-            at: 0,
-            kind: FaultKind::TooLarge,
-        })?;
+        let end = i32::try_from(self.data.len()).map_err(|_| FaultKind::TooLarge.at(0))?;
         self.offsets.push(end);
         Ok(())
     }
@@ -244,10 +241,7 @@ impl ListBuilder {
 
     /// Ends a list whose elements were appended to [`Self::element`].
     pub(super) fn close_list(&mut self) -> Result<(), Fault> {
-        let end = i32::try_from(self.element.len()).map_err(|_| Fault {
-            at: 0,
-            kind: FaultKind::TooLarge,
-        })?;
+        let end = i32::try_from(self.element.len()).map_err(|_| FaultKind::TooLarge.at(0))?;
         self.offsets.push(end);
         Ok(())
     }

@@ -49,6 +49,12 @@ pub(crate) struct Fault {
     pub(crate) kind: FaultKind,
 }
 
+impl FaultKind {
+    pub(crate) const fn at(self, at: usize) -> Fault {
+        Fault { at, kind: self }
+    }
+}
+
 /// The text of a number, its grammar checked.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NumberText<'a> {
@@ -84,10 +90,8 @@ impl<'a> JsonCursor<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Fault> {
         match simdutf8::basic::from_utf8(bytes) {
             Ok(text) => Ok(Self { text, bytes, at: 0 }),
-            Err(_) => Err(Fault {
-                at: str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len),
-                kind: FaultKind::Utf8,
-            }),
+            Err(_) => Err(FaultKind::Utf8
+                .at(str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len))),
         }
     }
 
@@ -232,9 +236,8 @@ impl<'a> JsonCursor<'a> {
                 b'n' => '\n',
                 b'r' => '\r',
                 b't' => '\t',
-                b'u' => self.unicode_escape()?.or(replacement).ok_or(Fault {
-                    at: escape_at,
-                    kind: FaultKind::NotA("text with surrogates in pairs"),
+                b'u' => self.unicode_escape()?.or(replacement).ok_or_else(|| {
+                    FaultKind::NotA("text with surrogates in pairs").at(escape_at)
                 })?,
                 _ => {
                     self.at = escape_at;
@@ -290,10 +293,7 @@ impl<'a> JsonCursor<'a> {
         let leading_zero = digits > 1 && self.bytes.get(digits_at) == Some(&b'0');
         if leading_zero {
             let kind = FaultKind::Expected("no zero in front of digits");
-            return Err(Fault {
-                at: digits_at,
-                kind,
-            });
+            return Err(kind.at(digits_at));
         }
         if digits == 0 || matches!(self.peek(), Some(b'.' | b'e' | b'E')) {
             return Err(self.mismatch(start, wanted));
@@ -303,10 +303,7 @@ impl<'a> JsonCursor<'a> {
             Ok(value) if digits <= 18 => Ok(if negative { -value } else { value }),
             Ok(_) | Err(_) => {
                 let exact = self.since(start).parse::<i64>();
-                exact.map_err(|_| Fault {
-                    at: start,
-                    kind: FaultKind::OutOfRange(wanted),
-                })
+                exact.map_err(|_| FaultKind::OutOfRange(wanted).at(start))
             }
         }
     }
@@ -317,10 +314,7 @@ impl<'a> JsonCursor<'a> {
     pub(crate) fn mismatch(&mut self, start: usize, wanted: &'static str) -> Fault {
         self.at = start;
         match self.skip_value(0) {
-            Ok(()) => Fault {
-                at: start,
-                kind: FaultKind::NotA(wanted),
-            },
+            Ok(()) => FaultKind::NotA(wanted).at(start),
             Err(fault) => fault,
         }
     }

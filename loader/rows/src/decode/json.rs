@@ -28,10 +28,7 @@ fn read_object(
     value: &[u8],
 ) -> Result<(), Fault> {
     if value.is_empty() {
-        return Err(Fault {
-            at: 0,
-            kind: FaultKind::Empty,
-        });
+        return Err(FaultKind::Empty.at(0));
     }
     let mut cursor = JsonCursor::new(value)?;
     cursor.skip_space();

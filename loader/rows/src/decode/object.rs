@@ -203,10 +203,7 @@ impl ObjectBuilder {
                         unknown_member(counter, cursor, scratch, depth)?;
                         let is_checked = depth == 0 && scratch.rest.is_kept;
                         if is_checked && !seen.get_or_insert_with(SeenKeys::new).insert(key_text) {
-                            return Err(Fault {
-                                at: key_at,
-                                kind: FaultKind::DuplicateKey,
-                            });
+                            return Err(FaultKind::DuplicateKey.at(key_at));
                         }
                     }
                 }
@@ -286,10 +283,7 @@ impl ObjectBuilder {
             return Ok(());
         };
         if field.column.len() != self.len {
-            return Err(Fault {
-                at: key_at,
-                kind: FaultKind::DuplicateKey,
-            });
+            return Err(FaultKind::DuplicateKey.at(key_at));
         }
         let decoded = decode_value(
             &mut field.column,
@@ -316,10 +310,7 @@ impl ObjectBuilder {
             }
             if !field.nullable {
                 scratch.path.push(field.key.to_string());
-                return Err(Fault {
-                    at: cursor.at(),
-                    kind: FaultKind::Missing,
-                });
+                return Err(FaultKind::Missing.at(cursor.at()));
             }
             field.column.push_null();
         }

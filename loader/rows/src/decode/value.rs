@@ -55,10 +55,7 @@ fn decode_strictly(
     let at = cursor.at();
     if cursor.accept_all(b"null") {
         if !nullable {
-            return Err(Fault {
-                at,
-                kind: FaultKind::Null,
-            });
+            return Err(FaultKind::Null.at(at));
         }
         column.push_null();
         return Ok(());
@@ -78,10 +75,7 @@ fn decode_strictly(
         Values::Date(values) => {
             const DATE: &str = "a date such as \"2026-11-30\"";
             let text = string(cursor, scratch, at, DATE)?;
-            values.push(parse_date(text).ok_or(Fault {
-                at,
-                kind: FaultKind::NotA(DATE),
-            })?);
+            values.push(parse_date(text).ok_or_else(|| FaultKind::NotA(DATE).at(at))?);
         }
         Values::Decimal {
             values,
@@ -243,10 +237,7 @@ fn float32(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Res
 fn int32(cursor: &mut JsonCursor<'_>, at: usize) -> Result<i32, Fault> {
     const INT32: &str = "an int32";
     let value = cursor.integer(INT32)?;
-    i32::try_from(value).map_err(|_| Fault {
-        at,
-        kind: FaultKind::OutOfRange(INT32),
-    })
+    i32::try_from(value).map_err(|_| FaultKind::OutOfRange(INT32).at(at))
 }
 
 fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f64, Fault> {
@@ -261,10 +252,7 @@ fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Res
     }
     match number.text.parse::<f64>() {
         Ok(value) if value.is_finite() => Ok(value),
-        Ok(_) | Err(_) => Err(Fault {
-            at,
-            kind: FaultKind::OutOfRange(FLOAT64),
-        }),
+        Ok(_) | Err(_) => Err(FaultKind::OutOfRange(FLOAT64).at(at)),
     }
 }
 
@@ -334,23 +322,14 @@ fn timestamp(
         seconds,
         nanos,
         finer,
-    } = instant.ok_or(Fault {
-        at,
-        kind: FaultKind::NotA(resolution.name),
-    })?;
+    } = instant.ok_or_else(|| FaultKind::NotA(resolution.name).at(at))?;
     if finer || nanos % resolution.nanos_per_tick != 0 {
-        return Err(Fault {
-            at,
-            kind: FaultKind::Inexact(resolution.finer),
-        });
+        return Err(FaultKind::Inexact(resolution.finer).at(at));
     }
     let ticks = seconds.checked_mul(resolution.per_second);
     ticks
         .and_then(|ticks| ticks.checked_add(i64::from(nanos / resolution.nanos_per_tick)))
-        .ok_or(Fault {
-            at,
-            kind: FaultKind::OutOfRange("a timestamp_ns (the years 1678 to 2261)"),
-        })
+        .ok_or_else(|| FaultKind::OutOfRange("a timestamp_ns (the years 1678 to 2261)").at(at))
 }
 
 fn decimal(
@@ -387,9 +366,6 @@ fn base64_text(
     const BASE64: &str = "base64 text";
     let text = string(cursor, scratch, at, BASE64)?;
     let decoded = STANDARD.decode_vec(text, values.data_mut());
-    decoded.map_err(|_| Fault {
-        at,
-        kind: FaultKind::NotA(BASE64),
-    })?;
+    decoded.map_err(|_| FaultKind::NotA(BASE64).at(at))?;
     values.close_value()
 }

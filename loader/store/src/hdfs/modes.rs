@@ -4,8 +4,8 @@
 //! sends one mode only, so this module asks for the parent's ACL and chooses itself.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use broker_common::sync::Mutex;
 use hdfs_native::acl::AclEntryScope;
 use hdfs_native::{Client, HdfsError};
 
@@ -36,7 +36,8 @@ impl UmaskChooser {
 
     /// The umask for a new file or directory; none below a default ACL.
     pub(super) async fn umask(&self, client: &Client, new: &StorePath) -> Result<u32, HdfsError> {
-        let asks = |directory: &StorePath| self.acls_decide && !self.plain().contains(directory);
+        let asks =
+            |directory: &StorePath| self.acls_decide && !self.plain.lock().contains(directory);
         let mut above = new.parent();
         while let Some(directory) = above.filter(asks) {
             let entries = match client.get_acl_status(directory.as_str()).await {
@@ -72,21 +73,17 @@ impl UmaskChooser {
     pub(super) fn made(&self, directory: &StorePath) {
         if directory
             .parent()
-            .is_some_and(|parent| self.plain().contains(&parent))
+            .is_some_and(|parent| self.plain.lock().contains(&parent))
         {
             self.remember(directory.clone());
         }
     }
 
     fn remember(&self, directory: StorePath) {
-        let mut plain = self.plain();
+        let mut plain = self.plain.lock();
         if plain.len() >= MAX_KNOWN {
             plain.clear();
         }
         plain.insert(directory);
-    }
-
-    fn plain(&self) -> MutexGuard<'_, BTreeSet<StorePath>> {
-        self.plain.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -4,9 +4,10 @@
 //! is slow, the others are asked too, and the request is given up if one of them has become active. A change is
 //! sent again only if it was certainly not executed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::sync::Mutex;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hdfs_native::{Client, HdfsError};
@@ -50,10 +51,6 @@ pub(super) struct NameNodes {
 
 /// The last answer of each NameNode that is not active.
 type StandbyResponses = Mutex<Vec<Option<String>>>;
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl NameNodes {
     /// Checks that a client can be made. It blocks, but does not connect.
@@ -102,7 +99,9 @@ impl NameNodes {
             let is_gone = several && (failure.was_turned_away() || failure.was_lost());
             // After a timeout the kernel would keep retransmitting for 15 minutes; a new ticket has a new cache.
             if is_gone || matches!(failure, Failure::NoAnswer(_) | Failure::Kerberos(_)) {
-                locked(&self.current).take_if(|current| Arc::ptr_eq(current, &link));
+                self.current
+                    .lock()
+                    .take_if(|current| Arc::ptr_eq(current, &link));
             }
             if !is_gone || changes && failure.was_lost() || turns == MAX_TURNS {
                 return Err(failure);
@@ -135,12 +134,12 @@ impl NameNodes {
     }
 
     fn current(&self) -> Option<Arc<ActiveNameNode>> {
-        locked(&self.current).clone()
+        self.current.lock().clone()
     }
 
     fn adopt(&self, link: Arc<ActiveNameNode>) -> Arc<ActiveNameNode> {
         tracing::debug!(namenode = self.address(&link), "using this namenode");
-        *locked(&self.current) = Some(Arc::clone(&link));
+        *self.current.lock() = Some(Arc::clone(&link));
         link
     }
 
@@ -182,15 +181,13 @@ impl NameNodes {
                     deadline = deadline.min(Instant::now() + GRACE);
                     refusal.get_or_insert(failure);
                 }
-                Err(_)
-                    if refusal.is_none() && deadline < end && locked(&answers).contains(&None) =>
-                {
+                Err(_) if refusal.is_none() && deadline < end && answers.lock().contains(&None) => {
                     deadline = end;
                 }
                 Ok(None) | Err(_) => break,
             }
         }
-        let answers = locked(&answers);
+        let answers = answers.lock();
         let describe = |(index, answer): (usize, &Option<String>)| {
             format!(
                 "{}: {}",
@@ -245,7 +242,7 @@ impl NameNodes {
                 | Failure::NoAnswer(_)
                 | Failure::Superseded { .. }) => return Err(refusal),
             };
-            if let Some(slot) = locked(answers).get_mut(index) {
+            if let Some(slot) = answers.lock().get_mut(index) {
                 *slot = Some(answer);
             }
             sleep(POLL_INTERVAL).await;

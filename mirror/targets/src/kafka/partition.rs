@@ -11,10 +11,8 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-use broker_client::protocol::causes::in_full;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
@@ -22,6 +20,7 @@ use broker_client::{
     BatchKind, Client, CommittedOffset, Error, ErrorKind, FetchOptions, IsolationLevel, OffsetSpec,
     TransactionalWriter, Written,
 };
+use broker_common::causes::in_full;
 use mirror::{OWN_GROUP, TargetError};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -114,7 +113,7 @@ pub(super) struct PartitionWriter {
     note: PositionMetadata,
     state: Mutex<WriterState>,
     /// The map of the last confirmed transaction; `None` until this mirror owns the partition.
-    offsets: std::sync::Mutex<Option<OffsetMap>>,
+    offsets: broker_common::sync::Mutex<Option<OffsetMap>>,
 }
 
 #[derive(Debug, Default)]
@@ -144,7 +143,7 @@ impl PartitionWriter {
             partition,
             note,
             state: Mutex::default(),
-            offsets: std::sync::Mutex::default(),
+            offsets: broker_common::sync::Mutex::default(),
         }
     }
 
@@ -202,7 +201,7 @@ impl PartitionWriter {
         let committed = self.committed(position, &offsets);
         let written = writer.commit(&[], 0, OWN_GROUP, |_| committed);
         written.await.map_err(|error| write_error(&error))?;
-        *self.offsets() = Some(offsets);
+        *self.offsets.lock() = Some(offsets);
         Ok(OpenWriter {
             writer,
             position,
@@ -246,13 +245,9 @@ impl PartitionWriter {
         )))
     }
 
-    fn offsets(&self) -> MutexGuard<'_, Option<OffsetMap>> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Maps a source offset to the copy. Returns `None` until this mirror owns the partition.
     pub(super) fn translate(&self, source_offset: i64) -> Option<i64> {
-        let offsets = self.offsets();
+        let offsets = self.offsets.lock();
         Some(offsets.as_ref()?.translate(source_offset))
     }
 
@@ -414,7 +409,7 @@ impl PartitionWriter {
             return Err(TargetError::Unavailable(what));
         };
         let (from, position) = (writing.position.offset, next(writing.position));
-        let mut offsets = self.offsets().clone().unwrap_or_default();
+        let mut offsets = self.offsets.lock().clone().unwrap_or_default();
         let committed = |written: &[Written]| {
             for batch in written {
                 offsets.add(batch.source_end, batch.end);
@@ -423,7 +418,7 @@ impl PartitionWriter {
         };
         let written = writing.writer.commit(batches, from, OWN_GROUP, committed);
         written.await.map_err(|error| write_error(&error))?;
-        *self.offsets() = Some(offsets);
+        *self.offsets.lock() = Some(offsets);
         writing.position = position;
         writing.committed_at = Instant::now();
         state.writing = Some(writing);

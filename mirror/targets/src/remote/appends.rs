@@ -4,15 +4,15 @@
 //! the size again. The sender waits for an unreachable target. If the target is reachable but a single batch
 //! times out, the sender retries it a few times with longer timeouts, then continues with the other appends.
 
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use broker_client::protocol::record::RecordBatch;
 use broker_client::{Error, MirrorAppend, MirrorRefusal, MirrorStanding};
+use broker_common::sync::Mutex;
 use tokio::sync::oneshot;
 
-use super::{AppendError, BACKOFF_RANGE, PARTITION_BYTES, Remote, lock};
+use super::{AppendError, BACKOFF_RANGE, PARTITION_BYTES, Remote};
 use crate::PATIENCE;
 
 /// The lower bound of a request's initial size; a larger batch goes alone.
@@ -43,10 +43,10 @@ impl Remote {
         append: MirrorAppend,
     ) -> Result<MirrorStanding, AppendError> {
         let (outcome, settled) = oneshot::channel();
-        lock(queue).push(QueuedAppend { append, outcome });
+        queue.lock().push(QueuedAppend { append, outcome });
         // Let other fetchers enqueue their appends. The first task to wake sends them all.
         tokio::task::yield_now().await;
-        let waiting = std::mem::take(&mut *lock(queue));
+        let waiting = std::mem::take(&mut *queue.lock());
         // Callers that get no outcome take that as a shutdown.
         let _stopping = self.send_all(waiting).await;
         match settled.await {

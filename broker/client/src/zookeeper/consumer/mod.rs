@@ -25,7 +25,7 @@ mod takeover;
 use std::fmt;
 use std::time::Duration;
 
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
@@ -36,10 +36,11 @@ pub use self::error::Error;
 use self::error::Result;
 use self::nodes::TopicNode;
 use self::registry::{GroupRegistry, MembersWatch, each};
-use crate::backoff::{RetryContext, retry};
+use crate::backoff::retry;
 use crate::client::Client;
 use crate::config::{Clock as _, SystemClock};
 use crate::metadata::TopicMetadata;
+use crate::request_context::RequestContext;
 
 /// The bounds of the pause between attempts. Between them, it is an eighth of the time spent so far.
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -315,12 +316,7 @@ async fn fired(watch: &mut Option<MembersWatch>) {
 
 /// Asks the brokers for the topic's partitions, bypassing the cache.
 async fn describe(client: &Client, config: &ConsumerConfig) -> Result<TopicMetadata> {
-    let subject = RetryContext {
-        operation: "Metadata",
-        topic: Some(&config.topic),
-        partition: None,
-        offset: None,
-    };
+    let subject = RequestContext::new("Metadata").topic(&config.topic);
     let ask = || {
         client.inner.metadata.forget(&config.topic, u64::MAX);
         client.topic(&config.topic)

@@ -7,10 +7,10 @@ use std::{
 };
 
 use broker_client::Dialer;
+use broker_common::causes::in_full;
 use broker_log::TopicPartition;
 use broker_protocol::{
     ErrorCode, TopicName,
-    causes::in_full,
     messages::{
         OffsetForLeaderEpochRequest,
         offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic},

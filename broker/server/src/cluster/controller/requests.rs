@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use broker_client::Dialer;
+use broker_common::causes::in_full;
 use broker_log::TopicPartition;
-use broker_protocol::{ErrorCode, causes::in_full};
+use broker_protocol::ErrorCode;
 use broker_replication::{BrokerId, Event, next};
 use tracing::info;
 

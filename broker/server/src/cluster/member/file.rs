@@ -4,9 +4,9 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use broker_common::sync::Mutex;
 use broker_log::{LogDir, Opened};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -97,13 +97,7 @@ impl MemberFile {
         let content = match fs::read(&path) {
             Ok(content) => content,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => {
-                return Err(Error::File {
-                    operation: "read",
-                    path,
-                    source,
-                });
-            }
+            Err(source) => return Err(Error::file("read", &path, source)),
         };
         match unseal(FORMAT, &content) {
             Ok(record) => Ok(Some(Self {
@@ -150,10 +144,7 @@ impl MemberFile {
 
     /// Returns the content.
     pub(crate) fn record(&self) -> MemberRecord {
-        self.record
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.record.lock().clone()
     }
 
     /// Changes the file durably, also on a full disk. Blocks on the disk.
@@ -162,16 +153,12 @@ impl MemberFile {
         dir: &LogDir,
         edit: impl FnOnce(&mut MemberRecord),
     ) -> Result<(), Error> {
-        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut record = self.record.lock();
         let mut changed = record.clone();
         edit(&mut changed);
         let write = || {
             let written = replace_file(&self.path, seal(FORMAT, &changed).as_bytes());
-            written.map_err(|failed| Error::File {
-                operation: "write",
-                path: self.path.clone(),
-                source: failed.source,
-            })
+            written.map_err(|failed| Error::file("write", &self.path, failed.source))
         };
         dir.write_in_reserve(write, Error::is_full_disk)?;
         *record = changed;

@@ -8,10 +8,11 @@
 //! finds them outdated (R12).
 
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use broker_log::Opened;
 use broker_replication::{BrokerId, Life};
 use tokio::{
@@ -151,20 +152,17 @@ impl Member {
 
     /// Returns the session, or `None` until a new one has registered this broker.
     pub(crate) fn session(&self) -> Option<Arc<ZkSession>> {
-        self.session
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.session.lock().clone()
     }
 
     fn replace_session(&self, session: Option<Arc<ZkSession>>) -> Option<Arc<ZkSession>> {
-        let mut slot = self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.session.lock();
         std::mem::replace(&mut slot, session)
     }
 
     /// Returns true if, by this machine's clock, the session cannot have expired.
     pub(crate) fn has_live_session(&self) -> bool {
-        let lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let lease = self.lease.lock();
         lease.is_some_and(|end| Instant::now() < end)
     }
 

@@ -5,14 +5,14 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use broker_client::{Dialer, Peer};
+use broker_common::{causes::in_full, sync::Mutex};
 use broker_protocol::{
     ErrorCode,
-    causes::in_full,
     messages::{Message as _, Request},
 };
 use broker_replication::BrokerId;
@@ -57,18 +57,14 @@ impl Member {
             })
         };
         let line = {
-            let mut lines = self
-                .peers
-                .lines
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut lines = self.peers.lines.lock();
             Arc::clone(
                 lines
                     .entry((address.clone(), R::API_KEY))
                     .or_insert_with(new),
             )
         };
-        let idle = || line.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = || line.idle.lock();
         let _place = timeout(limit, line.permits.acquire()).await.ok()?.ok()?;
         let call = Box::pin(async {
             let known = idle().pop();

@@ -1,15 +1,12 @@
 //! Keeps a session with ZooKeeper, this broker's registration, and the view.
 
-use std::{
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use broker_client::{
     Dialer,
     zookeeper::{Ensemble, api},
 };
-use broker_protocol::causes::in_full;
+use broker_common::causes::in_full;
 use broker_replication::Life;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -240,8 +237,7 @@ impl SessionKeeper<'_> {
         loop {
             let asked = Instant::now();
             if session.ping().await.is_ok() {
-                *member.lease.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some(asked + session.timeout());
+                *member.lease.lock() = Some(asked + session.timeout());
             }
             tokio::select! {
                 () = sleep(session.timeout() / 5) => {}

@@ -8,11 +8,11 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use broker_client::{Dialer, Peer};
+use broker_common::causes::in_full;
 use broker_follow::{Answer, Key, Lane, SMALL_LANE, Sink, Slot, record_bytes};
 use broker_log::Visibility;
 use broker_protocol::{
     ErrorCode,
-    causes::in_full,
     messages::{
         FetchRequest, FetchResponse,
         fetch::{FetchPartition, ReplicaState},

@@ -2,12 +2,13 @@
 //! broker.
 
 use broker_client::TopicOrigin;
+use broker_common::quantity::millis;
 use broker_protocol::topic_settings::{
     MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
 };
 use bytesize::ByteSize;
 
-use crate::{config::BrokerConfig, quantity::millis};
+use crate::config::BrokerConfig;
 
 /// Kafka's config types, as `DescribeConfigs` numbers them (KIP-569).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,10 +55,9 @@ pub(crate) enum Effect {
 enum Allowed {
     Words(&'static [&'static str]),
     WordList(&'static [&'static str]),
-    Whole {
-        least: i64,
-        most: i64,
-    },
+    /// The minimum and the maximum.
+    Int(i32, i32),
+    LongFrom(i64),
     Ratio,
     Boolean,
     /// Only `false`, for this reason.
@@ -75,8 +75,6 @@ enum Allowed {
 pub(crate) struct ConfigKey {
     /// Kafka's name.
     pub(crate) name: &'static str,
-    /// Type on the wire.
-    pub(crate) kind: ConfigType,
     /// The effect in this broker.
     pub(crate) effect: Effect,
     /// One sentence for `DescribeConfigs`.
@@ -92,6 +90,18 @@ enum DefaultValue {
 }
 
 impl ConfigKey {
+    /// Returns the type on the wire.
+    pub(crate) fn kind(&self) -> ConfigType {
+        match self.allowed {
+            Allowed::Words(_) | Allowed::Retention | Allowed::Origin => ConfigType::Text,
+            Allowed::WordList(_) | Allowed::Replicas => ConfigType::List,
+            Allowed::Int(..) => ConfigType::Int,
+            Allowed::LongFrom(_) => ConfigType::Long,
+            Allowed::Ratio => ConfigType::Double,
+            Allowed::Boolean | Allowed::False(_) => ConfigType::Boolean,
+        }
+    }
+
     /// The value of a topic that does not set it.
     pub(crate) fn default(&self, config: &BrokerConfig) -> String {
         match &self.default {
@@ -102,7 +112,7 @@ impl ConfigKey {
 
     /// A value as Kafka reads it: without blanks around it, a boolean in lower case.
     pub(crate) fn normalised(&self, value: &str) -> String {
-        if self.kind == ConfigType::Boolean {
+        if self.kind() == ConfigType::Boolean {
             value.trim().to_ascii_lowercase()
         } else {
             value.trim().to_owned()
@@ -121,6 +131,10 @@ impl ConfigKey {
                 self.name
             ))
         };
+        let within = |min: i64, max: i64| match value.trim().parse() {
+            Ok(number) if (min..=max).contains(&number) => Ok(()),
+            _ => refuse(format!("must be a whole number from {min} to {max}")),
+        };
         match self.allowed {
             Allowed::Words(words) if words.contains(&value) => Ok(()),
             Allowed::Words(words) => refuse(format!("must be one of {}", words.join(", "))),
@@ -132,10 +146,8 @@ impl ConfigKey {
                     refuse(format!("must be a list of {}", words.join(", ")))
                 }
             }
-            Allowed::Whole { least, most } => match value.trim().parse::<i64>() {
-                Ok(number) if (least..=most).contains(&number) => Ok(()),
-                _ => refuse(format!("must be a whole number from {least} to {most}")),
-            },
+            Allowed::Int(min, max) => within(min.into(), max.into()),
+            Allowed::LongFrom(min) => within(min, i64::MAX),
             Allowed::Ratio => match value.trim().parse::<f64>() {
                 Ok(number) if (0.0..=1.0).contains(&number) => Ok(()),
                 _ => refuse("must be a number from 0 to 1".to_owned()),
@@ -170,29 +182,14 @@ fn is_retention(entry: &str) -> bool {
     matches!(entry.split_once('='), Some(("retention.ms" | "retention.bytes", number)) if number.parse::<i64>().is_ok())
 }
 
-const ANY_LONG: Allowed = Allowed::Whole {
-    least: 0,
-    most: i64::MAX,
-};
-const LONG_OR_NONE: Allowed = Allowed::Whole {
-    least: -1,
-    most: i64::MAX,
-};
-const SOME_LONG: Allowed = Allowed::Whole {
-    least: 1,
-    most: i64::MAX,
-};
-
 const fn enforced(
     name: &'static str,
-    kind: ConfigType,
     allowed: Allowed,
     default: DefaultValue,
     documentation: &'static str,
 ) -> ConfigKey {
     ConfigKey {
         name,
-        kind,
         effect: Effect::Enforced,
         documentation,
         allowed,
@@ -202,7 +199,6 @@ const fn enforced(
 
 const fn kept(
     name: &'static str,
-    kind: ConfigType,
     allowed: Allowed,
     default: &'static str,
     documentation: &'static str,
@@ -210,7 +206,6 @@ const fn kept(
     let default = DefaultValue::Fixed(default);
     ConfigKey {
         name,
-        kind,
         effect: Effect::Kept,
         documentation,
         allowed,
@@ -222,293 +217,228 @@ const fn kept(
 pub(crate) const KEYS: &[ConfigKey] = &[
     enforced(
         "cleanup.policy",
-        ConfigType::List,
         Allowed::WordList(&["delete", "compact"]),
         DefaultValue::Fixed("delete"),
         "Cleanup policy for old records. Empty keeps them forever; compact refuses records without a key.",
     ),
     kept(
         "compression.gzip.level",
-        ConfigType::Int,
-        Allowed::Whole { least: -1, most: 9 },
+        Allowed::Int(-1, 9),
         "-1",
         "Level at which a broker compresses with gzip.",
     ),
     kept(
         "compression.lz4.level",
-        ConfigType::Int,
-        Allowed::Whole { least: 1, most: 17 },
+        Allowed::Int(1, 17),
         "9",
         "Level at which a broker compresses with lz4.",
     ),
     kept(
         "compression.type",
-        ConfigType::Text,
         Allowed::Words(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         "producer",
         "Codec of stored batches; this broker stores them as the producer compressed them.",
     ),
     kept(
         "compression.zstd.level",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: -131_072,
-            most: 22,
-        },
+        Allowed::Int(-131_072, 22),
         "3",
         "Level at which a broker compresses with zstd.",
     ),
     enforced(
         "delete.retention.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         DefaultValue::Fixed("86400000"),
         "Time that a compacted topic retains tombstones.",
     ),
     kept(
         "file.delete.delay.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         "60000",
         "Time before a removed segment's file is deleted.",
     ),
     enforced(
         "flush.messages",
-        ConfigType::Long,
-        SOME_LONG,
+        Allowed::LongFrom(1),
         DefaultValue::Fixed("9223372036854775807"),
         "Unflushed records at which a produce request waits for a flush.",
     ),
     enforced(
         "flush.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         DefaultValue::Fixed("9223372036854775807"),
         "Time after which the log is flushed to disk; the broker's flush_interval applies if it is shorter.",
     ),
     kept(
         "follower.replication.throttled.replicas",
-        ConfigType::List,
         Allowed::Replicas,
         "",
         "Replicas whose replication is throttled at the follower.",
     ),
     enforced(
         "index.interval.bytes",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: 0,
-            most: i32::MAX as i64,
-        },
+        Allowed::Int(0, i32::MAX),
         DefaultValue::Fixed("4096"),
         "Bytes of log between two entries of the offset index.",
     ),
     kept(
         "leader.replication.throttled.replicas",
-        ConfigType::List,
         Allowed::Replicas,
         "",
         "Replicas whose replication is throttled at the leader.",
     ),
     kept(
         "local.retention.bytes",
-        ConfigType::Long,
-        Allowed::Whole {
-            least: -2,
-            most: i64::MAX,
-        },
+        Allowed::LongFrom(-2),
         "-2",
         "Size kept on the local disk with tiered storage.",
     ),
     kept(
         "local.retention.ms",
-        ConfigType::Long,
-        Allowed::Whole {
-            least: -2,
-            most: i64::MAX,
-        },
+        Allowed::LongFrom(-2),
         "-2",
         "Age kept on the local disk with tiered storage.",
     ),
     enforced(
         MIRROR_ACCEPT_GAPS,
-        ConfigType::Boolean,
         Allowed::Boolean,
         DefaultValue::Fixed("false"),
         "logferry only: lets a copy skip records that its source deleted before they were copied.",
     ),
     kept(
         MIRROR_ORIGIN,
-        ConfigType::Text,
         Allowed::Origin,
         "",
         "logferry only: the cluster and the name that a renamed copy has for its producers.",
     ),
     enforced(
         MIRROR_PAUSED,
-        ConfigType::Boolean,
         Allowed::Boolean,
         DefaultValue::Fixed("false"),
         "logferry only: pauses the mirror that writes this topic.",
     ),
     kept(
         MIRROR_RETENTION,
-        ConfigType::Text,
         Allowed::Retention,
         "",
         "logferry only: the retention settings of the source topic, as last seen before any promotion.",
     ),
     enforced(
         VISIBILITY,
-        ConfigType::Text,
         Allowed::Words(&["committed", "flushed"]),
         DefaultValue::Fixed("committed"),
         "logferry only: makes records visible, and acknowledges acks=all, either immediately or after a flush.",
     ),
     enforced(
         "max.compaction.lag.ms",
-        ConfigType::Long,
-        SOME_LONG,
+        Allowed::LongFrom(1),
         DefaultValue::Fixed("9223372036854775807"),
         "Time after which a record must be compacted.",
     ),
     enforced(
         "max.message.bytes",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: 0,
-            most: i32::MAX as i64,
-        },
+        Allowed::Int(0, i32::MAX),
         DefaultValue::Broker(|config| config.max_message_bytes.as_u64().to_string()),
         "Largest record batch, after compression.",
     ),
     enforced(
         "message.timestamp.after.max.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         DefaultValue::Fixed("3600000"),
         "Maximum time by which a record's timestamp may be in the future.",
     ),
     enforced(
         "message.timestamp.before.max.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         DefaultValue::Fixed("9223372036854775807"),
         "Maximum time by which a record's timestamp may be in the past.",
     ),
     enforced(
         "message.timestamp.type",
-        ConfigType::Text,
         Allowed::Words(&["CreateTime", "LogAppendTime"]),
         DefaultValue::Fixed("CreateTime"),
         "Source of a record's timestamp: the producer, or the broker at append.",
     ),
     enforced(
         "min.cleanable.dirty.ratio",
-        ConfigType::Double,
         Allowed::Ratio,
         DefaultValue::Fixed("0.5"),
         "Minimum share of uncompacted log that triggers compaction.",
     ),
     enforced(
         "min.compaction.lag.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         DefaultValue::Fixed("0"),
         "Minimum time that a record stays uncompacted.",
     ),
     enforced(
         "min.insync.replicas",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: 1,
-            most: i32::MAX as i64,
-        },
+        Allowed::Int(1, i32::MAX),
         DefaultValue::Fixed("1"),
         "In-sync replicas required for acks=all. With fewer, such requests are refused.",
     ),
     kept(
         "preallocate",
-        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Creates segment files at their full size.",
     ),
     kept(
         "remote.log.copy.disable",
-        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Stops copying to tiered storage.",
     ),
     kept(
         "remote.log.delete.on.disable",
-        ConfigType::Boolean,
         Allowed::Boolean,
         "false",
         "Deletes tiered data when tiered storage is disabled.",
     ),
     kept(
         "remote.storage.enable",
-        ConfigType::Boolean,
         Allowed::False("this broker has no tiered storage"),
         "false",
         "Moves old segments to tiered storage.",
     ),
     enforced(
         "retention.bytes",
-        ConfigType::Long,
-        Allowed::Whole {
-            least: i64::MIN,
-            most: i64::MAX,
-        },
+        Allowed::LongFrom(i64::MIN),
         DefaultValue::Broker(|config| unlimited(bytes_as_long(config.retention_bytes))),
         "Partition size above which old segments are deleted.",
     ),
     enforced(
         "retention.ms",
-        ConfigType::Long,
-        LONG_OR_NONE,
+        Allowed::LongFrom(-1),
         DefaultValue::Broker(|config| unlimited(millis(config.retention_age))),
         "Age at which old segments are deleted.",
     ),
     enforced(
         "segment.bytes",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: 1024,
-            most: i32::MAX as i64,
-        },
+        Allowed::Int(1024, i32::MAX),
         DefaultValue::Broker(|config| config.segment_bytes.as_u64().to_string()),
         "Size at which a new segment is rolled.",
     ),
     kept(
         "segment.index.bytes",
-        ConfigType::Int,
-        Allowed::Whole {
-            least: 4,
-            most: i32::MAX as i64,
-        },
+        Allowed::Int(4, i32::MAX),
         "10485760",
         "Largest size of a segment's index.",
     ),
     kept(
         "segment.jitter.ms",
-        ConfigType::Long,
-        ANY_LONG,
+        Allowed::LongFrom(0),
         "0",
         "Maximum random jitter subtracted from segment.ms.",
     ),
     enforced(
         "segment.ms",
-        ConfigType::Long,
-        SOME_LONG,
+        Allowed::LongFrom(1),
         DefaultValue::Broker(|config| millis(config.segment_age).to_string()),
         "Age at which a new segment is rolled.",
     ),
     enforced(
         "unclean.leader.election.enable",
-        ConfigType::Boolean,
         Allowed::Boolean,
         DefaultValue::Fixed("false"),
         "Allows an out-of-sync replica to become leader.",

@@ -6,9 +6,10 @@
 //! A Kafka setting that is missing from the table in [`keys`] is refused with `INVALID_CONFIG` rather than
 //! silently ignored. [`Effect::Kept`] marks settings that are stored and reported but have no effect.
 
+use broker_common::quantity::millis;
 use broker_log::{CompactionConfig, LogConfig, TimestampType, Visibility};
 
-use crate::{config::BrokerConfig, quantity::millis};
+use crate::config::BrokerConfig;
 
 mod keys;
 mod overrides;

@@ -6,11 +6,12 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
+use broker_common::causes::in_full;
 use broker_log::{Opened, PartitionLog, TopicPartition};
-use broker_protocol::{TopicId, TopicName, causes::in_full};
+use broker_protocol::{TopicId, TopicName};
 use broker_replication::Life;
 use prometheus::Histogram;
 use tracing::{error, info, warn};
@@ -109,9 +110,7 @@ impl Topics {
     }
 
     pub(super) fn unassigned(&self) -> MutexGuard<'_, UnassignedLogs> {
-        self.unassigned
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.unassigned.lock()
     }
 
     /// Returns a partition whose log has failed since the start.
@@ -133,7 +132,7 @@ impl Topics {
         me: Life,
         deleted: &HashSet<Uuid>,
     ) -> ReconcileOutcome {
-        let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = self.changing.lock();
         let mut pass = Reconciler {
             topics: self,
             member,
@@ -146,10 +145,7 @@ impl Topics {
                 .topic(old.name.as_str())
                 .is_none_or(|new| new.topic_id != old.topic_id)
             {
-                self.index
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .remove(&old.name);
+                self.index.write().remove(&old.name);
                 old.partitions
                     .iter()
                     .flatten()

@@ -26,7 +26,7 @@ use super::{
     member::{ClassicDetails, Consumer, CurrentAssignment, MemberDetails, MemberState},
 };
 use crate::{
-    config::groups::Config,
+    config::groups::GroupConfig,
     coordinator::{
         flexible::{array, nullable, put_array, put_bytes, put_tags, put_text, tags, text},
         records::{RecordError, RecordKey, put_string, string, version},
@@ -140,7 +140,7 @@ impl Group {
         &mut self,
         parts: BTreeMap<GroupPart, Bytes>,
         now: Instant,
-        config: &Config,
+        config: &GroupConfig,
     ) {
         if self.stored || parts.is_empty() {
             self.unstored = parts.into_keys().collect();
@@ -187,7 +187,7 @@ impl Consumers {
         part: &GroupPart,
         value: &mut Bytes,
         now: Instant,
-        config: &Config,
+        config: &GroupConfig,
     ) -> Result<(), RecordError> {
         version(value, "group", 0)?;
         match part {

@@ -20,7 +20,7 @@ use super::{
     assignors::{AssignorMember, assign},
 };
 use crate::{
-    config::groups::Config,
+    config::groups::GroupConfig,
     coordinator::{
         records::{RecordKey, decode},
         restore::restore,
@@ -216,7 +216,7 @@ fn heartbeat(group: &mut Group, member: &mut Heartbeat, is_lost: bool, at: &Grou
 
 #[test]
 fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts() {
-    let (config, id) = (Config::default(), ByteString::from_static("group"));
+    let (config, id) = (GroupConfig::default(), ByteString::from_static("group"));
     for seed in 0..200 {
         let (mut roll, journal) = (dice(seed), Compacted::default());
         let at = GroupContext {
@@ -286,7 +286,7 @@ fn no_partition_has_two_readers_under_lost_responses_failed_writes_and_restarts(
 
 #[test]
 fn a_late_or_failed_match_takes_no_topic_from_a_member() {
-    let (config, journal, now) = (Config::default(), Compacted::default(), Instant::now());
+    let (config, journal, now) = (GroupConfig::default(), Compacted::default(), Instant::now());
     let at = GroupContext {
         now,
         wall_ms: 0,

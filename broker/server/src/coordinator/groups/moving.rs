@@ -42,7 +42,8 @@ impl GroupCoordinator {
 
     fn forget_partition(&self, index: i32) {
         let gone: Vec<_> = self
-            .write_groups()
+            .groups
+            .write()
             .extract_if(|id, _| self.topic.state.partition_for(id) == index)
             .collect();
         for (_, cell) in gone {

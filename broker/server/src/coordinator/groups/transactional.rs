@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::{Arc, MutexGuard},
 };
 
 use broker_log::Marker;
@@ -17,7 +17,7 @@ use crate::{
 
 impl GroupCoordinator {
     pub(super) fn staged(&self) -> MutexGuard<'_, HashMap<(i32, i64), BTreeSet<ByteString>>> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+        self.staged.lock()
     }
 
     pub(super) fn note_staged(&self, producer_id: i64, group: &ByteString) {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use broker_common::quantity::millis;
 use broker_log::Marker;
 use broker_protocol::ErrorCode;
 use futures::{StreamExt as _, stream};
@@ -20,7 +21,6 @@ use crate::{
     cluster::{changes, member::Member, topic_config::TRANSACTION_STATE},
     coordinator::state_topic::{self, LoadError, MAX_DECOMPRESSED, read_batches},
     error::change::ChangeError,
-    quantity::millis,
     replica::partition::{Partition, Writer},
 };
 
@@ -53,7 +53,7 @@ fn load_all(txns: &Transactions) -> Vec<Arc<TxnCell>> {
         ) {
             Ok(loaded) => cells.extend(loaded),
             Err(error) => {
-                txns.unread().insert(index);
+                txns.unread.lock().insert(index);
                 error!(
                     partition = index,
                     error = &*error as &dyn std::error::Error,
@@ -104,7 +104,8 @@ fn load_partition(
             TxnCell::new(id, inner, room)
         });
     let cells: Vec<Arc<TxnCell>> = cells.collect();
-    txns.cells_mut()
+    txns.cells
+        .write()
         .extend(cells.iter().map(|cell| (cell.id.clone(), Arc::clone(cell))));
     Ok(cells)
 }
@@ -180,7 +181,7 @@ pub(crate) async fn reset_all(txns: &Arc<Transactions>) -> Result<(), ChangeErro
     .await;
     if deleted.is_ok() {
         forget(txns, |_| true);
-        txns.unread().clear();
+        txns.unread.lock().clear();
         abort_unknown(txns).await;
     }
     txns.loaded.store(true, Ordering::Release);
@@ -188,7 +189,7 @@ pub(crate) async fn reset_all(txns: &Arc<Transactions>) -> Result<(), ChangeErro
 }
 
 fn forget(txns: &Transactions, is_gone: impl Fn(&str) -> bool) {
-    for (_, cell) in txns.cells_mut().extract_if(|id, _| is_gone(id)) {
+    for (_, cell) in txns.cells.write().extract_if(|id, _| is_gone(id)) {
         cell.lock().is_gone = true;
         cell.completed.notify_waiters();
     }
@@ -252,7 +253,7 @@ pub(crate) fn expire(txns: &Transactions, steady_ms: i64) {
             .is_none_or(|known| !known.phase.is_open() && known.updated_ms <= since_ms)
     };
     for cell in txns.collect(|cell, inner| is_idle(inner).then(|| Arc::clone(cell))) {
-        let (mut cells, mut inner) = (txns.cells_mut(), cell.lock());
+        let (mut cells, mut inner) = (txns.cells.write(), cell.lock());
         // After a failure, the next round tries again.
         if is_idle(&inner) && cell.write(txns, &mut inner, None).is_ok() {
             inner.is_gone = true;

@@ -16,12 +16,13 @@
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard,
+        Arc, MutexGuard,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use broker_common::sync::{Mutex, RwLock};
 use broker_log::Visibility;
 use broker_protocol::{ByteString, ErrorCode};
 use bytes::Bytes;
@@ -113,7 +114,7 @@ impl TxnCell {
 
     fn lock(&self) -> MutexGuard<'_, TxnSlot> {
         // The state changes by one assignment, after its record is written.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Appends the id's next state, or a tombstone, and adopts it.
@@ -236,11 +237,7 @@ impl Transactions {
 
     /// Returns true if some ids are not served because their state is unreadable.
     pub(crate) fn are_damaged(&self) -> bool {
-        !self.unread().is_empty()
-    }
-
-    fn unread(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
+        !self.unread.lock().is_empty()
     }
 
     fn check_ready(&self) -> Result<(), ErrorCode> {
@@ -260,20 +257,16 @@ impl Transactions {
         self.check_ready()?;
         match self.topic.member() {
             Some(member) => self.topic.check_held(member, id),
-            None if self.unread().contains(&self.partition_for(id)) => {
+            None if self.unread.lock().contains(&self.partition_for(id)) => {
                 Err(ErrorCode::CoordinatorNotAvailable)
             }
             None => Ok(()),
         }
     }
 
-    fn cells_mut(&self) -> RwLockWriteGuard<'_, HashMap<ByteString, Arc<TxnCell>>> {
-        self.cells.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Collects a value for each id from its state.
     fn collect<T>(&self, pick: impl Fn(&Arc<TxnCell>, &TxnSlot) -> Option<T>) -> Vec<T> {
-        let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
+        let cells = self.cells.read();
         cells
             .values()
             .filter_map(|cell| pick(cell, &cell.lock()))
@@ -282,13 +275,13 @@ impl Transactions {
 
     fn find(&self, id: &str) -> Result<Option<Arc<TxnCell>>, ErrorCode> {
         // Under the lock, the check cannot fall between the end of a leadership and the removal of its ids.
-        let cells = self.cells.read().unwrap_or_else(PoisonError::into_inner);
+        let cells = self.cells.read();
         self.check_served(id)?;
         Ok(cells.get(id).cloned())
     }
 
     fn find_or_make(&self, id: &ByteString) -> Result<Arc<TxnCell>, ErrorCode> {
-        let mut cells = self.cells_mut();
+        let mut cells = self.cells.write();
         self.check_served(id)?;
         if let Some(cell) = cells.get(id) {
             return Ok(Arc::clone(cell));

@@ -47,7 +47,7 @@ pub(crate) struct FetchPosition {
 impl Partition {
     /// Returns the end of this replica's log, or of its undamaged part.
     pub(crate) fn position(&self) -> Position {
-        let first_corrupt_offset = self.role().first_corrupt_offset;
+        let first_corrupt_offset = self.role.lock().first_corrupt_offset;
         first_corrupt_offset.map_or_else(
             || LogView(&self.reader).position(),
             |end| Position {

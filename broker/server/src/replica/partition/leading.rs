@@ -1,10 +1,11 @@
 //! A replicated partition's role, and the leader's operations. `broker-replication` makes the decisions.
 
 use std::{
-    sync::{Arc, PoisonError, RwLock, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use broker_common::sync::RwLock;
 use broker_log::{PartitionLog, Visibility};
 use broker_protocol::ErrorCode;
 use broker_replication::{
@@ -39,11 +40,11 @@ impl Replication {
 
     /// Replaces the registrations.
     pub(crate) fn set_brokers(&self, brokers: Brokers) {
-        *self.brokers.write().unwrap_or_else(PoisonError::into_inner) = brokers;
+        *self.brokers.write() = brokers;
     }
 
     fn is_live(&self, life: Life) -> bool {
-        let brokers = self.brokers.read().unwrap_or_else(PoisonError::into_inner);
+        let brokers = self.brokers.read();
         let found = brokers.get(&life.broker);
         found.is_some_and(|found| found.epoch == life.epoch)
     }
@@ -78,7 +79,7 @@ impl Partition {
         let leader_epoch = log.leader_epoch().unwrap_or(0);
         let mut partition = Self::new(log, leader_epoch, flush_seconds);
         partition.replication = Some(replication);
-        *partition.role() = Role {
+        *partition.role.lock() = Role {
             writer: Writer::Nobody,
             leadership: None,
             first_corrupt_offset,
@@ -115,7 +116,7 @@ impl Partition {
                 Some(leader) if leader != me.broker => Writer::Leader(leader),
                 Some(_) | None => Writer::Nobody,
             };
-            let mut role = self.role();
+            let mut role = self.role.lock();
             // A leader keeps all that it has; a follower copies the damaged part again.
             let follows = matches!(writer, Writer::Leader(_));
             if let Some(end) = role
@@ -151,7 +152,7 @@ impl Partition {
                 .filter(|_| writer == Writer::Producers && before != writer)
             {
                 let shed = self.shed_source(log, promoted_in, replication.clock.now_ms());
-                shed.inspect_err(|_| self.role().writer = Writer::Nobody)?;
+                shed.inspect_err(|_| self.role.lock().writer = Writer::Nobody)?;
             }
             self.advance(log);
             Ok(())
@@ -177,7 +178,7 @@ impl Partition {
             Visibility::Flushed => log.recovery_point(),
         };
         // The role stays locked, so that no follower is proposed as in sync against an outdated high watermark.
-        let role = self.role();
+        let role = self.role.lock();
         let committed = replication.committed(&role, own_end);
         let committed = committed.filter(|end| *end > log.high_watermark());
         committed.map(|end| log.set_high_watermark(end)).is_some()
@@ -188,7 +189,7 @@ impl Partition {
         self.replication.as_ref().is_some_and(|replication| {
             let offsets = self.reader.offsets();
             offsets.high_watermark < offsets.log_end
-                && replication.committed(&self.role(), offsets.log_end)
+                && replication.committed(&self.role.lock(), offsets.log_end)
                     > Some(offsets.high_watermark)
         })
     }
@@ -218,7 +219,7 @@ impl Partition {
         leader_epoch: i32,
         position: Position,
     ) -> Result<Verdict, ErrorCode> {
-        let mut role = self.role();
+        let mut role = self.role.lock();
         let leadership = role.leadership.as_mut().filter(|leadership| {
             let stored = leadership.stored();
             stored.leader_epoch == leader_epoch && stored.replicas.contains(&follower.broker)
@@ -238,7 +239,7 @@ impl Partition {
     /// Returns the state that this leader wants stored, and the version that it replaces.
     pub(crate) fn proposal(&self, full_disks: &[BrokerId]) -> Option<(State, i32)> {
         let replication = self.replication.as_ref()?;
-        let mut role = self.role();
+        let mut role = self.role.lock();
         let leadership = role.leadership.as_mut()?;
         let (offsets, now) = (self.reader.offsets(), replication.clock.monotonic());
         leadership.set_full_disks(full_disks);
@@ -257,7 +258,7 @@ impl Partition {
 
     /// Inspects the leader's state. Returns `None` unless this broker leads the partition in a cluster.
     fn as_leader<T>(&self, look: impl FnOnce(&Leadership) -> T) -> Option<T> {
-        self.role().leadership.as_deref().map(look)
+        self.role.lock().leadership.as_deref().map(look)
     }
 
     /// Returns the time since a follower last fetched, if this broker leads and a follower could succeed it.
@@ -267,7 +268,7 @@ impl Partition {
 
     /// Stops or resumes serving clients as the leader (R12). Returns true if a leader has just stopped.
     pub(crate) fn set_suspended(&self, suspends: bool) -> bool {
-        let mut role = self.role();
+        let mut role = self.role.lock();
         let suspends = suspends && role.leadership.is_some();
         let has_stopped = !std::mem::replace(&mut role.is_suspended, suspends) && suspends;
         drop(role);

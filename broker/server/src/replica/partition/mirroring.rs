@@ -22,7 +22,7 @@ impl Partition {
     /// The partition is closed or poisoned.
     pub(crate) fn admit(&self, writer: Writer) -> Result<(), PartitionError> {
         self.with_log(|_| {
-            self.role().writer = writer;
+            self.role.lock().writer = writer;
             Ok(())
         })
     }
@@ -118,7 +118,7 @@ impl Partition {
     /// The log fails, or the partition is closed or poisoned.
     pub(crate) fn release(&self, leader_epoch: i32, now: AppendTime) -> Result<(), PartitionError> {
         let moved = self.with_log(|log| {
-            self.role().writer = Writer::Producers;
+            self.role.lock().writer = Writer::Producers;
             self.leader_epoch.fetch_max(leader_epoch, Ordering::AcqRel);
             log.abort_open_transactions(self.leader_epoch(), now.wall_ms)?;
             log.forget_producers()?;

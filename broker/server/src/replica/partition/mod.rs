@@ -16,16 +16,16 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use broker_common::{causes::in_full, sync::Mutex};
 use broker_log::{
     Appended, EpochEnd, PartitionLog, PartitionReader, Rejected, TopicPartition, Visibility,
 };
-use broker_protocol::causes::in_full;
 use broker_protocol::{ErrorCode, record::RecordBatch};
 use broker_replication::{BrokerId, Leadership};
 use prometheus::Histogram;
@@ -152,7 +152,8 @@ pub(crate) struct Partition {
     role: Mutex<Role>,
     /// `None` outside a cluster.
     replication: Option<Arc<Replication>>,
-    log: Mutex<Option<PartitionLog>>,
+    /// A panic poisons this lock, because it may leave the log half changed.
+    log: std::sync::Mutex<Option<PartitionLog>>,
     reader: PartitionReader,
     closed: AtomicBool,
     /// Bytes that consumers may see.
@@ -242,7 +243,7 @@ impl Partition {
             replication: None,
             reader: log.reader(),
             flushed: AtomicI64::new(log.recovery_point()),
-            log: Mutex::new(Some(log)),
+            log: std::sync::Mutex::new(Some(log)),
             closed: AtomicBool::new(false),
             appended_bytes: AtomicU64::new(0),
             hidden_bytes: AtomicU64::new(0),
@@ -257,14 +258,9 @@ impl Partition {
         }
     }
 
-    fn role(&self) -> MutexGuard<'_, Role> {
-        // A panic leaves at worst a follower's old progress, which only holds the high watermark back.
-        self.role.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the party that may write.
     pub(crate) fn writer(&self) -> Writer {
-        self.role().writer
+        self.role.lock().writer
     }
 
     /// Returns true in a cluster.
@@ -275,7 +271,7 @@ impl Partition {
     /// Returns true if this broker serves the partition to clients. A single broker always does.
     pub(crate) fn leads(&self) -> bool {
         !self.is_replicated() || {
-            let role = self.role();
+            let role = self.role.lock();
             role.leadership.is_some() && !role.is_suspended
         }
     }

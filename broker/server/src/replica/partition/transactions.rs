@@ -6,12 +6,13 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use broker_common::sync::Mutex;
 use broker_log::{ActiveProducer, Marker, PartitionLog};
 use broker_protocol::record::RecordBatch;
 
@@ -63,12 +64,8 @@ struct VerificationEntries {
 }
 
 impl VerificationState {
-    fn lock(&self) -> MutexGuard<'_, VerificationEntries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn flag_of(&self, producer_id: i64) -> Arc<AtomicBool> {
-        let guards = &mut self.lock().guards;
+        let guards = &mut self.0.lock().guards;
         if let Some(flag) = guards.get(&producer_id).and_then(Weak::upgrade) {
             return flag;
         }
@@ -82,7 +79,7 @@ impl VerificationState {
     }
 
     fn revoke(&self, producer_id: i64) {
-        let mut noted = self.lock();
+        let mut noted = self.0.lock();
         noted.deferred.remove(&producer_id);
         let flag = noted.guards.remove(&producer_id);
         drop(noted);
@@ -117,7 +114,7 @@ impl Partition {
         let lowest = self
             .deferred(producer)
             .map_or(sequence, |known| known.min(sequence));
-        let deferred = &mut self.transactions.lock().deferred;
+        let deferred = &mut self.transactions.0.lock().deferred;
         if deferred.len() >= MAX_DEFERRED {
             deferred.clear();
         }
@@ -126,7 +123,13 @@ impl Partition {
 
     /// Returns the lowest sequence that [`Self::defer`] has noted since the producer's last marker.
     pub(crate) fn deferred(&self, producer: ProducerEpoch) -> Option<i32> {
-        let known = self.transactions.lock().deferred.get(&producer.id).copied();
+        let known = self
+            .transactions
+            .0
+            .lock()
+            .deferred
+            .get(&producer.id)
+            .copied();
         known
             .filter(|(epoch, _)| *epoch == producer.epoch)
             .map(|(_, sequence)| sequence)
@@ -185,7 +188,7 @@ impl Partition {
             .into_iter()
             .min_by_key(|producer| producer.transaction_start);
         let start = producer.and_then(|producer| producer.transaction_start);
-        let oldest = &mut self.transactions.lock().oldest;
+        let oldest = &mut self.transactions.0.lock().oldest;
         if oldest.map(|(known, _)| known) != start {
             *oldest = start.map(|start| (start, monotonic));
         }

@@ -1,10 +1,8 @@
 //! The requests that wait for a partition to change.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use broker_common::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::Partition;
@@ -25,12 +23,8 @@ pub(crate) enum Interest {
 pub(super) struct Waiters(Mutex<Vec<(Arc<Notify>, Interest)>>);
 
 impl Waiters {
-    fn lock(&self) -> MutexGuard<'_, Vec<(Arc<Notify>, Interest)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn wake_except(&self, uninterested: Option<Interest>) {
-        for (request, interest) in self.lock().iter() {
+        for (request, interest) in self.0.lock().iter() {
             if Some(*interest) != uninterested {
                 request.notify_one();
             }
@@ -68,7 +62,11 @@ impl PartitionWatch {
     pub(crate) fn new(partitions: Vec<Arc<Partition>>, interest: Interest) -> Self {
         let wake = Arc::new(Notify::new());
         for partition in &partitions {
-            partition.waiting.lock().push((Arc::clone(&wake), interest));
+            partition
+                .waiting
+                .0
+                .lock()
+                .push((Arc::clone(&wake), interest));
         }
         Self { wake, partitions }
     }
@@ -92,7 +90,7 @@ impl PartitionWatch {
 impl Drop for PartitionWatch {
     fn drop(&mut self) {
         for partition in &self.partitions {
-            let mut waiting = partition.waiting.lock();
+            let mut waiting = partition.waiting.0.lock();
             waiting.retain(|(request, _)| !Arc::ptr_eq(request, &self.wake));
         }
     }

@@ -140,7 +140,7 @@ pub(crate) async fn run(
     {
         let security = &shared.security;
         security.note_failure(peer, &listener.name, &reason.refusal());
-        shared.metrics.unauthenticated.inc();
+        shared.metrics.events.unauthenticated.inc();
     }
     ended
 }
@@ -315,7 +315,7 @@ impl Connection {
 
     /// Sends the responses, then handles no request for the time that a quota demands.
     async fn throttle(&mut self, pause: Duration) -> Result<(), CloseReason> {
-        self.origin.shared.metrics.state.clients.throttled.inc();
+        self.origin.shared.metrics.events.throttled.inc();
         self.send().await?;
         tokio::select! {
             () = tokio::time::sleep(pause) => {}

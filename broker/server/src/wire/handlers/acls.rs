@@ -4,9 +4,9 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use broker_common::causes::in_full;
 use broker_protocol::{
     ByteString, ErrorCode,
-    causes::in_full,
     messages::{
         CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse,
         DescribeAclsRequest, DescribeAclsResponse,

@@ -4,14 +4,11 @@
 //! broker settings change only in the configuration file; loggers, groups and client metrics have no
 //! settings; a state topic refuses settings that would lose its state (`INVALID_CONFIG`).
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
+use broker_common::causes::in_full;
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
-    causes::in_full,
     messages::{
         AlterConfigsRequest, AlterConfigsResponse,
         alter_configs::{AlterConfigsResourceResponse, AlterableConfig},
@@ -33,11 +30,9 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: AlterConfigsRequest,
 ) -> AlterConfigsResponse {
-    let named = request
-        .resources
-        .iter()
-        .map(|resource| (resource.resource_type, &resource.resource_name));
-    let doubled = duplicates(named);
+    let repeated = duplicates(&request.resources, |one| {
+        (one.resource_type, &one.resource_name)
+    });
     let mut responses = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let target = ConfigTarget {
@@ -45,7 +40,7 @@ pub(super) async fn handle(
             name: resource.resource_name,
             validate_only: request.validate_only,
         };
-        let changed = match check(context, &target, &doubled, &resource.configs) {
+        let changed = match check(context, &target, &repeated, &resource.configs) {
             Ok(()) => {
                 let configs = resource.configs;
                 change(context, &target, move |_, _| replace(&configs)).await
@@ -92,24 +87,20 @@ impl ConfigEntry for AlterableConfig {
 }
 
 /// The resources that a request names more than once.
-pub(super) fn duplicates<'a>(
-    named: impl Iterator<Item = (i8, &'a ByteString)>,
+pub(super) fn duplicates<R>(
+    resources: &[R],
+    id: fn(&R) -> (i8, &ByteString),
 ) -> HashSet<(i8, ByteString)> {
-    let mut times: HashMap<(i8, &ByteString), usize> = HashMap::new();
-    for resource in named {
-        *times.entry(resource).or_default() += 1;
-    }
-    let several = times.into_iter().filter(|(_, times)| *times > 1);
-    several
-        .map(|((kind, name), _)| (kind, name.clone()))
-        .collect()
+    let mut seen = HashSet::new();
+    let repeated = resources.iter().map(id).filter(|id| !seen.insert(*id));
+    repeated.map(|(kind, name)| (kind, name.clone())).collect()
 }
 
 /// Refuses a client without the right, duplicate resources, duplicate settings and missing values.
 pub(super) fn check(
     context: &Context<'_>,
     target: &ConfigTarget,
-    doubled: &HashSet<(i8, ByteString)>,
+    repeated: &HashSet<(i8, ByteString)>,
     settings: &[impl ConfigEntry],
 ) -> Result<(), Refusal> {
     context.require(
@@ -117,7 +108,7 @@ pub(super) fn check(
         resource_of(target.kind, &target.name),
     )?;
     let refuse = |message: String| Err((ErrorCode::InvalidRequest, message));
-    if doubled.contains(&(target.kind, target.name.clone())) {
+    if repeated.contains(&(target.kind, target.name.clone())) {
         return refuse("each resource must appear at most once in a request".to_owned());
     }
     let mut seen = HashSet::new();

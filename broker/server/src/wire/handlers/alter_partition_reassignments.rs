@@ -1,10 +1,10 @@
 //! `AlterPartitionReassignments` 0–1: the controller moves partitions between brokers. A single broker accepts only
 //! the existing assignment.
 
+use broker_common::causes::in_full;
 use broker_log::TopicPartition;
 use broker_protocol::{
     ErrorCode,
-    causes::in_full,
     messages::{
         AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
         alter_partition_reassignments::{

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use broker_protocol::{ByteString, ErrorCode, causes::in_full};
+use broker_common::causes::in_full;
+use broker_protocol::{ByteString, ErrorCode};
 use uuid::Uuid;
 
 use super::{Context, Operation, refusal::Refusal};

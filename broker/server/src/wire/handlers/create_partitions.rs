@@ -2,9 +2,9 @@
 
 use std::collections::HashSet;
 
+use broker_common::causes::in_full;
 use broker_protocol::{
     ErrorCode,
-    causes::in_full,
     messages::{
         CreatePartitionsRequest, CreatePartitionsResponse,
         create_partitions::{CreatePartitionsTopic, CreatePartitionsTopicResult},

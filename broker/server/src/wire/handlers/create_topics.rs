@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
+use broker_common::causes::in_full;
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
-    causes::in_full,
     messages::{
         CreateTopicsRequest, CreateTopicsResponse,
         create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult},

@@ -2,9 +2,9 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use broker_common::causes::in_full;
 use broker_protocol::{
     ByteString, ErrorCode,
-    causes::in_full,
     messages::{
         DeleteTopicsRequest, DeleteTopicsResponse,
         delete_topics::{DeletableTopicResult, DeleteTopicState},

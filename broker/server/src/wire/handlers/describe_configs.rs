@@ -2,6 +2,9 @@
 //!
 //! Deviation: only broker properties with a logferry equivalent are reported.
 
+use std::fmt::Display;
+
+use broker_common::quantity::millis;
 use broker_protocol::{
     ByteString, ErrorCode, TopicName,
     messages::{
@@ -22,7 +25,6 @@ use crate::{
         topics::Topic,
     },
     config::{BrokerConfig, security::ListenerConfig},
-    quantity::millis,
 };
 
 /// Kind of resource: a topic.
@@ -183,7 +185,7 @@ pub(super) fn topic_values(
             },
             value: value.unwrap_or(&default).to_owned(),
             default,
-            kind: key.kind,
+            kind: key.kind(),
             documentation,
         }
     })
@@ -221,54 +223,42 @@ fn last_epoch_value(topic: &Topic) -> Option<DescribedConfig> {
     })
 }
 
+/// Kafka's name and type of a setting, and its value.
+type BrokerSetting = (&'static str, ConfigType, String);
+
+fn int(name: &'static str, value: impl Display) -> BrokerSetting {
+    (name, ConfigType::Int, value.to_string())
+}
+
+fn long(name: &'static str, value: impl Display) -> BrokerSetting {
+    (name, ConfigType::Long, value.to_string())
+}
+
 /// The settings of logs.
-fn log_rows(config: &BrokerConfig) -> Vec<(&'static str, ConfigType, String)> {
+fn log_rows(config: &BrokerConfig) -> Vec<BrokerSetting> {
     vec![
-        (
-            "log.cleaner.backoff.ms",
-            ConfigType::Long,
-            millis(config.compaction_interval).to_string(),
-        ),
-        (
+        long("log.cleaner.backoff.ms", millis(config.compaction_interval)),
+        long(
             "log.cleaner.dedupe.buffer.size",
-            ConfigType::Long,
-            bytes_as_long(config.compaction_memory).to_string(),
+            bytes_as_long(config.compaction_memory),
         ),
         (
             "log.dirs",
             ConfigType::List,
             config.data_dir.display().to_string(),
         ),
-        (
-            "log.flush.interval.ms",
-            ConfigType::Long,
-            millis(config.flush_interval).to_string(),
-        ),
-        (
+        long("log.flush.interval.ms", millis(config.flush_interval)),
+        long(
             "log.retention.bytes",
-            ConfigType::Long,
             unlimited(bytes_as_long(config.retention_bytes)),
         ),
-        (
+        long(
             "log.retention.check.interval.ms",
-            ConfigType::Long,
-            millis(config.retention_check_interval).to_string(),
+            millis(config.retention_check_interval),
         ),
-        (
-            "log.retention.ms",
-            ConfigType::Long,
-            unlimited(millis(config.retention_age)),
-        ),
-        (
-            "log.roll.ms",
-            ConfigType::Long,
-            millis(config.segment_age).to_string(),
-        ),
-        (
-            "log.segment.bytes",
-            ConfigType::Int,
-            config.segment_bytes.as_u64().to_string(),
-        ),
+        long("log.retention.ms", unlimited(millis(config.retention_age))),
+        long("log.roll.ms", millis(config.segment_age)),
+        int("log.segment.bytes", config.segment_bytes.as_u64()),
     ]
 }
 
@@ -306,7 +296,7 @@ fn broker_values(context: &Context<'_>) -> Vec<DescribedConfig> {
 fn rows(
     config: &BrokerConfig,
     advertised: impl Fn(&ListenerConfig) -> String,
-) -> Vec<(&'static str, ConfigType, String)> {
+) -> Vec<BrokerSetting> {
     let listeners = config.all_listeners();
     let listed = |entry: &dyn Fn(&ListenerConfig) -> String| {
         let entries: Vec<String> = listeners.iter().map(entry).collect();
@@ -324,62 +314,34 @@ fn rows(
             ConfigType::Boolean,
             config.auto_create_topics.to_string(),
         ),
-        (
-            "connections.max.idle.ms",
-            ConfigType::Long,
-            millis(config.idle_timeout).to_string(),
-        ),
-        (
+        long("connections.max.idle.ms", millis(config.idle_timeout)),
+        int(
             "default.replication.factor",
-            ConfigType::Int,
             config
                 .cluster
                 .as_ref()
-                .map_or(1, |cluster| cluster.replication_factor)
-                .to_string(),
+                .map_or(1, |cluster| cluster.replication_factor),
         ),
-        (
-            "fetch.max.bytes",
-            ConfigType::Int,
-            size(config.fetch_max_bytes),
-        ),
+        int("fetch.max.bytes", size(config.fetch_max_bytes)),
         (
             "listeners",
             ConfigType::List,
             listed(&|listener| format!("{}://{}", listener.name, listener.listen)),
         ),
-        (
-            "max.connections",
-            ConfigType::Int,
-            config.max_connections.to_string(),
-        ),
-        (
+        int("max.connections", config.max_connections),
+        int(
             "max.incremental.fetch.session.cache.slots",
-            ConfigType::Int,
-            config.max_fetch_sessions.to_string(),
+            config.max_fetch_sessions,
         ),
-        (
-            "message.max.bytes",
-            ConfigType::Int,
-            size(config.max_message_bytes),
-        ),
-        ("min.insync.replicas", ConfigType::Int, "1".to_owned()),
-        ("node.id", ConfigType::Int, config.node_id.to_string()),
-        (
-            "num.partitions",
-            ConfigType::Int,
-            config.num_partitions.to_string(),
-        ),
-        (
+        int("message.max.bytes", size(config.max_message_bytes)),
+        int("min.insync.replicas", 1),
+        int("node.id", config.node_id),
+        int("num.partitions", config.num_partitions),
+        long(
             "queued.max.request.bytes",
-            ConfigType::Long,
             size(config.request_bytes_in_flight),
         ),
-        (
-            "socket.request.max.bytes",
-            ConfigType::Int,
-            size(config.max_request_bytes),
-        ),
+        int("socket.request.max.bytes", size(config.max_request_bytes)),
     ];
     rows.extend(log_rows(config));
     rows.sort_by_key(|(name, _, _)| *name);

@@ -155,7 +155,7 @@ struct RequestMetrics {
 impl RequestMetrics {
     fn begin(context: &Context<'_>, body: &Bytes) -> Self {
         let bytes = body.len() + frame::PREFIX_LEN;
-        context.broker.metrics.bytes_in.inc_by(bytes as u64);
+        context.broker.metrics.events.bytes_in.inc_by(bytes as u64);
         Self { api: None }
     }
 
@@ -167,12 +167,12 @@ impl RequestMetrics {
             of_api.requests.inc();
             of_api.seconds.observe(taken.as_secs_f64());
         }
-        metrics.bytes_out.inc_by(bytes as u64);
+        metrics.events.bytes_out.inc_by(bytes as u64);
         metrics.count_errors(api, errors);
     }
 
     fn refused(self, context: &Context<'_>) {
-        context.broker.metrics.refused.inc();
+        context.broker.metrics.events.refused.inc();
     }
 
     fn end_with(

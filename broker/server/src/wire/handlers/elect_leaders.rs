@@ -2,10 +2,10 @@
 //!
 //! A single broker leads every online partition, and an offline one has no other replica.
 
+use broker_common::causes::in_full;
 use broker_log::TopicPartition;
 use broker_protocol::{
     ByteString, ErrorCode,
-    causes::in_full,
     messages::{
         ElectLeadersRequest, ElectLeadersResponse,
         elect_leaders::{PartitionResult, ReplicaElectionResult},

@@ -208,7 +208,12 @@ pub(super) async fn handle(
         permits,
     } = read(context, &wanted, round, isolation).await;
     let bytes: usize = records.iter().map(|part| part.records.len()).sum();
-    context.broker.metrics.fetch_bytes.inc_by(bytes as u64);
+    context
+        .broker
+        .metrics
+        .events
+        .fetch_bytes
+        .inc_by(bytes as u64);
 
     let answered = wanted.into_iter().zip(records);
     let answered = answered.map(|(wanted, part)| AnsweredPartition {

@@ -41,11 +41,9 @@ pub(super) async fn handle(
     context: &Context<'_>,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let named = request
-        .resources
-        .iter()
-        .map(|resource| (resource.resource_type, &resource.resource_name));
-    let doubled = duplicates(named);
+    let repeated = duplicates(&request.resources, |one| {
+        (one.resource_type, &one.resource_name)
+    });
     let mut responses = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let target = ConfigTarget {
@@ -53,7 +51,7 @@ pub(super) async fn handle(
             name: resource.resource_name,
             validate_only: request.validate_only,
         };
-        let changed = match check(context, &target, &doubled, &resource.configs) {
+        let changed = match check(context, &target, &repeated, &resource.configs) {
             Ok(())
                 if resource
                     .configs
@@ -172,7 +170,7 @@ fn apply(
             return Ok(());
         }
         APPEND | SUBTRACT => {
-            let key = topic_config::key(name).filter(|key| key.kind == ConfigType::List);
+            let key = topic_config::key(name).filter(|key| key.kind() == ConfigType::List);
             let key = key.ok_or_else(|| {
                 let message = format!("cannot append to or subtract from {name}: it is not a list");
                 (ErrorCode::InvalidConfig, message)

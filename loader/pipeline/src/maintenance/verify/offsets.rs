@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 
+use broker_common::sync::Mutex;
 use loader_dataset::manifest::{FileKind, Manifest};
 
 use super::Problem;
@@ -100,7 +100,7 @@ impl OffsetChecker {
     ) {
         let key = (topic.to_owned(), partition);
         let known = self.partitions.get(&key);
-        let mut seen = known.map(|known| known.seen.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut seen = known.map(|known| known.seen.lock());
         let held = file.entry(key).or_default();
         for offset in offsets {
             held.smallest = held.smallest.min(offset);
@@ -122,10 +122,7 @@ impl OffsetChecker {
     pub(super) fn finish(&self, path: &str) -> Vec<Problem> {
         let mut problems = Vec::new();
         for ((topic, number), partition) in &self.partitions {
-            let seen = partition
-                .seen
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let seen = partition.seen.lock();
             let counted = partition.counted;
             if (seen.rows, seen.rejected) != counted {
                 problems.push(Problem {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::saved_text::without_bom;
+use broker_common::saved_text::without_bom;
 use tokio::io::AsyncReadExt as _;
 
 use super::{NEW_TOPIC, StartOffsets};

@@ -316,8 +316,11 @@ fn count(context: &Context<'_>, batch: &RecordBatch, placed: &AppendInfo) {
     }
     let metrics = &context.broker.metrics;
     let records = u64::try_from(batch.header().records_count);
-    metrics.produce_records.inc_by(records.unwrap_or(0));
-    metrics.produce_bytes.inc_by(batch.bytes().len() as u64);
+    metrics.events.produce_records.inc_by(records.unwrap_or(0));
+    metrics
+        .events
+        .produce_bytes
+        .inc_by(batch.bytes().len() as u64);
 }
 
 /// Runs all required flushes concurrently. A batch whose flush fails is refused.

@@ -1,10 +1,11 @@
-//! Quantities with a unit, as text in job files: `"30d"`, `"15m"`.
+//! A duration as job files write it: `"30d"`, `"15m"`.
 
 use std::fmt;
 use std::str::FromStr;
 
-use broker_protocol::quantity::{NotADuration, duration};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{NotADuration, duration};
 
 /// Units that a period is shown in.
 const UNITS: [(&str, i64); 5] = [
@@ -82,30 +83,6 @@ impl<'de> Deserialize<'de> for Period {
         String::deserialize(from)?
             .parse()
             .map_err(serde::de::Error::custom)
-    }
-}
-
-/// A size in bytes of memory.
-pub fn in_bytes(size: bytesize::ByteSize) -> usize {
-    usize::try_from(size.as_u64()).unwrap_or(usize::MAX)
-}
-
-/// Serde adaptor for sizes. It reads text (`"256MiB"`) or a number of bytes, but writes a number, because
-/// `ByteSize` rounds its text and a stored plan must be exact.
-pub mod byte_size {
-    use bytesize::ByteSize;
-    use serde::Serializer;
-
-    pub use broker_protocol::quantity::{
-        deserialize_optional_size as optional, deserialize_size as deserialize,
-    };
-
-    /// Writes the number of bytes.
-    ///
-    /// # Errors
-    /// The serializer fails.
-    pub fn serialize<S: Serializer>(size: &ByteSize, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_u64(size.as_u64())
     }
 }
 

@@ -6,6 +6,10 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 
+pub use self::period::Period;
+
+mod period;
+
 /// Names of the units, the usual one first, and their milliseconds.
 const UNITS: [(&[&str], u64); 6] = [
     (&["w", "week", "weeks"], 7 * 86_400_000),
@@ -128,6 +132,110 @@ impl Visitor<'_> for SizeVisitor {
     fn visit_f64<E: de::Error>(self, number: f64) -> Result<ByteSize, E> {
         Err(E::custom(NotASize(format!("{number:?}"))))
     }
+}
+
+/// A size in bytes of memory.
+pub fn in_bytes(size: ByteSize) -> usize {
+    usize::try_from(size.as_u64()).unwrap_or(usize::MAX)
+}
+
+/// Serde adaptor for sizes. It reads text (`"256MiB"`) or a number of bytes, but writes a number, because
+/// `ByteSize` rounds its text and a stored plan must be exact.
+pub mod byte_size {
+    use bytesize::ByteSize;
+    use serde::Serializer;
+
+    pub use super::{deserialize_optional_size as optional, deserialize_size as deserialize};
+
+    /// Writes the number of bytes.
+    ///
+    /// # Errors
+    /// The serializer fails.
+    pub fn serialize<S: Serializer>(size: &ByteSize, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_u64(size.as_u64())
+    }
+}
+
+/// Durations as text: read as everywhere in `logferry`, or in the longer forms of ISO 8601 and jiff; written as
+/// `168h`, `10m`, `90s`.
+pub mod text_duration {
+    use std::{fmt, time::Duration};
+
+    use super::{NotADuration, duration};
+    use jiff::SignedDuration;
+    pub use jiff::fmt::serde::unsigned_duration::friendly::compact::required::serialize;
+    use serde::{
+        Deserializer,
+        de::{Error, Visitor},
+    };
+
+    /// Reads the text.
+    ///
+    /// # Errors
+    /// The value is not a duration.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+        from.deserialize_any(DurationVisitor)
+    }
+
+    struct DurationVisitor;
+
+    impl Visitor<'_> for DurationVisitor {
+        type Value = Duration;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a duration, such as \"168h\", \"10m\" or \"90s\"")
+        }
+
+        fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
+            duration(text).or_else(|not_ours| {
+                let longer: Option<SignedDuration> = text.parse().ok();
+                longer
+                    .and_then(|duration| duration.try_into().ok())
+                    .ok_or_else(|| E::custom(not_ours))
+            })
+        }
+
+        fn visit_u64<E: Error>(self, number: u64) -> Result<Duration, E> {
+            Err(E::custom(NotADuration::found(&number)))
+        }
+
+        fn visit_i64<E: Error>(self, number: i64) -> Result<Duration, E> {
+            Err(E::custom(NotADuration::found(&number)))
+        }
+
+        fn visit_f64<E: Error>(self, number: f64) -> Result<Duration, E> {
+            Err(E::custom(NotADuration::found(&number)))
+        }
+    }
+}
+
+/// Sizes as text without loss: `ByteSize` itself prints 1048588 bytes as `1.0 MiB`.
+pub mod exact_size {
+    pub use super::deserialize_size as deserialize;
+    use bytesize::ByteSize;
+    use serde::Serializer;
+
+    /// Writes the size in its largest whole unit.
+    ///
+    /// # Errors
+    /// The serializer fails.
+    pub fn serialize<S: Serializer>(size: &ByteSize, to: S) -> Result<S::Ok, S::Error> {
+        let bytes = size.as_u64();
+        let units = [
+            ("GiB", 1 << 30),
+            ("MiB", 1 << 20),
+            ("KiB", 1 << 10),
+            ("B", 1),
+        ];
+        let fits = |(_, unit): &(&str, u64)| bytes > 0 && bytes.is_multiple_of(*unit);
+        let (name, unit) = units.into_iter().find(fits).unwrap_or(("B", 1));
+        to.collect_str(&format_args!("{}{name}", bytes / unit))
+    }
+}
+
+/// Whole milliseconds, saturating: settings are signed 64-bit on the wire.
+pub fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
