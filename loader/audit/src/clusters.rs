@@ -126,7 +126,7 @@ impl Cluster {
     }
 
     /// Returns true if producers, and no mirror of `upstream`, are known to write the topic here. Only logferry reports
-    /// this, to a user with `DescribeConfigs`. For other users, it fails once the two logs differ.
+    /// this, to a user with `DescribeConfigs`. For other users, it fails unless the two logs are seen to agree.
     pub(crate) async fn is_promoted(
         &self,
         topic: &TopicName,
@@ -135,7 +135,7 @@ impl Cluster {
         match self.has_copy(topic).await {
             Err(Error::Cluster { source, .. })
                 if source.code() == Some(ErrorCode::TopicAuthorizationFailed)
-                    && !self.has_diverged(topic, upstream).await? =>
+                    && self.agrees_with(topic, upstream).await? =>
             {
                 Ok(false)
             }
@@ -143,8 +143,8 @@ impl Cluster {
         }
     }
 
-    /// Returns true if both clusters have different records at the last offset that they share in some partition.
-    async fn has_diverged(&self, topic: &TopicName, upstream: &Self) -> Result<bool, Error> {
+    /// Returns true if both clusters have the same, readable record at the last offset that they share in each partition.
+    async fn agrees_with(&self, topic: &TopicName, upstream: &Self) -> Result<bool, Error> {
         let (copies, originals) = (self.logs(topic).await?, upstream.logs(topic).await?);
         for (&partition, copy) in &copies {
             let shared = originals
@@ -155,14 +155,11 @@ impl Cluster {
             };
             let copied = self.fingerprint_at(topic, partition, offset).await?;
             let original = upstream.fingerprint_at(topic, partition, offset).await?;
-            if copied
-                .zip(original)
-                .is_some_and(|(copied, original)| copied != original)
-            {
-                return Ok(true);
+            if copied.is_none() || copied != original {
+                return Ok(false);
             }
         }
-        Ok(false)
+        Ok(true)
     }
 
     async fn fingerprint_at(

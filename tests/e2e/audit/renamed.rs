@@ -10,7 +10,7 @@ use test_support::{Kafka, KafkaOptions, random_topic, zookeeper};
 use super::sites::{Right, WITH_ACLS, open_up, restrict};
 use super::*;
 use crate::datacentres::{blocks_of, renaming, run};
-use crate::harness::{assert_success, catching, list, pause, seeds, spawn};
+use crate::harness::{assert_has, assert_success, catching, list, pause, seeds, spawn};
 use crate::mirror::{end_of, wait_for};
 use crate::mirror_load::cluster_id;
 use crate::mirror_process::Process;
@@ -153,12 +153,14 @@ fn a_promoted_copy_is_not_complete_without_the_right_or_the_cluster_that_would_t
     server(copy, "web/3").send_and_count(*PAST_MS + HOUR_MS, 1..=4);
     job.load().expect(0);
     restrict(&offline, "t", &[Right::Read]);
-    assert!(
-        audit(&job, &[])
-            .json
-            .to_string()
-            .contains("needs DescribeConfigs")
-    );
+    let lacks_right = || assert_has(&audit(&job, &[]).json.to_string(), "needs DescribeConfigs");
+    lacks_right();
+    // A record that cannot be compared is no sign of agreement.
+    let segment = live.folder().join(format!("data/t-0/{:020}.log", 0));
+    let intact = std::fs::read(&segment).unwrap();
+    std::fs::write(&segment, [&intact[..intact.len() - 2], b"??"].concat()).unwrap();
+    lacks_right();
+    std::fs::write(&segment, intact).unwrap();
     open_up(&offline, "t");
     audit(&job, &[]).expect(65);
     live.kill();
