@@ -37,11 +37,8 @@ fn subjects_are_listed_shown_and_checked_without_a_change() {
         &["does not have it"],
     );
     assert_eq!(node.ok(&at(advice(&said))), "a/b\n");
-    ends(
-        &node.run(&at("subjects show ..")),
-        2,
-        &["cannot address a subject"],
-    );
+    register(&address, ":.:..", "\"int\"");
+    assert_eq!(node.json(&at("subjects show .."))["versions"], json!([1]));
     ends(
         &node.run(&at("subjects show a/b --schema-version 3")),
         2,

@@ -9,8 +9,8 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_avro::schema::parse_json;
-use broker_client::protocol::causes::in_full;
 use broker_client::{Secret, SecretSource};
+use broker_common::causes::in_full;
 use bytes::Bytes;
 use reqwest::header::{self, HeaderValue};
 use reqwest::{StatusCode, redirect};
@@ -93,14 +93,6 @@ impl Http<'_> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, StatusCode, Bytes), Error> {
-        // A URL's parser would resolve these segments, however they are escaped.
-        if path
-            .split(['/', '?'])
-            .any(|name| matches!(name, "." | ".."))
-        {
-            let problem = "a URL cannot address a subject named `.` or `..`; use another name";
-            return Err(Error::Config(problem.to_owned()));
-        }
         let bases = self
             .config
             .urls()
@@ -115,7 +107,7 @@ impl Http<'_> {
         let mut last = Error::Config("the registry has no `url`".to_owned());
         while !bases.is_empty() {
             for base in &bases {
-                let url = format!("{}{path}", base.to_string().trim_end_matches('/'));
+                let url = self.url(base.to_string().trim_end_matches('/'), path)?;
                 let sent = timeout(self.timeouts.request, self.send(&url, body)).await;
                 last = match sent {
                     Ok(Ok((status, _))) if may_pass(status) => unavailable(&url, status),
@@ -136,6 +128,26 @@ impl Http<'_> {
             tokio::time::sleep(pause).await;
         }
         Err(last)
+    }
+
+    /// Appends a path. A URL cannot have the segments `.` and `..`, so such a subject is prefixed with its context.
+    fn url(self, base: &str, path: &str) -> Result<String, Error> {
+        let context = base
+            .rsplit_once("/contexts/")
+            .map_or("", |(_, name)| name.trim_matches([':', '.']));
+        let mut url = base.to_owned();
+        for segment in path.split_inclusive(['/', '?']) {
+            if matches!(segment.trim_end_matches(['/', '?']), "." | "..") {
+                if self.config.kind != RegistryKind::Confluent {
+                    return Err(Error::Config(
+                        "a URL cannot address an artifact named `.` or `..`".to_owned(),
+                    ));
+                }
+                url.extend([":.", context, ":"]);
+            }
+            url.push_str(segment);
+        }
+        Ok(url)
     }
 
     async fn send(self, url: &str, body: Option<&Value>) -> Result<(StatusCode, Bytes), Error> {
