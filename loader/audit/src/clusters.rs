@@ -147,11 +147,14 @@ impl Cluster {
     async fn agrees_with(&self, topic: &TopicName, upstream: &Self) -> Result<bool, Error> {
         let (copies, originals) = (self.logs(topic).await?, upstream.logs(topic).await?);
         for (&partition, copy) in &copies {
-            let shared = originals
-                .get(&partition)
-                .map(|original| original.start.max(copy.start)..original.end.min(copy.end));
-            let Some(offset) = shared.and_then(|mut shared| shared.next_back()) else {
+            let original = originals.get(&partition).cloned().unwrap_or_default();
+            // Retention may have deleted exactly the records that were copied.
+            if copy.is_empty() || original.start == copy.end {
                 continue;
+            }
+            let mut shared = original.start.max(copy.start)..original.end.min(copy.end);
+            let Some(offset) = shared.next_back() else {
+                return Ok(false);
             };
             let copied = self.fingerprint_at(topic, partition, offset).await?;
             let original = upstream.fingerprint_at(topic, partition, offset).await?;
