@@ -1,7 +1,7 @@
 //! The admin pages of a mirror process, with the same paths and metric names as a broker's.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use broker_client::{Client, Clock as _, SystemClock};

@@ -295,8 +295,7 @@ impl Board {
 
     /// Sets or clears the source's error.
     pub fn set_source_error(&self, error: Option<String>) {
-        let mut source_error = self.source_error.lock();
-        *source_error = error;
+        *self.source_error.lock() = error;
     }
 
     /// The last time that all wanted consumer groups were in sync; `None` before the first.

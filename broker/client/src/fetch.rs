@@ -118,10 +118,9 @@ impl FetchParams<'_> {
     }
 
     fn check(&self, code: i16) -> Result<()> {
-        let (topic, partition) = (Some(self.topic), Some(self.partition));
         RequestContext::new("Fetch")
-            .topic(topic)
-            .partition(partition)
+            .topic(self.topic)
+            .partition(self.partition)
             .check(code, None)
     }
 }

@@ -53,7 +53,7 @@ impl Client {
                 },
             )
         };
-        retry(&self.policy(), subject("ApiVersions"), || {
+        retry(&self.policy(), RequestContext::new("ApiVersions"), || {
             self.on_each(versions)
         })
         .await?
@@ -83,7 +83,7 @@ impl Client {
             self.call(&broker.address, ConnectionPurpose::Control, &ANY, request)
                 .await
         };
-        let subject = subject(DescribeConfigsRequest::NAME);
+        let subject = RequestContext::new(DescribeConfigsRequest::NAME);
         let response = retry(&self.policy(), subject, describe).await?;
         let mut configs = response.results.iter().flat_map(|result| &result.configs);
         let value = configs.find_map(|config| config.value.as_ref()?.parse().ok());
@@ -134,8 +134,4 @@ impl Client {
         };
         self.on_controller(topic, &ANY, request, read).await
     }
-}
-
-const fn subject(operation: &'static str) -> RequestContext<'static> {
-    RequestContext::new(operation)
 }

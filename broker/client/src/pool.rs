@@ -44,8 +44,7 @@ struct ConnectionSlot {
 
 impl ConnectionSlot {
     fn healthy(&self) -> Option<Arc<Connection>> {
-        let connection = self.connection.lock();
-        let connection = connection.clone();
+        let connection = self.connection.lock().clone();
         connection.filter(|connection| connection.is_healthy())
     }
 

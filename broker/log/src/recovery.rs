@@ -35,7 +35,6 @@ mod load;
 mod report;
 mod transactions;
 
-use broker_common::sync::RwLock;
 use damage::TailState;
 pub(crate) use headers::walk_headers;
 use load::{FoundSegment, SegmentLoader, TrustedPrefix};
@@ -47,6 +46,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 
+use broker_common::sync::RwLock;
 use tracing::warn;
 use uuid::Uuid;
 

@@ -36,7 +36,7 @@ pub mod successor;
 mod testing;
 pub mod topic_settings;
 
-pub use broker_common::{causes, quantity, saved_text};
+pub use broker_common::{causes, saved_text};
 pub use error_code::ErrorCode;
 pub use ids::{InvalidTopicId, InvalidTopicName, TopicId, TopicName};
 pub use partitioning::{murmur2, partition_for_key};
@@ -44,3 +44,10 @@ pub use primitives::{DecodeError, DecodeFault, EncodeError, EncodeFault};
 
 /// The string type of messages: a UTF-8 checked slice of a [`bytes::Bytes`].
 pub use bytestring::ByteString;
+
+/// Parses durations and sizes in configuration.
+pub mod quantity {
+    pub use broker_common::quantity::{
+        NotADuration, NotASize, deserialize_optional_size, deserialize_size, duration, size,
+    };
+}

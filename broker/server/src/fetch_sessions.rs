@@ -302,11 +302,6 @@ impl FetchSessions {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, SessionCache> {
-        // Nothing panics half-way through a change.
-        self.cache.lock()
-    }
-
     /// Takes the topics out of a request and returns the partitions to read, in serving order.
     ///
     /// # Errors
@@ -322,7 +317,7 @@ impl FetchSessions {
         let (id, epoch) = (request.session_id, request.session_epoch);
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if id != 0 {
-                self.lock().remove(id);
+                self.cache.lock().remove(id);
             }
             let turn = match epoch {
                 INITIAL_EPOCH => SessionContext::Opening {
@@ -334,7 +329,7 @@ impl FetchSessions {
             return Ok((turn, asked));
         }
         let (shared, room) = {
-            let mut cache = self.lock();
+            let mut cache = self.cache.lock();
             let room = self.max_partitions.saturating_sub(cache.partitions);
             let entry = cache.entries.get_mut(&id);
             let entry = entry.ok_or(ErrorCode::FetchSessionIdNotFound)?;
@@ -353,7 +348,7 @@ impl FetchSessions {
         }
         if !session.has_room_for(&asked, room) {
             drop(session);
-            self.lock().remove(id);
+            self.cache.lock().remove(id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         for asked in &asked {
@@ -382,7 +377,7 @@ impl FetchSessions {
 
     /// Records a session's partition count, and closes the session if it is empty.
     fn resized(&self, id: i32, session: &Arc<Mutex<FetchSession>>, partitions: usize) {
-        let mut cache = self.lock();
+        let mut cache = self.cache.lock();
         let Some(entry) = cache.entries.get_mut(&id) else {
             return;
         };
@@ -443,7 +438,7 @@ impl FetchSessions {
             session.push(cached);
         }
         let partitions = session.partitions.len();
-        let mut cache = self.lock();
+        let mut cache = self.cache.lock();
         while cache.entries.len() >= self.max_sessions
             || cache.partitions + partitions > self.max_partitions
         {

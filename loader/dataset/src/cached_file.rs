@@ -59,8 +59,7 @@ impl CachedFile {
 
     /// Takes the store error that ended the read, if any.
     pub fn failure(&self) -> Option<loader_store::Error> {
-        let mut failure = self.file.failure.lock();
-        failure.take()
+        self.file.failure.lock().take()
     }
 
     /// CRC-32C of the whole file.

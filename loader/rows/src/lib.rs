@@ -25,7 +25,10 @@ mod released;
 pub mod transform;
 pub mod untaken;
 
-pub use broker_common::quantity;
+/// Durations and sizes in job files.
+pub mod quantity {
+    pub use broker_common::quantity::{Period, byte_size, in_bytes};
+}
 
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use released::schema;

@@ -33,8 +33,7 @@ pub(crate) struct Health {
 impl Health {
     /// The logs are open.
     pub(crate) fn opened(&self, broker: &Arc<Shared>) {
-        let mut known = self.broker.lock();
-        *known = Some(Arc::downgrade(broker));
+        *self.broker.lock() = Some(Arc::downgrade(broker));
     }
 
     /// The broker has stopped accepting connections.
@@ -45,13 +44,11 @@ impl Health {
     /// The logs are about to be closed.
     pub(crate) fn closing(&self) {
         self.draining();
-        let mut known = self.broker.lock();
-        *known = None;
+        *self.broker.lock() = None;
     }
 
     fn broker(&self) -> Option<Arc<Shared>> {
-        let known = self.broker.lock();
-        known.as_ref()?.upgrade()
+        self.broker.lock().as_ref()?.upgrade()
     }
 }
 

@@ -274,7 +274,6 @@ impl Topics {
     }
 
     fn read<T>(&self, look: impl FnOnce(&TopicIndex) -> T) -> T {
-        // The index is only changed by single insertions and removals, which do not panic half-way.
         look(&self.index.read())
     }
 

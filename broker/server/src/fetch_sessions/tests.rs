@@ -167,7 +167,7 @@ fn partitions_are_changed_added_and_forgotten() {
         .collect();
     assert_eq!(asked, [("a-0".to_owned(), 9), ("c-0".to_owned(), 3)]);
     assert!(matches!(turn, SessionContext::Continuing { .. }));
-    assert_eq!(sessions.lock().partitions, 2);
+    assert_eq!(sessions.cache.lock().partitions, 2);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn a_session_without_partitions_ends() {
     assert_eq!((closed, looked_at.len()), (0, 0));
     let gone = exchange(&sessions, request(id, 2, &[]), now, |_| at_rest());
     assert_eq!(gone, Err(ErrorCode::FetchSessionIdNotFound));
-    assert_eq!(sessions.lock().partitions, 0);
+    assert_eq!(sessions.cache.lock().partitions, 0);
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn epochs_go_round_without_zero() {
 #[test]
 fn only_unused_and_then_smaller_sessions_are_evicted() {
     let (sessions, start) = (FetchSessions::new(2), Instant::now());
-    let alive = |id| sessions.lock().entries.contains_key(&id);
+    let alive = |id| sessions.cache.lock().entries.contains_key(&id);
     let small = open(&sessions, &[("a", 0, 0)], start);
     let large = open(&sessions, &[("a", 0, 0), ("a", 1, 0)], start);
     // Both are too recent to evict.
@@ -260,8 +260,8 @@ fn only_unused_and_then_smaller_sessions_are_evicted() {
     // After a long idle time, any new session evicts the least recently used.
     let last = open(&sessions, &[("c", 0, 0)], used + LATER);
     assert!(last != 0 && !alive(large) && alive(newcomer));
-    assert_eq!(sessions.lock().entries.len(), 2);
-    assert_eq!(sessions.lock().partitions, 3);
+    assert_eq!(sessions.cache.lock().entries.len(), 2);
+    assert_eq!(sessions.cache.lock().partitions, 3);
 }
 
 #[test]
@@ -275,7 +275,7 @@ fn sessions_hold_a_bounded_number_of_partitions_and_no_long_names() {
     let grown = request(id, 1, &[("a", 2, 0), ("a", 3, 0)]);
     let grown = exchange(&sessions, grown, now, |_| at_rest());
     assert_eq!(grown, Err(ErrorCode::FetchSessionIdNotFound));
-    assert_eq!(sessions.lock().partitions, 0);
+    assert_eq!(sessions.cache.lock().partitions, 0);
     let long = "x".repeat(250);
     assert_eq!(open(&sessions, &[(&long, 0, 0)], now), 0);
     assert_eq!(open(&FetchSessions::new(0), &[("a", 0, 0)], now), 0);

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn exported_metrics_match_their_definitions() {
+    fn exports_labelled_series_and_omits_unset_ones() {
         let metrics = Metrics::new();
         metrics.api(ApiKey::Fetch).unwrap().requests.inc();
         metrics.count_errors(ApiKey::Fetch, &[3, -7]);

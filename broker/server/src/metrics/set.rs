@@ -67,7 +67,13 @@ fn with_buckets(options: Opts) -> HistogramOpts {
 #[expect(clippy::expect_used, reason = "a test registers every definition")]
 pub(super) fn register<M: Metric>(registry: &Registry, options: Opts, labels: &[&str]) -> M {
     let metric = M::NEW(options, labels).expect("a definition is well formed");
+    debug_assert!(
+        metric
+            .desc()
+            .iter()
+            .all(|one| one.variable_labels == labels)
+    );
     let registered = registry.register(Box::new(metric.clone()));
-    registered.expect("metric names are unique");
+    registered.expect("name and constant label are unique");
     metric
 }

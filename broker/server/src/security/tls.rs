@@ -57,8 +57,7 @@ impl Tls {
 
     /// Returns the certificate's validity period, or `None` if it cannot be parsed.
     pub(super) fn validity(&self) -> Option<Validity> {
-        let current = self.current.read();
-        current.validity
+        self.current.read().validity
     }
 
     /// Returns the path of the private key.

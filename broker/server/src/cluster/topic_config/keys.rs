@@ -57,7 +57,7 @@ enum Allowed {
     WordList(&'static [&'static str]),
     /// The minimum and the maximum.
     Int(i32, i32),
-    LongFrom(i64),
+    LongAtLeast(i64),
     Ratio,
     Boolean,
     /// Only `false`, for this reason.
@@ -96,7 +96,7 @@ impl ConfigKey {
             Allowed::Words(_) | Allowed::Retention | Allowed::Origin => ConfigType::Text,
             Allowed::WordList(_) | Allowed::Replicas => ConfigType::List,
             Allowed::Int(..) => ConfigType::Int,
-            Allowed::LongFrom(_) => ConfigType::Long,
+            Allowed::LongAtLeast(_) => ConfigType::Long,
             Allowed::Ratio => ConfigType::Double,
             Allowed::Boolean | Allowed::False(_) => ConfigType::Boolean,
         }
@@ -147,7 +147,7 @@ impl ConfigKey {
                 }
             }
             Allowed::Int(min, max) => within(min.into(), max.into()),
-            Allowed::LongFrom(min) => within(min, i64::MAX),
+            Allowed::LongAtLeast(min) => within(min, i64::MAX),
             Allowed::Ratio => match value.trim().parse::<f64>() {
                 Ok(number) if (0.0..=1.0).contains(&number) => Ok(()),
                 _ => refuse("must be a number from 0 to 1".to_owned()),
@@ -247,25 +247,25 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     enforced(
         "delete.retention.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         DefaultValue::Fixed("86400000"),
         "Time that a compacted topic retains tombstones.",
     ),
     kept(
         "file.delete.delay.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         "60000",
         "Time before a removed segment's file is deleted.",
     ),
     enforced(
         "flush.messages",
-        Allowed::LongFrom(1),
+        Allowed::LongAtLeast(1),
         DefaultValue::Fixed("9223372036854775807"),
         "Unflushed records at which a produce request waits for a flush.",
     ),
     enforced(
         "flush.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         DefaultValue::Fixed("9223372036854775807"),
         "Time after which the log is flushed to disk; the broker's flush_interval applies if it is shorter.",
     ),
@@ -289,13 +289,13 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     kept(
         "local.retention.bytes",
-        Allowed::LongFrom(-2),
+        Allowed::LongAtLeast(-2),
         "-2",
         "Size kept on the local disk with tiered storage.",
     ),
     kept(
         "local.retention.ms",
-        Allowed::LongFrom(-2),
+        Allowed::LongAtLeast(-2),
         "-2",
         "Age kept on the local disk with tiered storage.",
     ),
@@ -331,7 +331,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     enforced(
         "max.compaction.lag.ms",
-        Allowed::LongFrom(1),
+        Allowed::LongAtLeast(1),
         DefaultValue::Fixed("9223372036854775807"),
         "Time after which a record must be compacted.",
     ),
@@ -343,13 +343,13 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     enforced(
         "message.timestamp.after.max.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         DefaultValue::Fixed("3600000"),
         "Maximum time by which a record's timestamp may be in the future.",
     ),
     enforced(
         "message.timestamp.before.max.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         DefaultValue::Fixed("9223372036854775807"),
         "Maximum time by which a record's timestamp may be in the past.",
     ),
@@ -367,7 +367,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     enforced(
         "min.compaction.lag.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         DefaultValue::Fixed("0"),
         "Minimum time that a record stays uncompacted.",
     ),
@@ -403,13 +403,13 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     enforced(
         "retention.bytes",
-        Allowed::LongFrom(i64::MIN),
+        Allowed::LongAtLeast(i64::MIN),
         DefaultValue::Broker(|config| unlimited(bytes_as_long(config.retention_bytes))),
         "Partition size above which old segments are deleted.",
     ),
     enforced(
         "retention.ms",
-        Allowed::LongFrom(-1),
+        Allowed::LongAtLeast(-1),
         DefaultValue::Broker(|config| unlimited(millis(config.retention_age))),
         "Age at which old segments are deleted.",
     ),
@@ -427,13 +427,13 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ),
     kept(
         "segment.jitter.ms",
-        Allowed::LongFrom(0),
+        Allowed::LongAtLeast(0),
         "0",
         "Maximum random jitter subtracted from segment.ms.",
     ),
     enforced(
         "segment.ms",
-        Allowed::LongFrom(1),
+        Allowed::LongAtLeast(1),
         DefaultValue::Broker(|config| millis(config.segment_age).to_string()),
         "Age at which a new segment is rolled.",
     ),

@@ -113,7 +113,7 @@ impl TxnCell {
     }
 
     fn lock(&self) -> MutexGuard<'_, TxnSlot> {
-        // The state changes by one assignment, after its record is written.
+        // A panic leaves the state valid: it changes by one assignment, after its record is written.
         self.inner.lock()
     }
 
