@@ -6,7 +6,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Weak,
+        Arc, MutexGuard, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -64,8 +64,12 @@ struct VerificationEntries {
 }
 
 impl VerificationState {
+    fn lock(&self) -> MutexGuard<'_, VerificationEntries> {
+        self.0.lock()
+    }
+
     fn flag_of(&self, producer_id: i64) -> Arc<AtomicBool> {
-        let guards = &mut self.0.lock().guards;
+        let guards = &mut self.lock().guards;
         if let Some(flag) = guards.get(&producer_id).and_then(Weak::upgrade) {
             return flag;
         }
@@ -79,7 +83,7 @@ impl VerificationState {
     }
 
     fn revoke(&self, producer_id: i64) {
-        let mut noted = self.0.lock();
+        let mut noted = self.lock();
         noted.deferred.remove(&producer_id);
         let flag = noted.guards.remove(&producer_id);
         drop(noted);
@@ -114,7 +118,7 @@ impl Partition {
         let lowest = self
             .deferred(producer)
             .map_or(sequence, |known| known.min(sequence));
-        let deferred = &mut self.transactions.0.lock().deferred;
+        let deferred = &mut self.transactions.lock().deferred;
         if deferred.len() >= MAX_DEFERRED {
             deferred.clear();
         }
@@ -123,13 +127,7 @@ impl Partition {
 
     /// Returns the lowest sequence that [`Self::defer`] has noted since the producer's last marker.
     pub(crate) fn deferred(&self, producer: ProducerEpoch) -> Option<i32> {
-        let known = self
-            .transactions
-            .0
-            .lock()
-            .deferred
-            .get(&producer.id)
-            .copied();
+        let known = self.transactions.lock().deferred.get(&producer.id).copied();
         known
             .filter(|(epoch, _)| *epoch == producer.epoch)
             .map(|(_, sequence)| sequence)
@@ -188,7 +186,7 @@ impl Partition {
             .into_iter()
             .min_by_key(|producer| producer.transaction_start);
         let start = producer.and_then(|producer| producer.transaction_start);
-        let oldest = &mut self.transactions.0.lock().oldest;
+        let oldest = &mut self.transactions.lock().oldest;
         if oldest.map(|(known, _)| known) != start {
             *oldest = start.map(|start| (start, monotonic));
         }

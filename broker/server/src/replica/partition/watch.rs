@@ -1,6 +1,9 @@
 //! The requests that wait for a partition to change.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, MutexGuard},
+    time::Duration,
+};
 
 use broker_common::sync::Mutex;
 use tokio::sync::Notify;
@@ -23,8 +26,12 @@ pub(crate) enum Interest {
 pub(super) struct Waiters(Mutex<Vec<(Arc<Notify>, Interest)>>);
 
 impl Waiters {
+    fn lock(&self) -> MutexGuard<'_, Vec<(Arc<Notify>, Interest)>> {
+        self.0.lock()
+    }
+
     fn wake_except(&self, uninterested: Option<Interest>) {
-        for (request, interest) in self.0.lock().iter() {
+        for (request, interest) in self.lock().iter() {
             if Some(*interest) != uninterested {
                 request.notify_one();
             }
@@ -62,11 +69,7 @@ impl PartitionWatch {
     pub(crate) fn new(partitions: Vec<Arc<Partition>>, interest: Interest) -> Self {
         let wake = Arc::new(Notify::new());
         for partition in &partitions {
-            partition
-                .waiting
-                .0
-                .lock()
-                .push((Arc::clone(&wake), interest));
+            partition.waiting.lock().push((Arc::clone(&wake), interest));
         }
         Self { wake, partitions }
     }
@@ -90,7 +93,7 @@ impl PartitionWatch {
 impl Drop for PartitionWatch {
     fn drop(&mut self) {
         for partition in &self.partitions {
-            let mut waiting = partition.waiting.0.lock();
+            let mut waiting = partition.waiting.lock();
             waiting.retain(|(request, _)| !Arc::ptr_eq(request, &self.wake));
         }
     }
