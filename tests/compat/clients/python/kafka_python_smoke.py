@@ -4,7 +4,7 @@ import threading
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.admin import AlterConfigOp, ConfigFilterType, ConfigResource, ConfigResourceType
-from kafka.errors import InvalidProducerEpochError, ProducerFencedError, TopicAlreadyExistsError
+from kafka.errors import InvalidProducerEpochError, ProducerFencedError, RebalanceInProgressError, TopicAlreadyExistsError
 
 from smoke import *
 
@@ -108,7 +108,7 @@ def group():
     for future in [sender.send(GROUP_TOPIC, b"%d" % n, partition=n % 4) for n in range(FIRST)]:
         future.get(15)
     members = [consumer(GROUP) for _ in range(2)]
-    found, shares, ended = set(), [0, 0], threading.Event()
+    found, committed, shares, ended = set(), set(), [0, 0], threading.Event()
 
     def read(index):
         # Each in a thread of its own: a member that waits for the other to join must not keep it from joining.
@@ -116,20 +116,25 @@ def group():
         while not ended.is_set():
             for records_ in members[index].poll(100).values():
                 found.update(record.value for record in records_)
-            shares[index] = len(members[index].assignment())
+            share = members[index].assignment()
+            shares[index] = len(share)
+            if len(found) == FIRST and shares == [2, 2] and not committed.issuperset(share):
+                try:
+                    members[index].commit({p: OffsetAndMetadata(FIRST // 4, "note", -1) for p in share})
+                except RebalanceInProgressError:
+                    continue  # The next poll completes the rebalance.
+                committed.update(share)
 
     threads = [threading.Thread(target=read, args=(index,)) for index in range(2)]
     try:
         for thread in threads:
             thread.start()
         try:
-            until(lambda: len(found) == FIRST and shares == [2, 2], "all records and both shares", 120)
+            until(lambda: len(committed) == 4, "all records, and commits of both shares", 120)
         finally:
             ended.set()
             for thread in threads:
                 thread.join()
-        for member in members:
-            member.commit({p: OffsetAndMetadata(FIRST // 4, "note", -1) for p in member.assignment()})
     finally:
         for member in members:
             member.close()
