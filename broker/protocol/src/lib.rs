@@ -16,6 +16,7 @@
 //! - [`messages`]: one file per API, each a table of fields with their versions.
 //! - [`record`]: record batches, version 2.
 //! - [`sasl`]: PLAIN and SCRAM, for client and server.
+//! - [`subscription`]: the subscriptions and assignments of consumer groups.
 //! - [`error_code`]: Kafka's error codes and their retry classes.
 //! - [`partitioning`]: the Java client's choice of a partition for a key.
 //! - [`topic_settings`]: names of settings that only logferry has.
@@ -30,6 +31,7 @@ pub mod partitioning;
 pub mod primitives;
 pub mod record;
 pub mod sasl;
+pub mod subscription;
 #[doc(hidden)]
 pub mod successor;
 #[cfg(test)]

@@ -12,7 +12,7 @@
 //! ```
 //! - `groups`: finds groups, runs their timers, loads and expires them. The only part of a group that waits.
 //! - `state`, `requests`, `member`: one group, without I/O except for the journal, with time as an argument.
-//! - `consumers`: the same for a group whose coordinator assigns (KIP-848). `subscription`: classic members' bytes.
+//! - `consumers`: the same for a group whose coordinator assigns (KIP-848).
 //! - `offsets`, `pending`: committed offsets, and the offsets of open transactions.
 //! - `journal`, `records`, `flexible`, `restore`: persistence in Apache Kafka's format.
 //! - `transactions`: the transaction coordinator, on its own state topic.
@@ -40,7 +40,6 @@ mod requests;
 mod restore;
 mod state;
 mod state_topic;
-mod subscription;
 #[cfg(test)]
 mod tests;
 pub(crate) mod transactions;

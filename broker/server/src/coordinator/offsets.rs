@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_protocol::{ByteString, ErrorCode};
+use broker_protocol::{
+    ByteString, ErrorCode,
+    subscription::{CONSUMER, Subscription},
+};
 
 use super::{
     pending::PendingCommits,
     records::{CommittedOffset, RecordError, RecordKey},
     state::{Group, GroupContext, GroupState},
-    subscription::{CONSUMER, Subscription},
 };
 
 /// Offsets by topic and partition.

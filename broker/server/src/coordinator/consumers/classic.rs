@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{JoinGroupResponse, SyncGroupResponse},
+    subscription::{ByName, CONSUMER, Subscription, encode_assignment},
 };
 use bytes::Bytes;
 
@@ -19,7 +20,6 @@ use crate::coordinator::{
     member::{MemberProfile, new_member_id},
     requests::{JoinParams, RequestingMember, SyncParams},
     state::{Group, GroupContext, refused_join},
-    subscription::{ByName, CONSUMER, Subscription, encode_assignment},
 };
 
 /// Returns the partitions whose topics exist.

@@ -8,7 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use broker_protocol::{ByteString, ErrorCode};
+use broker_protocol::{
+    ByteString, ErrorCode,
+    subscription::{CONSUMER, Subscription, decode_assignment},
+};
 use tracing::{info, warn};
 
 use super::{
@@ -19,7 +22,6 @@ use super::{
 use crate::coordinator::{
     member::{GroupMember, MemberProfile},
     state::{Group, GroupContext, GroupState},
-    subscription::{CONSUMER, Subscription, decode_assignment},
 };
 
 impl Group {

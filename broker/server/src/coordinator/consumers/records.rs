@@ -16,6 +16,7 @@ use std::{collections::BTreeMap, time::Duration};
 use broker_protocol::{
     ByteString, ErrorCode,
     primitives::{LengthForm::Compact, get_bytes, get_i8, get_i32, get_uuid},
+    subscription::{CONSUMER, Subscription},
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::time::Instant;
@@ -31,7 +32,6 @@ use crate::{
         flexible::{array, nullable, put_array, put_bytes, put_tags, put_text, tags, text},
         records::{RecordError, RecordKey, put_string, string, version},
         state::{Group, GroupContext},
-        subscription::{CONSUMER, Subscription},
     },
 };
 
