@@ -281,6 +281,18 @@ impl ProducerConfig {
     }
 }
 
+/// Checks a consumer's times. The upper limit keeps sums of them from overflowing.
+pub(crate) fn check_times(times: &[(&'static str, Duration)]) -> Result<()> {
+    let allowed = Duration::from_millis(1)..=Duration::from_secs(7 * 24 * 3600);
+    match times.iter().find(|(_, time)| !allowed.contains(time)) {
+        Some((field, _)) => Err(Error::InvalidConfig {
+            field,
+            problem: "is not between 1 ms and 7 days".to_owned(),
+        }),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -315,6 +315,16 @@ pub enum Error {
         /// The cause.
         source: Arc<record::Error>,
     },
+    /// A consumer lost its partitions before it could commit.
+    #[error(
+        "cannot commit offsets: group {group} has reassigned this consumer's partitions ({code})"
+    )]
+    PartitionsLost {
+        /// The group.
+        group: String,
+        /// The coordinator's answer to the commit.
+        code: ErrorCode,
+    },
     /// The client or producer was closed while the operation was in progress.
     #[error("the client was closed while the operation was in progress")]
     Closed,
@@ -375,6 +385,7 @@ impl Error {
             | Self::UnsupportedApi { .. }
             | Self::BrokerTooOld { .. }
             | Self::Unencodable { .. }
+            | Self::PartitionsLost { .. }
             | Self::Closed => ErrorKind::Caller,
             Self::TopicReplaced { .. }
             | Self::CorruptBatch { .. }
@@ -469,6 +480,9 @@ impl Error {
             }
             Self::BrokerTooOld { .. } => "upgrade the cluster to Apache Kafka 2.0 or later",
             Self::Protocol { .. } => "check that the address belongs to a Kafka broker",
+            Self::PartitionsLost { .. } => {
+                "expect the next owner to repeat the records since the last commit; raise the session timeout if this recurs"
+            }
             Self::Closed => "flush before dropping the producer",
         }
     }

@@ -49,6 +49,17 @@ pub struct CommittedOffset {
     pub metadata: String,
 }
 
+impl CommittedOffset {
+    /// Returns an offset without a leader epoch or metadata.
+    pub(crate) const fn at(offset: i64) -> Self {
+        Self {
+            offset,
+            leader_epoch: None,
+            metadata: String::new(),
+        }
+    }
+}
+
 /// An entity that has a coordinator.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum CoordinatorKey<'a> {
@@ -181,15 +192,10 @@ impl Client {
         topic: &TopicName,
         offsets: &BTreeMap<i32, i64>,
     ) -> Result<()> {
-        let committed = |(partition, offset): (&i32, &i64)| {
-            let committed = CommittedOffset {
-                offset: *offset,
-                leader_epoch: None,
-                metadata: String::new(),
-            };
-            (*partition, committed)
-        };
-        let offsets = offsets.iter().map(committed).collect();
+        let offsets = offsets
+            .iter()
+            .map(|(partition, offset)| (*partition, CommittedOffset::at(*offset)))
+            .collect();
         self.commit(group, topic, &offsets).await
     }
 
@@ -203,6 +209,16 @@ impl Client {
         topic: &TopicName,
         offsets: &BTreeMap<i32, CommittedOffset>,
     ) -> Result<()> {
+        self.commit_as(group, None, &[(topic, offsets)]).await
+    }
+
+    /// Commits offsets as a member with this id and generation, or from outside the group.
+    pub(crate) async fn commit_as(
+        &self,
+        group: &str,
+        member: Option<(&ByteString, i32)>,
+        offsets: &[(&TopicName, &BTreeMap<i32, CommittedOffset>)],
+    ) -> Result<()> {
         let partition = |(partition, at): (&i32, &CommittedOffset)| OffsetCommitRequestPartition {
             partition_index: *partition,
             committed_offset: at.offset,
@@ -211,31 +227,32 @@ impl Client {
         };
         let request = |_| OffsetCommitRequest {
             group_id: ByteString::from(group),
-            generation_id_or_member_epoch: -1,
-            topics: vec![OffsetCommitRequestTopic {
-                name: topic.to_byte_string(),
-                partitions: offsets.iter().map(partition).collect(),
-            }],
+            member_id: member.map(|(id, _)| id.clone()).unwrap_or_default(),
+            generation_id_or_member_epoch: member.map_or(-1, |(_, generation)| generation),
+            topics: offsets
+                .iter()
+                .map(|(topic, offsets)| OffsetCommitRequestTopic {
+                    name: topic.to_byte_string(),
+                    partitions: offsets.iter().map(partition).collect(),
+                })
+                .collect(),
             ..Default::default()
         };
         let read = |response: OffsetCommitResponse| {
-            for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                let partition = Some(result.partition_index);
-                RequestContext::new(OffsetCommitRequest::NAME)
-                    .topic(topic)
-                    .partition(partition)
-                    .check(result.error_code, None)?;
+            for topic in &response.topics {
+                let name = TopicName::new(topic.name.to_string()).ok();
+                for result in &topic.partitions {
+                    RequestContext::new(OffsetCommitRequest::NAME)
+                        .topic(name.as_ref())
+                        .partition(result.partition_index)
+                        .check(result.error_code, None)?;
+                }
             }
             Ok(())
         };
-        self.on_coordinator(
-            CoordinatorKey::Group(group),
-            Some(topic),
-            &BY_NAME,
-            request,
-            read,
-        )
-        .await
+        let topic = offsets.first().map(|(topic, _)| *topic);
+        self.on_coordinator(CoordinatorKey::Group(group), topic, &BY_NAME, request, read)
+            .await
     }
 
     /// Sends a request to a coordinator, retrying until the deadline.
@@ -254,19 +271,20 @@ impl Client {
             let call = self
                 .call(&address, ConnectionPurpose::Control, wanted, request)
                 .await;
-            let outcome = call.and_then(read);
-            if outcome
-                .as_ref()
-                .is_err_and(|error| error.wants_refresh() || has_moved(error))
-            {
-                self.inner.coordinators.lock().remove(&of.key());
-            }
-            outcome
+            call.and_then(read)
+                .inspect_err(|error| self.forget_stale_coordinator(of, error))
         })
         .await
     }
 
-    async fn coordinator(&self, of: CoordinatorKey<'_>) -> Result<Arc<str>> {
+    /// Evicts the cached coordinator if the error suggests that it has moved.
+    pub(crate) fn forget_stale_coordinator(&self, of: CoordinatorKey<'_>, error: &Error) {
+        if error.wants_refresh() || has_moved(error) {
+            self.inner.coordinators.lock().remove(&of.key());
+        }
+    }
+
+    pub(crate) async fn coordinator(&self, of: CoordinatorKey<'_>) -> Result<Arc<str>> {
         let (key_type, id) = of.key();
         if let Some(address) = self.inner.coordinators.lock().get(&of.key()) {
             return Ok(Arc::clone(address));

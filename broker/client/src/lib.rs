@@ -5,7 +5,8 @@
 //!    │                                   ▼
 //!    ├─ list_offsets, admin, group, manage ─► pool ─► connection (pipelined) ─► broker
 //!    ├─ fetch_range ─► RangeFetch: a task that prefetches on a dedicated connection
-//!    │                 └─► Stream: a blocking iterator over the records of several partitions
+//!    │                 ├─► Consumer: the partitions that a group assigns to this member
+//!    │                 └─► Stream: a blocking iterator over the records of fixed partitions, or of a Consumer
 //!    ├─ match_record ─► one batch, to see whether the log still holds a record that was read earlier
 //!    ├─ fetch_from ─► LeaderFetch: many partitions of one broker at once, as a follower reads them
 //!    ├─ mirror_append ─► a mirror's batches at their own offsets, many partitions at once, into a logferry broker
@@ -19,21 +20,23 @@
 //! never decodes their records. Every call has a timeout. Operations are retried according to the error code,
 //! with backoff, until a deadline; the resulting error carries the last cause ([`Error::root`]).
 //!
-//! [`zookeeper`] has consumers that share a topic without a coordinator, and [`Dialer`] raw requests between brokers.
+//! [`consumer`] shares topics through the broker's group coordinator, and [`zookeeper`] without one. [`Dialer`] has raw
+//! requests between brokers.
 //!
 //! Connections use TLS ([`TlsConfig`]) and SASL ([`SaslConfig`]) if configured. Their failures have distinct
 //! errors, and permanent ones are not retried.
 //!
-//! Not supported: groups with a coordinator on the broker, fetch sessions,
-//! fetching from followers.
+//! Not supported: the group protocol of KIP-848, fetch sessions, fetching from followers.
 
 mod aborted;
 mod admin;
+mod assignment;
 pub mod audit;
 mod backoff;
 mod client;
 mod config;
 mod connection;
+pub mod consumer;
 mod error;
 mod fetch;
 mod fingerprint;
@@ -48,6 +51,7 @@ mod old_brokers;
 mod origin;
 mod peer;
 mod pool;
+mod position;
 mod producer;
 mod quota;
 mod range;

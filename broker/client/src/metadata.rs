@@ -260,9 +260,7 @@ impl Client {
     /// # Errors
     /// [`Error::UnknownTopic`]; [`Error::Kafka`]; [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn topic_id(&self, name: &TopicName) -> Result<Option<TopicId>> {
-        let subject = RequestContext::new("Metadata").topic(name);
-        let found = retry(&self.policy(), subject, || self.ask_topic(name)).await?;
-        Ok(found.topic.topic_id)
+        Ok(self.current_topic(name).await?.topic_id)
     }
 
     /// Checks that some broker of the cluster responds, trying each once. Cancel safe.
@@ -326,6 +324,13 @@ impl Client {
         };
         // Boxed to keep this large, rarely used future out of every call's future.
         metadata.turns(topic).take(Box::pin(ask)).await
+    }
+
+    /// Fetches a topic that must exist, bypassing the cache and retrying until the deadline. Cancel safe.
+    pub(crate) async fn current_topic(&self, topic: &TopicName) -> Result<TopicMetadata> {
+        let subject = RequestContext::new("Metadata").topic(topic);
+        let found = retry(&self.policy(), subject, || self.ask_topic(topic)).await?;
+        Ok(found.topic.clone())
     }
 
     async fn ask_topic(&self, topic: &TopicName) -> Result<Arc<CachedTopic>> {

@@ -84,6 +84,14 @@ const REMEDIES: &[(&[ErrorCode], &str)] = &[
         "stop the group's consumers first",
     ),
     (
+        &[ErrorCode::InconsistentGroupProtocol],
+        "choose another group, or add `range` to partition.assignment.strategy of the group's other consumers",
+    ),
+    (
+        &[ErrorCode::InvalidSessionTimeout],
+        "choose a session timeout within the broker's limits, by default from 6 seconds to 30 minutes",
+    ),
+    (
         &[ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch],
         "look for another process that writes under the same name, and stop one of them",
     ),

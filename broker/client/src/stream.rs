@@ -1,31 +1,30 @@
-//! A blocking iterator over a topic's records, for programs without an async runtime.
+//! A blocking iterator over records, for programs without an async runtime.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use broker_common::sync::Mutex;
 use broker_protocol::ids::TopicName;
-use broker_protocol::record::{self, Record, RecordBatch};
+use broker_protocol::record::{self, Record};
 use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::future::select_all;
 use tokio::runtime::Runtime;
 
-use crate::aborted::BatchKind;
+use crate::assignment::{Assignment, Batch};
 use crate::client::Client;
 use crate::config::ClientConfig;
+use crate::consumer::{Consumer, ConsumerConfig};
 use crate::error::{Error, Result};
 use crate::offsets::IsolationLevel;
-use crate::range::{FetchOptions, RangeFetch};
 
 /// The size limit of a decompressed batch.
 const MAX_DECOMPRESSED: usize = 256 << 20;
-/// The prefetch buffer of each partition.
-const PREFETCH_BYTES: usize = 1 << 20;
 
 /// One record of a [`Stream`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
+    /// Its topic.
+    pub topic: TopicName,
     /// Its partition.
     pub partition: i32,
     /// Its offset.
@@ -40,10 +39,11 @@ pub struct Message {
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// The committed records of some partitions of a topic, each partition in order.
+/// The committed records of some partitions, each partition in order.
 ///
-/// The iterator blocks until a record arrives, and ends only after it has returned an error. It must not be used
-/// or dropped inside an async runtime; use [`Client::fetch_range`] there.
+/// The iterator blocks until a record arrives, and ends after it has returned an error or reached
+/// [`ConsumerConfig::end`]. It must not be used or dropped inside an async runtime; use [`Client::fetch_range`] or a
+/// [`Consumer`] there.
 ///
 /// ```
 /// use broker_avro::{framing::WireFormat, schema::SchemaText, to_json};
@@ -78,15 +78,26 @@ pub struct Message {
 /// ```
 #[derive(Debug)]
 pub struct Stream {
-    client: Client,
-    topic: TopicName,
-    group: Option<String>,
-    /// The partition that was served last is at the end.
-    fetches: VecDeque<(i32, RangeFetch)>,
-    /// The offset after the last record that the iterator returned, by partition.
-    positions: BTreeMap<i32, i64>,
+    source: Mutex<Source>,
+    /// The batch of the messages in `ready`.
+    batch: Option<Batch>,
     ready: VecDeque<Message>,
+    has_ended: bool,
     runtime: Arc<Runtime>,
+}
+
+/// The owner of a stream's partitions and positions.
+#[derive(Debug)]
+enum Source {
+    /// Partitions that were chosen at the start.
+    Fixed {
+        client: Client,
+        topic: TopicName,
+        group: Option<String>,
+        share: Box<Assignment>,
+    },
+    /// Partitions that a group assigns.
+    Member(Box<Consumer>),
 }
 
 impl Stream {
@@ -94,7 +105,7 @@ impl Stream {
     /// may move to its own thread.
     ///
     /// A partition starts at the committed offset of `group`, or else at its earliest record. The streams do not
-    /// join the group, so only one process may use it.
+    /// join the group, so only one process may use it; see [`Stream::join`].
     ///
     /// # Errors
     /// The cluster cannot be reached, or the topic does not exist.
@@ -104,83 +115,86 @@ impl Stream {
         group: Option<&str>,
         count: usize,
     ) -> Result<Vec<Self>> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build();
-        let runtime = Arc::new(runtime.map_err(|error| Error::InvalidConfig {
-            field: "runtime",
-            problem: format!("cannot be started: {error}"),
-        })?);
+        let runtime = runtime()?;
         let client = runtime.block_on(Client::connect(config))?;
         let starts = runtime.block_on(starts(&client, topic, group))?;
         let count = count.max(1).min(starts.len());
-        let options = FetchOptions {
-            isolation: IsolationLevel::ReadCommitted,
-            prefetch_bytes: Some(PREFETCH_BYTES),
-        };
-        let _inside = runtime.enter();
         let stream = |number: usize| {
             let own = starts.iter().skip(number).step_by(count);
-            let positions: BTreeMap<_, _> =
-                own.map(|(partition, start)| (*partition, *start)).collect();
-            let fetch = |(partition, start): (&i32, &i64)| {
-                (
-                    *partition,
-                    client.fetch_range(topic.clone(), *partition, *start..i64::MAX, options),
-                )
-            };
-            Self {
+            let own = own.map(|(partition, start)| ((topic.clone(), *partition), *start..i64::MAX));
+            let mut share = Box::<Assignment>::default();
+            share.begin(&client, own.collect());
+            let source = Source::Fixed {
                 client: client.clone(),
                 topic: topic.clone(),
                 group: group.map(str::to_owned),
-                fetches: positions.iter().map(fetch).collect(),
-                positions,
-                ready: VecDeque::new(),
-                runtime: Arc::clone(&runtime),
-            }
+                share,
+            };
+            Self::of(source, Arc::clone(&runtime))
         };
+        let _inside = runtime.enter();
         Ok((0..count).map(stream).collect())
+    }
+
+    /// Joins a group, whose members share the partitions, also with other processes.
+    ///
+    /// A record counts as processed once the iterator is asked for the next one. The stream commits such records as a
+    /// [`Consumer`] does. Dropping it leaves the group without a commit, so call [`commit`](Self::commit) first.
+    ///
+    /// # Errors
+    /// The cluster cannot be reached, or [`Consumer::open`] fails.
+    pub fn join(config: ClientConfig, consumer: ConsumerConfig) -> Result<Self> {
+        let runtime = runtime()?;
+        let client = runtime.block_on(Client::connect(config))?;
+        let consumer = runtime.block_on(Consumer::open(&client, consumer))?;
+        Ok(Self::of(Source::Member(Box::new(consumer)), runtime))
+    }
+
+    fn of(source: Source, runtime: Arc<Runtime>) -> Self {
+        Self {
+            source: Mutex::new(source),
+            batch: None,
+            ready: VecDeque::new(),
+            has_ended: false,
+            runtime,
+        }
     }
 
     /// Stores the position after the records that the iterator has returned.
     ///
     /// # Errors
-    /// The stream has no group, or [`Client::commit_offsets`] fails.
+    /// The stream has no group, or [`Client::commit_offsets`] or [`Consumer::commit`] fails.
     pub fn commit(&self) -> Result<()> {
-        let group = self.group.as_deref().ok_or_else(|| Error::InvalidConfig {
-            field: "group",
-            problem: "is needed to commit offsets".to_owned(),
-        })?;
-        self.runtime.block_on(
-            self.client
-                .commit_offsets(group, &self.topic, &self.positions),
-        )
+        self.mark_returned();
+        self.runtime.block_on(self.source.lock().commit())
+    }
+
+    fn mark_returned(&self) {
+        let Some(batch) = &self.batch else { return };
+        let end = self
+            .ready
+            .front()
+            .map_or(batch.offsets.end, |next| next.offset);
+        match &mut *self.source.lock() {
+            Source::Fixed { share, .. } => share.mark(batch, end),
+            Source::Member(consumer) => consumer.mark(batch, end),
+        }
     }
 
     /// Waits for the next batch of any partition.
     fn receive(&mut self) -> Result<()> {
-        let waiting = self
-            .fetches
-            .iter_mut()
-            .map(|(_, fetch)| fetch.next().boxed());
-        let (fetched, index, _) = self.runtime.block_on(select_all(waiting));
-        let (Some(fetched), Some((partition, fetch))) = (fetched?, self.fetches.remove(index))
-        else {
+        self.mark_returned();
+        let Some(batch) = self.runtime.block_on(self.source.lock().next())? else {
+            self.has_ended = true;
             return Ok(());
         };
-        self.fetches.push_back((partition, fetch));
-        if fetched.kind == BatchKind::Data {
-            let from = self.positions.get(&partition).copied().unwrap_or_default();
-            self.ready = messages(partition, &fetched.batch, from).map_err(|source| {
-                Error::CorruptBatch {
-                    topic: self.topic.clone(),
-                    partition,
-                    offset: fetched.batch.header().base_offset,
-                    source: source.into(),
-                }
-            })?;
-        }
+        self.ready = messages(&batch).map_err(|source| Error::CorruptBatch {
+            topic: batch.topic.clone(),
+            partition: batch.partition,
+            offset: batch.records.header().base_offset,
+            source: source.into(),
+        })?;
+        self.batch = Some(batch);
         Ok(())
     }
 }
@@ -189,16 +203,70 @@ impl Iterator for Stream {
     type Item = Result<Message>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while self.ready.is_empty() && !self.fetches.is_empty() {
+        while self.ready.is_empty() && !self.has_ended {
             if let Err(error) = self.receive() {
-                self.fetches.clear();
+                self.has_ended = true;
                 return Some(Err(error));
             }
         }
-        let message = self.ready.pop_front()?;
-        self.positions.insert(message.partition, message.offset + 1);
-        Some(Ok(message))
+        self.ready.pop_front().map(Ok)
     }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if let Source::Member(consumer) = &mut *self.source.lock() {
+            self.runtime.block_on(consumer.leave());
+        }
+    }
+}
+
+impl Source {
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        match self {
+            Self::Fixed { share, .. } => {
+                while !share.has_batch() && !share.is_at_end() {
+                    share.receive().await?;
+                }
+                Ok(share.take_batch())
+            }
+            Self::Member(consumer) => consumer.next().await,
+        }
+    }
+
+    async fn commit(&mut self) -> Result<()> {
+        match self {
+            Self::Fixed {
+                client,
+                topic,
+                group,
+                share,
+            } => {
+                let group = group.as_deref().ok_or_else(|| Error::InvalidConfig {
+                    field: "group",
+                    problem: "is needed to commit offsets".to_owned(),
+                })?;
+                let processed = share.processed().into_iter();
+                let offsets = processed
+                    .map(|((_, partition), offset)| (partition, offset))
+                    .collect();
+                client.commit_offsets(group, topic, &offsets).await
+            }
+            Self::Member(consumer) => consumer.commit().await,
+        }
+    }
+}
+
+/// Starts a runtime whose thread fetches and sends heartbeats while the caller is busy.
+fn runtime() -> Result<Arc<Runtime>> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build();
+    runtime.map(Arc::new).map_err(|error| Error::InvalidConfig {
+        field: "runtime",
+        problem: format!("cannot be started: {error}"),
+    })
 }
 
 async fn starts(
@@ -226,14 +294,11 @@ async fn starts(
     Ok(starts)
 }
 
-fn messages(
-    partition: i32,
-    batch: &RecordBatch,
-    from: i64,
-) -> std::result::Result<VecDeque<Message>, record::Error> {
+fn messages(batch: &Batch) -> std::result::Result<VecDeque<Message>, record::Error> {
     let copy = Bytes::copy_from_slice;
     let message = |record: Record<'_>| Message {
-        partition,
+        topic: batch.topic.clone(),
+        partition: batch.partition,
         offset: record.offset,
         timestamp_ms: record.timestamp,
         key: record.key.map(copy),
@@ -244,9 +309,9 @@ fn messages(
             .map(|(name, value)| (copy(name), value.map(copy)))
             .collect(),
     };
-    let records = batch.records(MAX_DECOMPRESSED)?;
+    let records = batch.records.records(MAX_DECOMPRESSED)?;
     let wanted = records
         .iter()
-        .filter(|record| !matches!(record, Ok(record) if record.offset < from));
+        .filter(|record| !matches!(record, Ok(record) if !batch.offsets.contains(&record.offset)));
     wanted.map(|record| record.map(message)).collect()
 }

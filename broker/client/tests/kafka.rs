@@ -5,6 +5,9 @@
     reason = "helpers of tests, outside of #[test] functions"
 )]
 
+#[path = "kafka/consumer.rs"]
+mod consumer;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

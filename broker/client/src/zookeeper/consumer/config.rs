@@ -5,23 +5,9 @@ use std::time::Duration;
 use broker_protocol::ids::TopicName;
 
 use super::error::{Error, Result};
+use crate::config::check_times;
+use crate::position::Position;
 use crate::zookeeper::Ensemble;
-
-/// The upper limit of each time in the settings, which keeps sums of times from overflowing.
-const MAX_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
-
-/// A position in a partition's log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Position {
-    /// The oldest record.
-    Earliest,
-    /// The end of the committed records.
-    Latest,
-    /// This offset, or the nearer end of the log if it lies outside.
-    Offset(i64),
-    /// The first record at or after these milliseconds since the epoch, or else the end.
-    Time(i64),
-}
 
 /// The settings of a [`Consumer`](super::Consumer).
 #[derive(Debug, Clone)]
@@ -71,18 +57,11 @@ impl ConsumerConfig {
             let group = self.group.clone();
             return Err(Error::InvalidGroup { group });
         }
-        let times = [
+        Ok(check_times(&[
             ("session_timeout", self.ensemble.session_timeout),
             ("commit_interval", self.commit_interval),
             ("refresh_interval", self.refresh_interval),
             ("patience", self.patience),
-        ];
-        for (field, time) in times {
-            if !(Duration::from_millis(1)..=MAX_TIME).contains(&time) {
-                let problem = "is not between 1 ms and 7 days".to_owned();
-                return Err(crate::Error::InvalidConfig { field, problem }.into());
-            }
-        }
-        Ok(())
+        ])?)
     }
 }

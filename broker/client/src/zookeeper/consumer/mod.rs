@@ -14,7 +14,6 @@
 //! All of this happens inside [`Consumer::next`], so a partition never moves while the caller processes a batch,
 //! unless the session expires.
 
-mod assignment;
 mod config;
 mod error;
 mod nodes;
@@ -29,18 +28,16 @@ use broker_common::causes::in_full;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
-use self::assignment::Assignment;
-pub use self::assignment::Batch;
-pub use self::config::{ConsumerConfig, Position};
+pub use self::config::ConsumerConfig;
 pub use self::error::Error;
 use self::error::Result;
 use self::nodes::TopicNode;
 use self::registry::{GroupRegistry, MembersWatch, each};
-use crate::backoff::retry;
+use crate::assignment::Assignment;
+pub use crate::assignment::Batch;
 use crate::client::Client;
 use crate::config::{Clock as _, SystemClock};
-use crate::metadata::TopicMetadata;
-use crate::request_context::RequestContext;
+pub use crate::position::Position;
 
 /// The bounds of the pause between attempts. Between them, it is an eighth of the time spent so far.
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -90,7 +87,7 @@ impl Consumer {
     /// The settings are invalid, the topic does not exist, or ZooKeeper does not answer within the session timeout.
     pub async fn open(client: &Client, config: ConsumerConfig) -> Result<Self> {
         config.validate()?;
-        describe(client, &config).await?;
+        client.current_topic(&config.topic).await?;
         let mut host = config.host.clone();
         host.retain(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-'));
         let (random, ..) = uuid::Uuid::new_v4().as_fields();
@@ -226,11 +223,12 @@ impl Consumer {
 
     /// Runs Algorithm 1, unless the consumer already reads the assignment that it would get.
     async fn rebalance(&mut self) -> Result<()> {
-        let topic = describe(&self.client, &self.config).await?;
+        let topic = self.client.current_topic(&self.config.topic).await?;
         let partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
         let members = self.registry.members(&mut self.watch).await?;
         let wanted = split::share_of(&self.id, members, &partitions);
-        if self.share.reads(&wanted) {
+        let named: Vec<_> = wanted.iter().map(|p| (topic.name.clone(), *p)).collect();
+        if self.share.reads(&named) {
             return Ok(());
         }
         self.share.halt();
@@ -250,7 +248,7 @@ impl Consumer {
         let first = origin.map_or(0, |origin| origin.partitions);
         let ranges =
             takeover::ranges(&self.client, &self.config, &self.registry, &wanted, first).await?;
-        self.share.begin(&self.client, &self.config.topic, ranges);
+        self.share.begin(&self.client, ranges);
         self.has_begun = true;
         debug!(consumer = self.id, partitions = ?wanted, "rebalanced");
         Ok(())
@@ -258,16 +256,19 @@ impl Consumer {
 
     async fn commit_once(&mut self) -> Result<()> {
         let (registry, offsets) = (&self.registry, self.share.uncommitted());
-        if let Some((partition, _)) = offsets.first().filter(|_| registry.has_ended()) {
+        if let Some(((_, partition), _)) = offsets.first().filter(|_| registry.has_ended()) {
             return Err(registry.fenced(*partition));
         }
-        let results = each(offsets.clone(), |(p, offset)| registry.commit(p, offset)).await;
+        let results = each(offsets.clone(), |((_, p), offset)| {
+            registry.commit(p, offset)
+        })
+        .await;
         let mut outcome = Ok(());
         for ((partition, offset), result) in offsets.into_iter().zip(results) {
             match result {
-                Ok(()) => self.share.set_committed(partition, offset),
+                Ok(()) => self.share.set_committed(&partition, offset),
                 Err(error @ Error::Fenced { .. }) => {
-                    self.share.lose(partition);
+                    self.share.lose(&partition);
                     outcome = Err(error);
                 }
                 Err(error) => outcome = outcome.and(Err(error)),
@@ -312,14 +313,4 @@ async fn fired(watch: &mut Option<MembersWatch>) {
         None => std::future::pending().await,
     }
     *watch = None;
-}
-
-/// Asks the brokers for the topic's partitions, bypassing the cache.
-async fn describe(client: &Client, config: &ConsumerConfig) -> Result<TopicMetadata> {
-    let subject = RequestContext::new("Metadata").topic(&config.topic);
-    let ask = || {
-        client.inner.metadata.forget(&config.topic, u64::MAX);
-        client.topic(&config.topic)
-    };
-    Ok(retry(&client.policy(), subject, ask).await?.topic.clone())
 }

@@ -16,6 +16,9 @@ use crate::fetch::FetchedBatch;
 use crate::offsets::IsolationLevel;
 use crate::range::{FetchOptions, RangeFetch};
 
+/// A topic and one of its partitions.
+pub(crate) type TopicPartition = (TopicName, i32);
+
 const FETCH_OPTIONS: FetchOptions = FetchOptions {
     isolation: IsolationLevel::ReadCommitted,
     prefetch_bytes: Some(1 << 20),
@@ -25,6 +28,8 @@ const FETCH_OPTIONS: FetchOptions = FetchOptions {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Batch {
+    /// The topic.
+    pub topic: TopicName,
     /// The partition.
     pub partition: i32,
     /// The offsets to process. They begin where the partition's previous batch ended, or later.
@@ -44,11 +49,11 @@ struct PartitionProgress {
     end: i64,
 }
 
-type FetchResult = (i32, RangeFetch, Result<Option<FetchedBatch>>);
+type FetchResult = (TopicPartition, RangeFetch, Result<Option<FetchedBatch>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Assignment {
-    partitions: BTreeMap<i32, PartitionProgress>,
+pub(crate) struct Assignment {
+    partitions: BTreeMap<TopicPartition, PartitionProgress>,
     fetches: FuturesUnordered<BoxFuture<'static, FetchResult>>,
     ready: Option<Batch>,
     is_reading: bool,
@@ -56,12 +61,7 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
-    pub(super) fn begin(
-        &mut self,
-        client: &Client,
-        topic: &TopicName,
-        ranges: BTreeMap<i32, Range<i64>>,
-    ) {
+    pub(crate) fn begin(&mut self, client: &Client, ranges: BTreeMap<TopicPartition, Range<i64>>) {
         for (partition, Range { start, end }) in ranges {
             let progress = PartitionProgress {
                 delivered: start,
@@ -69,55 +69,56 @@ impl Assignment {
                 committed: start,
                 end,
             };
-            self.partitions.insert(partition, progress);
-            let fetch = client.fetch_range(topic.clone(), partition, start..end, FETCH_OPTIONS);
+            self.partitions.insert(partition.clone(), progress);
+            let fetch =
+                client.fetch_range(partition.0.clone(), partition.1, start..end, FETCH_OPTIONS);
             self.fetches.push(next(partition, fetch).boxed());
         }
         self.is_reading = true;
     }
 
     /// Stops reading, and keeps the progress for a last commit.
-    pub(super) fn halt(&mut self) {
+    pub(crate) fn halt(&mut self) {
         self.fetches.clear();
         self.ready = None;
         self.is_reading = false;
     }
 
     /// Gives up all partitions.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.halt();
         self.partitions.clear();
         self.generation += 1;
     }
 
     /// Forgets a partition that has another owner, and stops reading the rest.
-    pub(super) fn lose(&mut self, partition: i32) {
+    pub(crate) fn lose(&mut self, partition: &TopicPartition) {
         self.halt();
-        self.partitions.remove(&partition);
+        self.partitions.remove(partition);
     }
 
-    pub(super) const fn is_halted(&self) -> bool {
+    pub(crate) const fn is_halted(&self) -> bool {
         !self.is_reading
     }
 
-    pub(super) fn reads(&self, partitions: &[i32]) -> bool {
+    pub(crate) fn reads(&self, partitions: &[TopicPartition]) -> bool {
         self.is_reading && self.partitions.keys().eq(partitions)
     }
 
-    pub(super) fn is_at_end(&self) -> bool {
+    pub(crate) fn is_at_end(&self) -> bool {
         self.is_reading && self.fetches.is_empty()
     }
 
-    pub(super) const fn has_batch(&self) -> bool {
+    pub(crate) const fn has_batch(&self) -> bool {
         self.ready.is_some()
     }
 
-    pub(super) const fn take_batch(&mut self) -> Option<Batch> {
+    pub(crate) const fn take_batch(&mut self) -> Option<Batch> {
         self.ready.take()
     }
 
     /// Waits for the next batch or the end of any partition, or forever if there is none. Cancel safe.
-    pub(super) async fn receive(&mut self) -> Result<()> {
+    pub(crate) async fn receive(&mut self) -> Result<()> {
         let Some((partition, fetch, fetched)) = self.fetches.next().await else {
             return std::future::pending().await;
         };
@@ -125,12 +126,13 @@ impl Assignment {
         let (Some(fetched), Some(progress)) = (fetched, self.partitions.get_mut(&partition)) else {
             return Ok(());
         };
-        self.fetches.push(next(partition, fetch).boxed());
+        self.fetches.push(next(partition.clone(), fetch).boxed());
         let offsets = progress.delivered..fetched.batch.header().next_offset().min(progress.end);
         progress.delivered = offsets.end;
         if fetched.kind == BatchKind::Data {
             self.ready = Some(Batch {
-                partition,
+                topic: partition.0,
+                partition: partition.1,
                 offsets,
                 records: fetched.batch,
                 generation: self.generation,
@@ -142,33 +144,42 @@ impl Assignment {
         Ok(())
     }
 
-    pub(super) fn mark(&mut self, batch: &Batch, end: i64) {
+    pub(crate) fn mark(&mut self, batch: &Batch, end: i64) {
         if batch.generation == self.generation
-            && let Some(progress) = self.partitions.get_mut(&batch.partition)
+            && let Some(progress) = self
+                .partitions
+                .get_mut(&(batch.topic.clone(), batch.partition))
         {
             progress.processed = progress.processed.max(end.min(batch.offsets.end));
         }
     }
 
+    /// Returns how far each partition is processed.
+    pub(crate) fn processed(&self) -> Vec<(TopicPartition, i64)> {
+        let all = self.partitions.iter();
+        all.map(|(partition, p)| (partition.clone(), p.processed))
+            .collect()
+    }
+
     /// Returns the partitions that are processed further than committed, and how far.
-    pub(super) fn uncommitted(&self) -> Vec<(i32, i64)> {
+    pub(crate) fn uncommitted(&self) -> Vec<(TopicPartition, i64)> {
         let ahead = self
             .partitions
             .iter()
             .filter(|(_, p)| p.processed > p.committed);
         ahead
-            .map(|(partition, p)| (*partition, p.processed))
+            .map(|(partition, p)| (partition.clone(), p.processed))
             .collect()
     }
 
-    pub(super) fn set_committed(&mut self, partition: i32, offset: i64) {
-        if let Some(progress) = self.partitions.get_mut(&partition) {
+    pub(crate) fn set_committed(&mut self, partition: &TopicPartition, offset: i64) {
+        if let Some(progress) = self.partitions.get_mut(partition) {
             progress.committed = offset;
         }
     }
 }
 
-async fn next(partition: i32, mut fetch: RangeFetch) -> FetchResult {
+async fn next(partition: TopicPartition, mut fetch: RangeFetch) -> FetchResult {
     let fetched = fetch.next().await;
     (partition, fetch, fetched)
 }
