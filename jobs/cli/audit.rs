@@ -32,11 +32,11 @@ pub(super) struct Audit {
     /// Report on this hour only: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
     #[arg(long, conflicts_with_all = ["from", "to"])]
     hour: Option<String>,
-    /// Start of the report: an RFC 3339 time, or a day in UTC [default: 48 hours before its end].
-    #[arg(long, value_name = "TIME", value_parser = time_or_day)]
+    /// Start of the report: an RFC 3339 time, a time before now such as -6h, or a day in UTC [default: 48 hours before its end].
+    #[arg(long, value_name = "TIME", value_parser = time_or_day, allow_hyphen_values = true)]
     from: Option<jiff::Timestamp>,
     /// End of the report, exclusive [default: the newest window].
-    #[arg(long, value_name = "TIME", value_parser = time_or_day)]
+    #[arg(long, value_name = "TIME", value_parser = time_or_day, allow_hyphen_values = true)]
     to: Option<jiff::Timestamp>,
     /// List the numbers of each window.
     #[arg(long)]

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Once;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::zookeeper::consumer;
-use broker_client::{Client, IsolationLevel, OffsetSpec};
+use broker_client::{Client, IsolationLevel, OffsetSpec, consumer};
+use broker_common::quantity::duration;
 use clap::Args;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -21,13 +22,12 @@ pub(super) struct RangeArgs {
     /// Read only this partition; may be repeated.
     #[arg(long, short)]
     partition: Vec<i32>,
-    /// First record: `earliest`, `latest`, an offset, an RFC 3339 time, or a day such as 2026-11-30, which begins at
-    /// midnight UTC.
-    #[arg(long, default_value = "earliest")]
+    /// First record: `earliest`, `latest`, an offset, an RFC 3339 time, `now`, a time before now such as -1h, or a day
+    /// such as 2026-11-30, `today` or `yesterday`, which begins at midnight UTC.
+    #[arg(long, default_value = "earliest", allow_hyphen_values = true)]
     from: Position,
-    /// End of the range (exclusive): `latest` (the current end), an offset, an RFC 3339 time, or the start of
-    /// a day.
-    #[arg(long, default_value = "latest")]
+    /// End of the range (exclusive): `latest` (the current end), an offset, or a time or a day as in --from.
+    #[arg(long, default_value = "latest", allow_hyphen_values = true)]
     to: Position,
     /// Compare the time of each record with the times in --from and --to, which reads on to the end of the log.
     /// Without it, a time stands for the offset of the first record at or after it.
@@ -89,15 +89,27 @@ fn next_millisecond(time: jiff::Timestamp) -> i64 {
     time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)
 }
 
-const TIMES: &str = "a time such as 2026-11-30T12:00:00Z or a day such as 2026-11-30";
+const TIMES: &str = "a time such as 2026-11-30T12:00:00Z, -1h or now, or a day such as 2026-11-30, today or yesterday";
 
-/// Parses an RFC 3339 time, or a day that begins at midnight UTC.
+/// Parses an RFC 3339 time, a time relative to now, or a day that begins at midnight UTC.
 pub(super) fn time_or_day(text: &str) -> Result<jiff::Timestamp, String> {
-    // `Date`'s own parser would also accept a time without an offset, and drop the time.
-    let midnight = |day: Date| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)).ok();
-    let day = Date::strptime("%Y-%m-%d", text).ok().and_then(midnight);
-    day.or_else(|| text.parse().ok())
-        .ok_or_else(|| format!("expected {TIMES}"))
+    time_at(text, jiff::Timestamp::now()).ok_or_else(|| format!("expected {TIMES}"))
+}
+
+fn time_at(text: &str, now: jiff::Timestamp) -> Option<jiff::Timestamp> {
+    if let Some(ago) = text.strip_prefix('-').and_then(|ago| duration(ago).ok()) {
+        return now.checked_sub(ago).ok();
+    }
+    let today = TimeZone::UTC.to_datetime(now).date();
+    let day = match text {
+        "now" => return Some(now),
+        "today" => Ok(today),
+        "yesterday" => today.yesterday(),
+        // `Date`'s own parser would also accept a time without an offset, and drop the time.
+        _ => Date::strptime("%Y-%m-%d", text),
+    };
+    let midnight = day.and_then(|day| TimeZone::UTC.to_timestamp(day.at(0, 0, 0, 0)));
+    midnight.or_else(|_| text.parse()).ok()
 }
 
 impl RangeArgs {
@@ -127,13 +139,14 @@ impl RangeArgs {
         .try_this("give other bounds to `logferry splits`"))
     }
 
-    /// Says that a time cuts each log at one offset, unless --by-record-time is set.
+    /// Says once that a time cuts each log at one offset, unless --by-record-time is set.
     fn note_cut_by_offsets(&self, remedy: &str) {
+        static NOTED: Once = Once::new();
         if !self.by_record_time && self.from.time_ms().or_else(|| self.to.time_ms()).is_some() {
-            stderr::line(&format!(
+            NOTED.call_once(|| stderr::line(&format!(
                 "note: a time cuts each partition at its first record at or after that time, so records that are out \
                  of order may be missing or extra{remedy}"
-            ));
+            )));
         }
     }
 
@@ -279,12 +292,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn relative_times_count_from_now_and_days_are_those_of_utc() {
+        let now = "2026-03-01T00:30:00Z".parse().unwrap();
+        for (text, expected) in [
+            ("now", "2026-03-01T00:30:00Z"),
+            ("-1h30m", "2026-02-28T23:00:00Z"),
+            ("today", "2026-03-01T00:00:00Z"),
+            ("yesterday", "2026-02-28T00:00:00Z"),
+        ] {
+            assert_eq!(time_at(text, now), expected.parse().ok(), "{text}");
+        }
+    }
+
+    #[test]
     fn a_day_begins_at_midnight_utc_and_a_time_needs_its_offset() {
         let time = Position::Time("2026-12-17T00:00:00Z".parse().unwrap());
         assert_eq!("2026-12-17".parse(), Ok(time));
         assert_eq!("2026-12-17T01:00:00+01:00".parse(), Ok(time));
         assert_eq!("20261217".parse(), Ok(Position::Offset(20_261_217)));
-        for wrong in ["2026-12-17T10:00", "2026-12", "2026-02-30", "yesterday"] {
+        for wrong in [
+            "2026-12-17T10:00",
+            "2026-12",
+            "2026-02-30",
+            "1h",
+            "-1",
+            "-h",
+            "-9999999w",
+        ] {
             assert!(wrong.parse::<Position>().is_err(), "{wrong}");
         }
     }

@@ -1,6 +1,14 @@
-//! The bounds of `cat` and `splits`.
+//! The bounds of `cat` and `splits`, and the helpers of all tests of `cat`.
+
+mod group;
+mod selection;
 
 use std::fs::File;
+use std::io::{BufRead as _, BufReader, read_to_string};
+use std::process::ChildStdout;
+use std::sync::mpsc;
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::*;
 
@@ -21,6 +29,100 @@ fn broker() -> Broker {
 
 fn run(broker: &Broker, line: &str) -> Output {
     broker.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// Runs a command that must succeed without a warning, and returns its lines between blanks.
+fn printed(broker: &Broker, line: &str) -> String {
+    let output = broker.ok(&line.split(' ').collect::<Vec<_>>());
+    output.trim_end().replace('\n', " ")
+}
+
+fn sorted(words: &str) -> String {
+    let mut words: Vec<_> = words.split(' ').collect();
+    words.sort_unstable();
+    words.join(" ")
+}
+
+#[track_caller]
+fn wait_for(condition: impl FnMut() -> bool) {
+    test_support::wait_until(Duration::from_secs(20), condition).unwrap();
+}
+
+/// Deletes the records of `t-0` below an offset.
+fn delete_records(broker: &Broker, below: i64) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let config = broker_client::ClientConfig::new(&broker.address);
+        let client = broker_client::Client::connect(config).await.unwrap();
+        client
+            .delete_records(&"t".parse().unwrap(), 0, below)
+            .await
+            .unwrap();
+    });
+}
+
+/// A command that writes to a pipe; killed when dropped, or after 30 seconds so that no read hangs.
+struct Running {
+    process: Child,
+    stdout: BufReader<ChildStdout>,
+    _watchdog: mpsc::Sender<()>,
+}
+
+impl Running {
+    fn start(broker: &Broker, line: &str) -> Self {
+        let mut command = logferry();
+        command
+            .args(line.split(' '))
+            .args(["--brokers", &broker.address]);
+        let mut process = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (pid, (watchdog, dropped)) = (Pid::from_child(&process), mpsc::channel());
+        std::thread::spawn(move || {
+            if dropped.recv_timeout(Duration::from_secs(30)) == Err(mpsc::RecvTimeoutError::Timeout)
+            {
+                kill_process(pid, Signal::KILL).unwrap();
+            }
+        });
+        Self {
+            stdout: BufReader::new(process.stdout.take().unwrap()),
+            process,
+            _watchdog: watchdog,
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+    }
+
+    /// Returns the next lines between blanks.
+    fn read(&mut self, count: usize) -> String {
+        let lines = (&mut self.stdout).lines().take(count);
+        lines.map(Result::unwrap).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Checks the end as [`ends`] does, and returns the remaining lines.
+    #[track_caller]
+    fn end(mut self, code: i32, parts: &[&str]) -> String {
+        let rest = self.read(usize::MAX);
+        let output = Output {
+            stdout: Vec::new(),
+            stderr: read_to_string(self.process.stderr.take().unwrap())
+                .unwrap()
+                .into(),
+            status: self.process.wait().unwrap(),
+        };
+        ends(&output, code, parts);
+        rest
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
+    }
 }
 
 /// Returns the hour and minute of each printed record.
@@ -137,14 +239,7 @@ fn bounds_that_select_nothing_say_why() {
 #[test]
 fn a_start_that_retention_has_deleted_is_named() {
     let broker = broker();
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let config = broker_client::ClientConfig::new(&broker.address);
-        let client = broker_client::Client::connect(config).await.unwrap();
-        client
-            .delete_records(&"t".parse().unwrap(), 0, 3)
-            .await
-            .unwrap();
-    });
+    delete_records(&broker, 3);
     let output = run(&broker, "cat t --from 1");
     ends(
         &output,

@@ -1,27 +1,31 @@
-//! `logferry cat --zookeeper … --group …`
+//! `logferry cat --group …`, through the broker's coordinator or through ZooKeeper.
 
 use std::time::Duration;
 
 use broker_client::Client;
+use broker_client::consumer::{Batch, Consumer, ConsumerConfig, Position};
 use broker_client::protocol::ids::TopicName;
-use broker_client::zookeeper::Ensemble;
-use broker_client::zookeeper::consumer::{Consumer, ConsumerConfig, Error};
+use broker_client::zookeeper::{Ensemble, consumer as zookeeper};
 use clap::Args;
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
-use super::{Brokers, PartitionRange, Printer};
+use super::printer::Printer;
+use super::reading::PartitionRange;
+use crate::cli::Brokers;
 use crate::failure::Failure;
+
+const ACCEPT_GAP: &str = "--accept-gap continues at the oldest record";
 
 /// The arguments that make `cat` a member of a group.
 #[derive(Debug, Args)]
 pub(super) struct Membership {
-    /// Share the topic with the other consumers of this group, and continue at the group's offsets. --from applies
-    /// only to a new group.
-    #[arg(long, value_name = "NAME", requires = "zookeeper", conflicts_with_all = ["partition", "split", "by_record_time"])]
+    /// Share the topics with the other consumers of this group, and continue at the group's offsets. --from applies
+    /// only where the group has none.
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "split", "by_record_time", "key", "last"])]
     group: Option<String>,
-    /// The ZooKeeper servers that coordinate the group: `zk1:2181,zk2:2181/chroot`. For TLS, put a table
-    /// `[zookeeper_tls]` into the file of --client-config.
+    /// The ZooKeeper servers that coordinate the group in place of the broker: `zk1:2181,zk2:2181/chroot`. For TLS, put
+    /// a table `[zookeeper_tls]` into the file of --client-config.
     #[arg(long, value_name = "ADDRESS", requires = "group")]
     zookeeper: Option<String>,
     /// The time after which the group takes over from a consumer that has died.
@@ -32,87 +36,172 @@ pub(super) struct Membership {
     accept_gap: bool,
 }
 
+/// The settings of either kind of consumer.
+pub(super) enum MemberConfig {
+    Broker(ConsumerConfig),
+    ZooKeeper(Box<zookeeper::ConsumerConfig>),
+}
+
 impl Membership {
-    /// Returns the consumer's settings, or `None` without a group.
+    /// Returns the consumer's settings, or `None` without a group. `bounds` gives its start and its end.
     pub(super) fn config(
         &self,
-        topic: &TopicName,
+        topics: &[TopicName],
         brokers: &Brokers,
-    ) -> Result<Option<ConsumerConfig>, Failure> {
-        let (Some(address), Some(group)) = (&self.zookeeper, &self.group) else {
+        bounds: impl FnOnce() -> (Position, Option<Position>),
+    ) -> Result<Option<MemberConfig>, Failure> {
+        let Some(group) = &self.group else {
             return Ok(None);
+        };
+        let session_timeout = Duration::from_secs(self.session_timeout);
+        let (start, end) = bounds();
+        let Some(address) = &self.zookeeper else {
+            let mut config = ConsumerConfig::new(group, topics.iter().cloned());
+            (config.start, config.end) = (start, end);
+            config.session_timeout = session_timeout;
+            config.accept_gap = self.accept_gap;
+            return Ok(Some(MemberConfig::Broker(config)));
+        };
+        let [topic] = topics else {
+            let problem = format!("--zookeeper reads one topic, not {}", topics.len());
+            return Err(Failure::usage(problem)
+                .try_this("run one command for each topic, or leave --zookeeper out"));
         };
         let ensemble = Ensemble {
             address: address.clone(),
-            session_timeout: Duration::from_secs(self.session_timeout),
+            session_timeout,
             login: None,
             tls: brokers.security()?.zookeeper_tls,
         };
-        Ok(Some(ConsumerConfig {
+        let config = zookeeper::ConsumerConfig {
             host: rustix::system::uname()
                 .nodename()
                 .to_string_lossy()
                 .into_owned(),
+            start,
+            end,
             accept_gap: self.accept_gap,
-            ..ConsumerConfig::new(ensemble, group, topic.clone())
-        }))
+            ..zookeeper::ConsumerConfig::new(ensemble, group, topic.clone())
+        };
+        Ok(Some(MemberConfig::ZooKeeper(Box::new(config))))
+    }
+}
+
+/// Either kind of consumer.
+enum Member {
+    Broker {
+        consumer: Box<Consumer>,
+        group: String,
+    },
+    ZooKeeper(Box<zookeeper::Consumer>),
+}
+
+impl Member {
+    async fn open(client: &Client, config: MemberConfig) -> Result<Self, Failure> {
+        Ok(match config {
+            MemberConfig::Broker(config) => Self::Broker {
+                group: config.group.clone(),
+                consumer: Box::new(Consumer::open(client, config).await?),
+            },
+            MemberConfig::ZooKeeper(config) => {
+                let opened = zookeeper::Consumer::open(client, *config).await;
+                Self::ZooKeeper(Box::new(opened.map_err(zookeeper_failure)?))
+            }
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Batch>, Failure> {
+        match self {
+            Self::Broker { consumer, group } => consumer
+                .next()
+                .await
+                .map_err(|error| broker_failure(group, error)),
+            Self::ZooKeeper(consumer) => consumer.next().await.map_err(zookeeper_failure),
+        }
+    }
+
+    fn mark(&mut self, batch: &Batch, end: i64) {
+        match self {
+            Self::Broker { consumer, .. } => consumer.mark(batch, end),
+            Self::ZooKeeper(consumer) => consumer.mark(batch, end),
+        }
+    }
+
+    async fn close(self) -> Result<(), Failure> {
+        match self {
+            Self::Broker { consumer, group } => consumer
+                .close()
+                .await
+                .map_err(|error| broker_failure(&group, error)),
+            Self::ZooKeeper(consumer) => consumer.close().await.map_err(zookeeper_failure),
+        }
     }
 }
 
 /// Prints this consumer's share, and commits what was printed however the command ends.
 pub(super) async fn print(
     client: &Client,
-    config: ConsumerConfig,
+    config: MemberConfig,
     printer: &mut Printer,
     stop: &CancellationToken,
 ) -> Result<(), Failure> {
-    let topic = config.topic.clone();
-    let Some(opened) = stop
-        .run_until_cancelled(Consumer::open(client, config))
-        .await
-    else {
+    let Some(opened) = stop.run_until_cancelled(Member::open(client, config)).await else {
         return Ok(());
     };
-    let mut consumer = opened.map_err(failure)?;
+    let mut member = opened?;
     // A skipped record would be committed without having been printed.
     printer.skips_undecodable = false;
     let printed = stop
-        .run_until_cancelled(print_share(&mut consumer, &topic, printer))
+        .run_until_cancelled(print_share(&mut member, printer))
         .await;
-    let closed = consumer.close().await;
+    let closed = member.close().await;
     printed.transpose()?;
-    closed.map_err(failure)
+    closed
 }
 
-async fn print_share(
-    consumer: &mut Consumer,
-    topic: &TopicName,
-    printer: &mut Printer,
-) -> Result<(), Failure> {
-    while printer.left != Some(0)
-        && let Some(batch) = consumer.next().await.map_err(failure)?
+async fn print_share(member: &mut Member, printer: &mut Printer) -> Result<(), Failure> {
+    while !printer.has_reached_count()
+        && let Some(batch) = member.next().await?
     {
         let part = PartitionRange {
-            topic: topic.clone(),
+            topic: batch.topic.clone(),
             partition: batch.partition,
             range: batch.offsets.clone(),
         };
         printer.printed_end = part.range.start;
         let is_whole = printer.print(&part, &batch.records).await?;
-        if !printer.out.flush()? {
+        if !printer.flush()? {
             break;
         }
         if !is_whole {
-            consumer.mark(&batch, printer.printed_end);
+            member.mark(&batch, printer.printed_end);
             break;
         }
-        consumer.mark(&batch, part.range.end);
+        member.mark(&batch, part.range.end);
     }
     Ok(())
 }
 
-fn failure(error: Error) -> Failure {
+fn broker_failure(group: &str, error: broker_client::Error) -> Failure {
+    use broker_client::Error::{OffsetOutOfRange, PartitionsLost};
+    if matches!(error, PartitionsLost { .. }) {
+        let remedy = error.remedy();
+        return Failure::new(Exit::Fenced, error).try_this(remedy);
+    }
+    let is_gap = matches!(error, OffsetOutOfRange { .. });
+    let failure =
+        Failure::from(error).concerning(format!("cannot read as a member of group {group}"));
+    match is_gap {
+        true => failure.and_then_try(&format!(
+            "{ACCEPT_GAP}, and `logferry groups reset` at any other"
+        )),
+        false => failure,
+    }
+}
+
+fn zookeeper_failure(error: zookeeper::Error) -> Failure {
     use broker_client::zookeeper::api::Error::{AuthFailed, BadArguments, NoHosts};
+    use zookeeper::Error;
     let exit = match error {
         Error::Client(error) => return Failure::from(*error),
         Error::InvalidGroup { .. }
@@ -130,7 +219,7 @@ fn failure(error: Error) -> Failure {
     let (remedy, is_gap) = (error.remedy(), matches!(error, Error::OutOfRange { .. }));
     let failure = Failure::new(exit, error).try_this(remedy);
     match is_gap {
-        true => failure.and_then_try("--accept-gap continues at the oldest record"),
+        true => failure.and_then_try(ACCEPT_GAP),
         false => failure,
     }
 }

@@ -20,9 +20,9 @@ pub(super) struct Reset {
     /// Group. With --topic, it need not exist yet.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: String,
-    /// Next record to read: `earliest`, `latest`, an offset, an RFC 3339 time, or a day such as 2026-11-30, which begins
-    /// at midnight UTC.
-    #[arg(long, value_name = "POSITION")]
+    /// Next record to read: `earliest`, `latest`, an offset, an RFC 3339 time, a time before now such as -1h, or a day
+    /// such as 2026-11-30 or `today`, which begins at midnight UTC.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: Position,
     /// Reset this topic; may be repeated [default: those in which the group has an offset].
     #[arg(long)]

@@ -1,0 +1,117 @@
+//! The ranges that `cat` reads, and the records that it selects in them.
+
+use std::ops::Range;
+
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::{self, Record, RecordBatch, Records};
+use broker_client::{BatchKind, Client, Error, FetchOptions, IsolationLevel, RangeFetch};
+
+/// The size limit of a decompressed batch.
+const MAX_DECOMPRESSED: usize = 256 << 20;
+
+/// The number of ranges to read at a time, where there is a choice. Each takes a connection and a buffer.
+pub(super) const MAX_OPEN: usize = 64;
+
+/// The offsets of a partition that are to be read.
+#[derive(Clone)]
+pub(super) struct PartitionRange {
+    pub(super) topic: TopicName,
+    pub(super) partition: i32,
+    pub(super) range: Range<i64>,
+}
+
+impl PartitionRange {
+    pub(super) fn with_range(&self, range: Range<i64>) -> Self {
+        Self {
+            range,
+            ..self.clone()
+        }
+    }
+
+    /// Starts fetching, with the client's buffer size unless one is given.
+    pub(super) fn open(self, client: &Client, prefetch_bytes: Option<usize>) -> OpenRange {
+        let options = FetchOptions {
+            isolation: IsolationLevel::ReadCommitted,
+            prefetch_bytes,
+        };
+        let fetch = client.fetch_range(
+            self.topic.clone(),
+            self.partition,
+            self.range.clone(),
+            options,
+        );
+        OpenRange { part: self, fetch }
+    }
+
+    pub(super) fn decompress(&self, batch: &RecordBatch) -> Result<Records, Error> {
+        batch
+            .records(MAX_DECOMPRESSED)
+            .map_err(|source| self.damaged(batch, source))
+    }
+
+    /// Returns those of a batch's records that lie in the range.
+    pub(super) fn within<'a>(
+        &'a self,
+        batch: &'a RecordBatch,
+        records: &'a Records,
+    ) -> impl Iterator<Item = Result<Record<'a>, Error>> {
+        records
+            .iter()
+            .filter(|record| !matches!(record, Ok(record) if !self.range.contains(&record.offset)))
+            .map(|record| record.map_err(|source| self.damaged(batch, source)))
+    }
+
+    fn damaged(&self, batch: &RecordBatch, source: record::Error) -> Error {
+        Error::CorruptBatch {
+            topic: self.topic.clone(),
+            partition: self.partition,
+            offset: batch.header().base_offset,
+            source: source.into(),
+        }
+    }
+}
+
+/// A range that is being fetched.
+pub(super) struct OpenRange {
+    pub(super) part: PartitionRange,
+    fetch: RangeFetch,
+}
+
+impl OpenRange {
+    /// Returns the next batch of committed records.
+    pub(super) async fn next(&mut self) -> Result<Option<RecordBatch>, Error> {
+        while let Some(fetched) = self.fetch.next().await? {
+            if fetched.kind == BatchKind::Data {
+                return Ok(Some(fetched.batch));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The conditions on each record.
+pub(super) struct Filter {
+    /// The timestamps to print, if they matter.
+    pub(super) times: Option<Range<i64>>,
+    /// The keys to print; empty for all.
+    pub(super) keys: Vec<Vec<u8>>,
+}
+
+impl Filter {
+    #[inline]
+    pub(super) fn takes(&self, record: &Record<'_>) -> bool {
+        self.times
+            .as_ref()
+            .is_none_or(|times| times.contains(&record.timestamp))
+            && (self.keys.is_empty() || self.keys.iter().any(|key| record.key == Some(key)))
+    }
+
+    /// Returns the start of a sentence that names the conditions.
+    pub(super) const fn describe(&self) -> &'static str {
+        match (&self.times, self.keys.is_empty()) {
+            (_, true) => "--from and --to exclude the times of",
+            (None, false) => "--key matches none of",
+            (Some(_), false) => "--key, --from and --to together match none of",
+        }
+    }
+}
