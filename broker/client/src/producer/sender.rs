@@ -66,10 +66,8 @@ impl ProducerIds {
         }
     }
 
-    async fn first(&self, topic: &TopicName, partition: i32) -> Result<ProducerEpoch> {
+    async fn first(&self) -> Result<ProducerEpoch> {
         if let Some(transaction) = &self.transaction {
-            transaction.has_begun.store(true, Ordering::Release);
-            Box::pin(transaction.holder.add_partition(topic, partition)).await?;
             return Ok(transaction.holder.identity);
         }
         if let Some(identity) = self.first.get() {
@@ -132,6 +130,8 @@ pub(crate) struct Sender {
     queue: Arc<PartitionQueue>,
     /// The name that an audited producer's records carry.
     server: Option<Arc<str>>,
+    /// The number of the last transaction that the partition was added to.
+    added_to: Option<u64>,
     window: InFlightBatches,
     in_flight: FuturesOrdered<BoxFuture<'static, SendOutcome>>,
     /// A batch of this round could not be sent, so no later batch may be sent.
@@ -173,6 +173,7 @@ impl Sender {
             identities,
             queue,
             server,
+            added_to: None,
             in_flight: FuturesOrdered::new(),
             blocked: false,
             outcomes: Vec::new(),
@@ -237,9 +238,21 @@ impl Sender {
     }
 
     async fn send(&mut self, index: usize) -> Result<()> {
+        if let Some(transaction) = &self.identities.transaction {
+            let number = transaction.number.load(Ordering::Acquire);
+            if self.added_to != Some(number) {
+                transaction.has_begun.store(true, Ordering::Release);
+                Box::pin(
+                    transaction
+                        .holder
+                        .add_partition(&self.topic, self.partition),
+                )
+                .await?;
+                self.added_to = Some(number);
+            }
+        }
         if self.config.idempotent && self.window.identity().is_none() {
-            self.window
-                .renew(self.identities.first(&self.topic, self.partition).await?);
+            self.window.renew(self.identities.first().await?);
         }
         let encoded = match self.window.encoded(index) {
             Some(encoded) => encoded,

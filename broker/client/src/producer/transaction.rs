@@ -1,6 +1,6 @@
-//! A producer whose records all belong to one transaction.
+//! A producer whose records all belong to transactions, one at a time.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,8 @@ pub struct Transaction {
 #[derive(Debug)]
 pub(super) struct TransactionProgress {
     pub(super) holder: TransactionManager,
+    /// The number of transactions that the producer has committed.
+    pub(super) number: AtomicU64,
     /// True once the coordinator may know a partition.
     pub(super) has_begun: AtomicBool,
     /// The first failure of a record.
@@ -51,6 +53,7 @@ impl Client {
         let holder = TransactionManager::take(self, transactional_id, timeout).await?;
         let progress = Arc::new(TransactionProgress {
             holder,
+            number: AtomicU64::new(0),
             has_begun: AtomicBool::new(false),
             failure: OnceLock::new(),
         });
@@ -77,6 +80,22 @@ impl Transaction {
         let closed = self.producer.clone().close().await;
         self.progress.failure.get().cloned().map_or(closed, Err)?;
         self.end(true).await
+    }
+
+    /// Sends the queued records, commits, and begins the producer's next transaction. Unlike another
+    /// [`Client::transaction`], this never takes the id back from a producer that has fenced this one.
+    ///
+    /// No clone of the producer may send meanwhile. Not cancel safe.
+    ///
+    /// # Errors
+    /// See [`commit`](Self::commit). Only [`abort`](Self::abort) may follow an error.
+    pub async fn commit_and_continue(&mut self) -> Result<()> {
+        let flushed = self.producer.flush().await;
+        self.progress.failure.get().cloned().map_or(flushed, Err)?;
+        self.end(true).await?;
+        self.progress.has_begun.store(false, Ordering::Release);
+        self.progress.number.fetch_add(1, Ordering::AcqRel);
+        Ok(())
     }
 
     /// Stops the producer and aborts.
