@@ -29,7 +29,7 @@ type CopyStatuses = BTreeMap<(TopicName, i32), PartitionStatus>;
 const RENEWED: Duration = Duration::from_secs(300);
 const MAX_CONCURRENT_GROUPS: usize = 16;
 /// The group that stores the positions of copies in Kafka clusters. It is never synced.
-pub const OWN_GROUP: &str = "logferry-mirror";
+pub const OWN_GROUP: &str = broker_client::protocol::topic_settings::MIRROR_GROUP;
 
 /// Syncs the groups that match a pattern, until dropped.
 pub(crate) async fn run_sync(context: &MirrorContext, wanted: &[String], interval: Duration) {

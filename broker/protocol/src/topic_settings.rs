@@ -6,6 +6,9 @@ pub const VISIBILITY: &str = "logferry.visibility";
 /// The source cluster of a mirrored topic. Deleting the setting lets producers write to the topic.
 pub const MIRROR: &str = "logferry.mirror";
 
+/// The consumer group that holds a mirror's positions in a cluster without these settings, such as Apache Kafka.
+pub const MIRROR_GROUP: &str = "logferry-mirror";
+
 /// The switch that pauses mirroring into a copy.
 pub const MIRROR_PAUSED: &str = "logferry.mirror.paused";
 

@@ -2,7 +2,8 @@
 
 mod rejects;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
 pub use self::rejects::{Rejected, fold_rejected};
@@ -13,6 +14,9 @@ use crate::commit::prune::count_pruned;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
+
+/// The manifests that [`Runs::published`] reads at once.
+const MAX_CONCURRENT_READS: usize = 16;
 
 /// The fate of a run's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -96,18 +100,42 @@ impl<'a> Runs<'a> {
             let Some(number) = self.left.pop_if(|number| *number > limit) else {
                 return Ok(None);
             };
-            let state = if self.is_rewound(number) {
-                RunState::Rewound
-            } else if self.left.len() < self.pruned {
-                RunState::Pruned
-            } else {
-                RunState::Published
-            };
             let manifest = read_manifest(self.location, number).await?;
-            if let Some(rewind) = &manifest.rewind {
-                self.rewound_to = Some(self.rewound_to.map_or(rewind.to, |to| to.min(rewind.to)));
-            }
+            let state = self.pass(&manifest, self.left.len() < self.pruned);
             Ok(Some((manifest, state)))
         })
+    }
+
+    /// The number of pruned runs.
+    #[must_use]
+    pub const fn pruned(&self) -> usize {
+        self.pruned
+    }
+
+    /// Returns the unread runs that readers see, newest first. It reads a few manifests ahead.
+    #[must_use]
+    pub fn published(mut self) -> BoxStream<'a, Result<Manifest, Error>> {
+        let location = self.location;
+        let unpruned = std::mem::take(&mut self.left).into_iter().skip(self.pruned);
+        stream::iter(unpruned.rev())
+            .map(move |number| read_manifest(location, number))
+            .buffered(MAX_CONCURRENT_READS)
+            .try_filter(move |manifest| ready(self.pass(manifest, false) == RunState::Published))
+            .boxed()
+    }
+
+    /// Returns the state of the next older run, and notes the runs that it takes back.
+    fn pass(&mut self, manifest: &Manifest, is_pruned: bool) -> RunState {
+        let state = if self.is_rewound(manifest.number) {
+            RunState::Rewound
+        } else if is_pruned {
+            RunState::Pruned
+        } else {
+            RunState::Published
+        };
+        if let Some(rewind) = &manifest.rewind {
+            self.rewound_to = Some(self.rewound_to.map_or(rewind.to, |to| to.min(rewind.to)));
+        }
+        state
     }
 }

@@ -9,6 +9,7 @@
 //! - [`source`] queries the cluster and the registry, and infers columns;
 //! - [`followers`] keep tables in step with a dataset;
 //! - [`run`] plans a run, executes its tasks here or on YARN, and publishes it;
+//! - [`tail`] reads the records that no run holds yet, for queries;
 //! - [`maintenance`] verifies, reports on and rewinds a dataset.
 //!
 //! [`loader_dataset`] holds the documents and the commit protocol. [`loader_rows`], whose modules are re-exported here,
@@ -33,6 +34,7 @@ mod released;
 pub mod run;
 pub mod scan;
 pub mod source;
+pub mod tail;
 
 pub use loader_rows::{
     columns, decode, encode, partitioner, quantity, rejected, transform, untaken,

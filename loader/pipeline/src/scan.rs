@@ -11,7 +11,7 @@ use std::time::Duration;
 use broker_avro::framing::SchemaId;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, FetchOptions, RangeFetch};
-use loader_dataset::plan::{Isolation, TaskRange};
+use loader_dataset::plan::{Isolation, Plan, TaskRange};
 use loader_dataset::skip::Skip;
 use tokio::sync::Mutex;
 
@@ -20,7 +20,7 @@ use self::range::{RangeCounts, RangeReader};
 use crate::decode::WriterSchema;
 use crate::error::Error;
 use crate::job::clients::isolation;
-use crate::transform::{Chunk, RecordTransform};
+use crate::transform::{RecordTransform, TransformError};
 
 pub mod progress;
 pub(crate) mod range;
@@ -42,7 +42,20 @@ pub(crate) struct ScanSource<'a> {
     pub(crate) skips: &'a [Skip],
 }
 
-impl ScanSource<'_> {
+impl<'a> ScanSource<'a> {
+    /// Returns the source of a plan's ranges.
+    pub(crate) fn of_plan(client: &'a Client, plan: &'a Plan, prefetch_bytes: usize) -> Self {
+        let planned = &plan.source;
+        Self {
+            client,
+            isolation: planned.isolation,
+            max_batch_bytes: usize::try_from(planned.max_batch_bytes).unwrap_or(usize::MAX),
+            prefetch_bytes,
+            retry_deadline: Duration::from_millis(planned.retry_deadline_ms.unsigned_abs()),
+            skips: &plan.skips,
+        }
+    }
+
     pub(crate) fn fetch(
         &self,
         topic: &TopicName,
@@ -60,9 +73,13 @@ impl ScanSource<'_> {
 
 /// Receives the rows of a scan.
 pub(crate) trait ScanSink {
+    type Rows;
+
+    /// Takes the pending rows in the form that the sink needs.
+    fn drain(transform: &mut RecordTransform) -> Result<Self::Rows, TransformError>;
     /// Frees memory before a batch of `bytes` is decoded that exceeds the scan's own share.
     fn make_room(&mut self, bytes: usize) -> Result<(), Error>;
-    async fn write(&mut self, chunk: Chunk) -> Result<(), Error>;
+    async fn write(&mut self, rows: Self::Rows) -> Result<(), Error>;
 }
 
 /// Decodes ranges into a sink, within a share of the memory. CPU work happens on the caller's thread.
@@ -124,11 +141,11 @@ impl<S: ScanSink> Scan<'_, S> {
         reader.finish()
     }
 
-    /// Sorts the decoded rows and passes them to the sink.
+    /// Passes the decoded rows to the sink.
     pub(crate) async fn drain(&mut self) -> Result<(), Error> {
-        let chunk = self.transform.drain()?;
+        let rows = S::drain(&mut self.transform)?;
         self.clock.lap(Stage::Group);
-        self.sink.write(chunk).await?;
+        self.sink.write(rows).await?;
         self.clock.lap(Stage::Encode);
         Ok(())
     }

@@ -12,7 +12,9 @@
 mod column_stats;
 mod error;
 mod groups;
+mod ordered;
 mod policy;
+mod rejects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -29,6 +31,7 @@ use serde::{Deserialize, Serialize};
 use column_stats::{ColumnStats, DecodedRows, record_name};
 pub use error::TransformError;
 pub use groups::{GroupRows, PartitionSpan};
+pub use ordered::OrderedRows;
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
 use crate::columns::{ColumnType, TableSchema};
@@ -36,7 +39,6 @@ use crate::decode::builder::{ColumnBuilder, take_with_room};
 use crate::decode::{Decoder, Refusal, ValueFormat, WriterSchema};
 use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, Grouping, Partitioner};
-use crate::rejected::RejectedBuilder;
 use crate::untaken::Untaken;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -47,9 +49,6 @@ const MAX_PENDING_BYTES: usize = 32 << 20;
 
 /// The hard size limit of one push, because Arrow arrays use 31-bit offsets.
 const MAX_PAYLOAD_BYTES: usize = 1 << 30;
-
-/// Rejected records named in a [`Chunk`], for the log.
-const SAMPLES: usize = 10;
 
 /// Rows between two exact counts of the bytes decoded.
 const COUNT_EVERY: usize = 256;
@@ -204,6 +203,16 @@ impl PushedBatch {
     fn run(&self) -> (&str, i32, usize) {
         (&self.topic, self.partition, self.rows.len())
     }
+}
+
+/// The rows of a drain in input order, including those that the partitioner rejected.
+struct AssignedRows {
+    batch: RecordBatch,
+    assignment: Assignment,
+    pieces: Vec<PushedBatch>,
+    offsets: ScalarBuffer<i64>,
+    rejects: Vec<PendingReject>,
+    counts: BTreeMap<(Arc<str>, i32), Counts>,
 }
 
 /// Builds the column `_cluster`.
@@ -553,6 +562,22 @@ impl RecordTransform {
     /// [`TransformError::BadRecord`] for an event time outside the window where the policy is `fail`; the
     /// transform is then unusable.
     pub fn drain(&mut self) -> Result<Chunk, TransformError> {
+        let decoded = self.take_pending()?;
+        let spans = groups::Spans::new(&decoded.pieces, &decoded.offsets);
+        let (rows, groups) = groups::sort(decoded.batch, &decoded.assignment, &spans)?;
+        self.audit.note_filled(rows.columns());
+        let (rejected, samples) = rejects::collect(&decoded.pieces, decoded.rejects)?;
+        Ok(Chunk {
+            rows: rows.project(&self.file_positions)?,
+            groups,
+            rejected,
+            samples,
+            counts: decoded.counts,
+        })
+    }
+
+    /// Completes the pending rows with their coordinates, and assigns them to directories.
+    fn take_pending(&mut self) -> Result<AssignedRows, TransformError> {
         let mut columns = self.decoder.finish()?;
         let pieces = std::mem::take(&mut self.pieces);
         let offsets = ScalarBuffer::from(take_with_room(&mut self.rows.offsets));
@@ -593,15 +618,12 @@ impl RecordTransform {
             columns,
             &arrow_array::RecordBatchOptions::new().with_row_count(Some(offsets.len())),
         )?;
-        let spans = groups::Spans::new(&pieces, &offsets);
-        let (rows, groups) = groups::sort(batch, &assignment, &spans)?;
-        self.audit.note_filled(rows.columns());
-        let (rejected, samples) = rejected(&pieces, rejects)?;
-        Ok(Chunk {
-            rows: rows.project(&self.file_positions)?,
-            groups,
-            rejected,
-            samples,
+        Ok(AssignedRows {
+            batch,
+            assignment,
+            pieces,
+            offsets,
+            rejects,
             counts,
         })
     }
@@ -716,50 +738,6 @@ fn record_timestamps(timestamps: Vec<i64>) -> TimestampMillisecondArray {
         TimestampMillisecondArray::from(timestamps)
     };
     timestamps.with_timezone("UTC")
-}
-
-/// Copies the rejected records out of their pieces; `rejects` are in input order.
-fn rejected(
-    pieces: &[PushedBatch],
-    rejects: Vec<PendingReject>,
-) -> Result<(Option<RecordBatch>, Vec<RejectSample>), TransformError> {
-    if rejects.is_empty() {
-        return Ok((None, Vec::new()));
-    }
-    let mut builder = RejectedBuilder::new();
-    let mut samples = Vec::new();
-    let mut rejects = rejects.into_iter().peekable();
-    for (index, piece) in pieces.iter().enumerate() {
-        if rejects.peek().is_none_or(|reject| reject.piece != index) {
-            continue;
-        }
-        let PushedBatch {
-            topic, partition, ..
-        } = piece;
-        for record in &piece.records {
-            let record = record.map_err(|source| TransformError::Undecodable {
-                topic: Arc::clone(topic),
-                partition: *partition,
-                source,
-            })?;
-            let next =
-                |reject: &PendingReject| reject.piece == index && reject.offset == record.offset;
-            let Some(PendingReject { offset, reason, .. }) = rejects.next_if(next) else {
-                continue;
-            };
-            builder.push(topic, *partition, &record, &reason);
-            if samples.len() < SAMPLES {
-                let (topic, partition) = (Arc::clone(topic), *partition);
-                samples.push(RejectSample {
-                    topic,
-                    partition,
-                    offset,
-                    reason,
-                });
-            }
-        }
-    }
-    Ok((Some(builder.finish()?), samples))
 }
 
 #[cfg(test)]

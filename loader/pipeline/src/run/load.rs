@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::assemble::{CompletedTasks, finished};
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::latest_manifest;
+use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::publish::publish;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::commit::{markers, rewind_cleanup};
@@ -175,19 +175,30 @@ impl Load {
     pub fn dry_run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Plan, Error>> {
         Box::pin(async move {
             let place = self.open(session).await?;
-            let client = session.client().await?;
-            let (dataset, newest) = match Dataset::read(&place).await? {
-                Some(dataset) => (dataset, latest_manifest(&place).await?),
-                None => (self.new_dataset(&client).await?, None),
-            };
-            let driver = Driver {
-                place,
-                client,
-                dataset,
-                session: session.clone(),
-            };
-            self.plan(&driver, None, newest.as_ref()).await
+            let newest = latest_if_any(&place).await?;
+            self.plan_after(session, place, newest.as_ref()).await
         })
+    }
+
+    /// Plans the run after `newest`, and writes nothing.
+    pub(crate) async fn plan_after(
+        &self,
+        session: &Session,
+        place: DatasetLocation,
+        newest: Option<&Manifest>,
+    ) -> Result<Plan, Error> {
+        let client = session.client().await?;
+        let dataset = match Dataset::read(&place).await? {
+            Some(dataset) => dataset,
+            None => self.new_dataset(&client).await?,
+        };
+        let driver = Driver {
+            place,
+            client,
+            dataset,
+            session: session.clone(),
+        };
+        self.plan(&driver, None, newest).await
     }
 
     /// Creates and stores a plan for `load task`, and leaves it for the next `load` to assemble.

@@ -16,7 +16,6 @@ mod spill;
 pub(crate) mod spool;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use broker_client::Client;
 use broker_registry::client::RegistrySettings;
@@ -56,15 +55,7 @@ pub(crate) struct TaskContext {
 
 impl TaskContext {
     fn source(&self) -> ScanSource<'_> {
-        let planned = &self.plan.source;
-        ScanSource {
-            client: &self.client,
-            isolation: planned.isolation,
-            max_batch_bytes: usize::try_from(planned.max_batch_bytes).unwrap_or(usize::MAX),
-            prefetch_bytes: self.memory.prefetch_bytes,
-            retry_deadline: Duration::from_millis(planned.retry_deadline_ms.unsigned_abs()),
-            skips: &self.plan.skips,
-        }
+        ScanSource::of_plan(&self.client, &self.plan, self.memory.prefetch_bytes)
     }
 }
 

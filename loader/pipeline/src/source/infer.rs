@@ -1,6 +1,7 @@
 //! Determines the format and the columns of a run: from the job, the newest run, and samples of the records.
 
 mod avro;
+mod detection;
 mod json;
 mod proposal;
 mod sample;
@@ -13,6 +14,7 @@ use broker_client::Client;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
+pub(crate) use self::detection::describe_unknown;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
 pub(crate) use self::warnings::warnings_of_run;

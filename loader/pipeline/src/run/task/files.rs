@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::rejected::rejected_schema;
 use crate::run::memory::UploadChunk;
 use crate::scan::ScanSink;
-use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform};
+use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform, TransformError};
 
 /// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
 const MAX_CLOSING: usize = 16;
@@ -346,6 +346,12 @@ impl OpenFile {
 }
 
 impl ScanSink for TaskFiles<'_> {
+    type Rows = Chunk;
+
+    fn drain(transform: &mut RecordTransform) -> Result<Chunk, TransformError> {
+        transform.drain()
+    }
+
     /// Spills the buffered rows if `bytes` more would exceed the limit. Blocks.
     fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
         if self.held.is_full(bytes) {
