@@ -19,7 +19,7 @@ use crate::text::printable;
 const VARIABLE: &str = "LOGFERRY_LOG";
 
 /// First parts of the targets that our own log lines have.
-const OURS: [&str; 10] = [
+const OURS: [&str; 11] = [
     "broker_client",
     "broker_log",
     "broker_protocol",
@@ -27,6 +27,7 @@ const OURS: [&str; 10] = [
     "jobs",
     "loader_dataset",
     "loader_pipeline",
+    "loader_sql",
     "loader_store",
     "mirror",
     "mirror_targets",

@@ -15,7 +15,10 @@ const TASKS: [(&str, &[&str]); 6] = [
             "status", "verify", "audit", "wait", "history", "files", "schema", "prune", "rewind",
         ],
     ),
-    ("Write and read records", &["produce", "cat", "splits"]),
+    (
+        "Write and read records",
+        &["produce", "cat", "sql", "splits"],
+    ),
     (
         "Operate a cluster",
         &["cluster", "topics", "groups", "transactions", "subjects"],

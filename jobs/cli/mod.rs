@@ -31,6 +31,8 @@ mod registry;
 mod rewind;
 mod schema;
 mod splits;
+#[doc(hidden)]
+pub mod sql;
 mod status;
 mod subjects;
 mod topics;
@@ -47,6 +49,7 @@ use broker_client::{Client, ClientConfig};
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use tokio::runtime::Builder;
 
 use crate::config::{self, ClientFile};
 use crate::failure::{Failure, Outcome};
@@ -87,6 +90,7 @@ enum Command {
     Rewind(rewind::RewindCommand),
     Produce(produce::Produce),
     Cat(cat::Cat),
+    Sql(Box<sql::Sql>),
     Splits(splits::Splits),
     Topics(topics::Topics),
     Cluster(cluster::ClusterCommand),
@@ -130,10 +134,12 @@ pub fn main() -> ExitCode {
     } else {
         telemetry::start("warn", Lines::Direct);
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-    {
+    run_to_exit(Builder::new_multi_thread(), run(cli.command))
+}
+
+/// Runs a command on a new runtime, and reports its failure.
+fn run_to_exit(mut runtime: Builder, command: impl Future<Output = Outcome>) -> ExitCode {
+    let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             Failure::from(error)
@@ -142,7 +148,7 @@ pub fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let ended = runtime.block_on(run(cli.command));
+    let ended = runtime.block_on(command);
     // A call that is blocked on a hung disk or mount must not keep the process alive.
     runtime.shutdown_background();
     telemetry::finish();
@@ -223,6 +229,7 @@ async fn run(command: Command) -> Outcome {
         Command::Rewind(command) => command.run().await,
         Command::Produce(command) => command.run().await,
         Command::Cat(command) => command.run().await,
+        Command::Sql(_) => Err(sql::start_program()),
         Command::Topics(command) => command.run().await,
         Command::Cluster(command) => command.run().await,
         Command::Groups(command) => Box::pin(command.run()).await,

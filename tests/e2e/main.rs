@@ -56,6 +56,7 @@
 //! | `campaign` | seeded sequences of faults at loads, connections, HDFS, brokers, clock and source, several at once (I1 to I7) |
 //! | `avro` | Avro, text and raw records; the registry and its clients; Java Avro as the reference |
 //! | `zookeeper_consumers` | `cat` in a group commits what it has written; consumers come and go over 64 partitions |
+//! | `sql` | queries over archive and tail, their output and their bad input; windows and joins through kills |
 //! | `cases` | small inputs for faults that users of other loaders reported |
 //! | `flights` | 336,776 real records, every value compared |
 //!
@@ -121,6 +122,7 @@ mod rng;
 mod security;
 mod signals;
 mod source_changes;
+mod sql;
 mod store_faults;
 mod stored_formats;
 mod takeover;

@@ -1,0 +1,289 @@
+//! `logferry sql`: its arguments, and the start of the program `logferry-sql`, which has the engine.
+//!
+//! The public items serve that program only, and may change in any release.
+
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use broker_client::ClientConfig;
+use broker_client::protocol::ids::TopicName;
+use broker_common::quantity::{duration, size};
+use broker_registry::client::RegistrySettings;
+use bytesize::ByteSize;
+use clap::parser::ValueSource;
+use clap::{ArgGroup, Args, FromArgMatches as _, ValueEnum};
+use loader_pipeline::job::{JobConfig, RecordFormat};
+use loader_pipeline::partitioner::{EventTimeSource, TimeUnit};
+use tokio::runtime::Builder;
+
+use super::avro::registry_config;
+use super::ranges::Position;
+use super::{Brokers, raise_open_file_limit, refuse_arguments, run_to_exit};
+use crate::failure::{Failure, Outcome};
+use crate::telemetry::{self, Lines};
+use crate::{config, shutdown, text};
+
+const PROGRAM: &str = "logferry-sql";
+/// Planning recurses once for each level of a statement.
+const STACK_BYTES: usize = 64 << 20;
+
+/// Query topics and datasets with SQL, once or continuously.
+///
+/// A topic is a table by its name. With --job, the job's name is a table of its dataset and of the records that are
+/// not loaded yet, each record once. `logferry docs sql` and `logferry docs streams` have examples.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("endless").multiple(true))]
+#[non_exhaustive]
+pub struct Sql {
+    /// The statement. Without it, statements are read from a prompt or from standard input.
+    pub statement: Option<String>,
+    /// Job file whose name becomes a table; may be repeated. Its source is the default for --brokers.
+    #[arg(long, short, value_name = "FILE")]
+    job: Vec<PathBuf>,
+    /// Read only the datasets of the jobs, without a broker.
+    #[arg(long, requires = "job", conflicts_with = "endless")]
+    pub no_tail: bool,
+    /// Format of the topics' records [default: detected].
+    #[arg(long, value_parser = ["json", "avro", "text", "raw"])]
+    format: Option<String>,
+    /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
+    #[arg(long, value_name = "URL")]
+    registry: Option<String>,
+    /// Format of the result [default: table on a terminal, otherwise json].
+    #[arg(long, short, conflicts_with = "into")]
+    pub output: Option<OutputFormat>,
+    /// In CSV, leave text as it is even if a spreadsheet would run it as a formula.
+    #[arg(long, requires = "output")]
+    pub exact: bool,
+    /// Memory for sorts, groups, joins and windows.
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = size)]
+    pub memory: ByteSize,
+    /// Directory for rows that do not fit into memory [default: the temporary directory].
+    #[arg(long, value_name = "DIRECTORY")]
+    pub spill_dir: Option<PathBuf>,
+    /// Threads of a query [default: all cores].
+    #[arg(long, value_name = "N")]
+    pub threads: Option<usize>,
+    /// Keep a filter, a projection or a join with lookup tables running on new records.
+    #[arg(long, short, group = "endless", requires = "statement")]
+    pub follow: bool,
+    /// Keep running the statement, once for each closed window of this length.
+    #[arg(long, short, group = "endless", requires = "statement", value_name = "DURATION", value_parser = duration)]
+    pub window: Option<Duration>,
+    /// Distance between the starts of overlapping windows [default: --window].
+    #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
+    pub hop: Option<Duration>,
+    /// Time for which a window stays open after its end [default: 10s].
+    #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
+    pub grace: Option<Duration>,
+    /// Time before and after a window from which a second stream supplies rows.
+    #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
+    pub within: Option<Duration>,
+    /// Column with the event time; numbers are milliseconds, or the unit in `ts:s`. Each stream takes the first
+    /// that it has [default: a job's event time, or _timestamp].
+    #[arg(long, requires = "window", value_name = "COLUMN", value_parser = event_time)]
+    pub time: Vec<EventTimeSource>,
+    /// Whether the clock closes the windows of a partition without new records [default: wait for a mirror's copy,
+    /// otherwise clock].
+    #[arg(long, requires = "window", value_parser = ["clock", "wait"])]
+    pub idle: Option<String>,
+    /// A record whose event time is further ahead of the clock is bad [default: 1d].
+    #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
+    pub max_future: Option<Duration>,
+    /// First record or window, unless there is a checkpoint: `earliest`, `latest` or a time as for `cat`
+    /// [default: earliest].
+    #[arg(long, requires = "endless", allow_hyphen_values = true)]
+    from: Option<Position>,
+    /// Read only this partition of the streams; may be repeated.
+    #[arg(long, short, requires = "endless")]
+    pub partition: Vec<i32>,
+    /// Time after which lookup tables are read again [default: 5m].
+    #[arg(long, requires = "endless", value_name = "DURATION", value_parser = duration)]
+    pub refresh: Option<Duration>,
+    /// Stop at the present ends of the logs. Open windows give no result.
+    #[arg(long, requires = "endless")]
+    pub once: bool,
+    /// Write the rows into this topic exactly once, and continue at the checkpoint of an earlier run.
+    #[arg(long, requires = "endless", value_name = "TOPIC")]
+    pub into: Option<TopicName>,
+    /// Write late rows into this topic.
+    #[arg(long, requires_all = ["into", "window"], value_name = "TOPIC")]
+    pub late: Option<TopicName>,
+    /// Name of the checkpoint, for several statements that write into one topic [default: default].
+    #[arg(long, requires = "into")]
+    pub name: Option<String>,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+/// The format of a result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum OutputFormat {
+    /// Aligned columns.
+    Table,
+    /// One object per line.
+    Json,
+    /// Comma-separated values with a header.
+    Csv,
+    /// Arrow's IPC stream.
+    Arrow,
+    /// One Parquet file.
+    Parquet,
+}
+
+/// The settings that the arguments name in files and variables.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Sources {
+    /// The cluster whose topics are tables.
+    pub client: ClientConfig,
+    /// Its schema registry.
+    pub registry: Option<RegistrySettings>,
+    /// The format of its topics.
+    pub format: Option<RecordFormat>,
+    /// The jobs whose names are tables.
+    pub jobs: Vec<JobConfig>,
+}
+
+/// The value of `--from`.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum StartArgument {
+    /// The oldest records.
+    Earliest,
+    /// The next records.
+    Latest,
+    /// The records from a time on.
+    Time(jiff::Timestamp),
+}
+
+impl Sql {
+    fn sources(&self, names_brokers: bool) -> Result<Sources, Failure> {
+        let jobs = self.job.iter().map(|file| config::read_job_file(file));
+        let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
+        let mut client = self.brokers.config()?;
+        let mut registry = registry_config(&self.brokers, self.registry.as_deref())?;
+        if let Some(job) = jobs.first().filter(|_| !names_brokers) {
+            client = loader_pipeline::job::clients::client_config(job);
+            registry = registry.or_else(|| job.source.registry.clone());
+        }
+        let format: Option<RecordFormat> = serde_json::from_value(self.format.clone().into())?;
+        if format == Some(RecordFormat::Avro) && registry.is_none() {
+            return Err(Failure::usage("--format avro needs --registry URL"));
+        }
+        Ok(Sources {
+            client,
+            registry,
+            format,
+            jobs,
+        })
+    }
+
+    /// Returns the value of `--from`.
+    ///
+    /// # Errors
+    /// It is an offset.
+    pub fn start(&self) -> Result<StartArgument, Failure> {
+        match self.from.unwrap_or(Position::Earliest) {
+            Position::Earliest => Ok(StartArgument::Earliest),
+            Position::Latest => Ok(StartArgument::Latest),
+            Position::Time(time) => Ok(StartArgument::Time(time)),
+            Position::Offset(offset) => Err(Failure::usage("--from takes no offset here")
+                .try_this(format!("give a time, or add `where _offset >= {offset}`"))),
+        }
+    }
+}
+
+fn event_time(text: &str) -> Result<EventTimeSource, String> {
+    if text == loader_pipeline::columns::TIMESTAMP {
+        return Ok(EventTimeSource::RecordTimestamp);
+    }
+    let with_unit = text.rsplit_once(':').and_then(|(column, unit)| {
+        Some((
+            column,
+            serde_json::from_value::<TimeUnit>(unit.into()).ok()?,
+        ))
+    });
+    let (column, unit) = with_unit.unwrap_or((text, TimeUnit::Milliseconds));
+    match column {
+        "" => Err("expected a column, such as `ts` or `ts:s`".to_owned()),
+        _ => Ok(EventTimeSource::Column {
+            column: column.to_owned(),
+            unit,
+        }),
+    }
+}
+
+/// Replaces this process by the program beside it, with the same arguments. It returns only if that fails.
+pub(super) fn start_program() -> Failure {
+    let program = match std::env::current_exe() {
+        Ok(own) => own.with_file_name(PROGRAM),
+        Err(error) => {
+            return Failure::from(error).concerning("cannot find this program's directory");
+        }
+    };
+    let error = std::process::Command::new(&program)
+        .args(std::env::args_os().skip(2))
+        .exec();
+    Failure::usage(format!("cannot start {}: {error}", program.display())).try_this(
+        "build it with `cargo build --release -p logferry-sql`, and keep it beside `logferry`",
+    )
+}
+
+/// Parses the command line of `logferry-sql`, calls `run`, and reports its failure.
+pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
+    let command = clap::Command::new("logferry sql").bin_name("logferry sql");
+    let parsed = Sql::augment_args(command.version(env!("CARGO_PKG_VERSION"))).try_get_matches();
+    let parsed = parsed.and_then(|matches| {
+        let names_brokers = matches.value_source("brokers") != Some(ValueSource::DefaultValue);
+        Ok((Sql::from_arg_matches(&matches)?, names_brokers))
+    });
+    let (arguments, names_brokers) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) => return refuse_arguments(error),
+    };
+    raise_open_file_limit();
+    telemetry::start("warn", Lines::Direct);
+    let body = move || {
+        let mut runtime = Builder::new_multi_thread();
+        runtime.thread_stack_size(STACK_BYTES);
+        run_to_exit(runtime, async {
+            shutdown::outlive_large_files()?;
+            let sources = arguments.sources(names_brokers)?;
+            run(arguments, sources).await
+        })
+    };
+    std::thread::scope(|scope| {
+        match std::thread::Builder::new()
+            .stack_size(STACK_BYTES)
+            .spawn_scoped(scope, body)
+        {
+            Ok(thread) => thread.join().unwrap_or(ExitCode::FAILURE),
+            Err(error) => {
+                Failure::from(error)
+                    .concerning("cannot start a thread")
+                    .print();
+                ExitCode::FAILURE
+            }
+        }
+    })
+}
+
+/// Returns `text` with control and invisible characters escaped.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    text::printable(text)
+}
+
+/// Writes a warning to standard error.
+pub fn warn(text: &str) {
+    super::warn(text);
+}
+
+/// Writes a failure to standard error.
+pub fn report(failure: &Failure) {
+    failure.print();
+}

@@ -1,0 +1,27 @@
+//! The program behind `logferry sql`. It is separate so that the main binary does not build the SQL engine.
+//!
+//! ```text
+//! jobs::cli::sql: arguments ─► settings ─► session: prompt or statement ─► loader_sql ─► output
+//! ```
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the enums of other crates are non-exhaustive"
+)]
+
+mod output;
+mod progress;
+mod prompt;
+mod session;
+mod settings;
+mod text;
+
+fn main() -> std::process::ExitCode {
+    jobs::cli::sql::main(async |arguments, sources| {
+        let session = session::Session::new(arguments, sources)?;
+        match session.statement() {
+            Some(statement) => session.run(statement).await,
+            None => prompt::run(&session).await,
+        }
+    })
+}

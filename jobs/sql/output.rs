@@ -1,0 +1,90 @@
+//! Encodes the batches of a result in an output format.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use jobs::cli::sql::OutputFormat;
+use loader_sql::arrow::array::{RecordBatch, StructArray};
+use loader_sql::arrow::datatypes::SchemaRef;
+use loader_sql::arrow::error::ArrowError;
+use loader_sql::arrow::ipc::writer::StreamWriter;
+use loader_sql::json;
+use parquet::arrow::ArrowWriter;
+use parquet::basic::{Compression, ZstdLevel};
+use parquet::file::properties::WriterProperties;
+
+use crate::text::{Csv, Table};
+
+/// The size at which a row group is written.
+const ROW_GROUP_BYTES: usize = 64 << 20;
+
+pub(crate) enum Encoder {
+    Table(Table),
+    Json,
+    Csv(Csv),
+    Arrow(Box<StreamWriter<Vec<u8>>>),
+    Parquet(Box<ArrowWriter<Vec<u8>>>),
+}
+
+impl Encoder {
+    pub(crate) fn new(
+        format: OutputFormat,
+        schema: &SchemaRef,
+        is_exact: bool,
+    ) -> Result<Self, ArrowError> {
+        Ok(match format {
+            OutputFormat::Table => Self::Table(Table::new(schema)),
+            OutputFormat::Csv => Self::Csv(Csv::new(schema, is_exact)),
+            OutputFormat::Arrow => {
+                Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?))
+            }
+            OutputFormat::Parquet => {
+                let properties = WriterProperties::builder()
+                    .set_compression(Compression::ZSTD(ZstdLevel::default()));
+                let writer =
+                    ArrowWriter::try_new(Vec::new(), Arc::clone(schema), Some(properties.build()))?;
+                Self::Parquet(Box::new(writer))
+            }
+            _ => Self::Json,
+        })
+    }
+
+    /// Returns the next bytes. With `is_urgent`, a table does not wait for more rows to align with these.
+    pub(crate) fn encode(
+        &mut self,
+        rows: &RecordBatch,
+        is_urgent: bool,
+    ) -> Result<Vec<u8>, ArrowError> {
+        match self {
+            Self::Table(table) => table.encode(rows, is_urgent),
+            Self::Csv(csv) => csv.encode(rows),
+            Self::Json => {
+                let mut lines = Vec::new();
+                json::for_each(&StructArray::from(rows.clone()), |row| {
+                    lines.extend_from_slice(row);
+                    lines.push(b'\n');
+                })?;
+                Ok(lines)
+            }
+            Self::Arrow(writer) => writer.write(rows).map(|()| take(writer.get_mut())),
+            Self::Parquet(writer) => {
+                writer.write(rows)?;
+                if writer.memory_size() >= ROW_GROUP_BYTES {
+                    writer.flush()?;
+                }
+                Ok(take(writer.inner_mut()))
+            }
+        }
+    }
+
+    /// Returns the last bytes.
+    pub(crate) fn finish(self) -> Result<Vec<u8>, ArrowError> {
+        match self {
+            Self::Table(mut table) => Ok(table.flush()),
+            Self::Csv(mut csv) => Ok(csv.flush()),
+            Self::Json => Ok(Vec::new()),
+            Self::Arrow(writer) => writer.into_inner(),
+            Self::Parquet(writer) => Ok(writer.into_inner()?),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Runs statements to standard output or into a topic, until they end, a signal arrives or the pipe closes.
+
+use std::future::pending;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+
+use futures::TryStreamExt as _;
+use jobs::cli::sql::{OutputFormat, Sources, Sql};
+use jobs::failure::{Failure, Outcome};
+use loader_pipeline::error::Exit;
+use loader_sql::{Engine, FollowSettings};
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::output::Encoder;
+use crate::progress::Progress;
+use crate::settings;
+
+pub(crate) struct Session {
+    arguments: Sql,
+    engine: Engine,
+    follow: Option<FollowSettings>,
+    format: OutputFormat,
+    progress: Arc<Progress>,
+}
+
+impl Session {
+    pub(crate) fn new(arguments: Sql, sources: Sources) -> Result<Self, Failure> {
+        let (follow, is_terminal) = (settings::follow(&arguments)?, io::stdout().is_terminal());
+        let usual = if is_terminal {
+            OutputFormat::Table
+        } else {
+            OutputFormat::Json
+        };
+        let format = arguments.output.unwrap_or(usual);
+        let is_binary = matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
+        if is_binary && (is_terminal || arguments.statement.is_none()) {
+            return Err(Failure::usage(
+                "binary output needs one statement as an argument, and a file or a pipe",
+            )
+            .try_this("logferry sql --output parquet \"select …\" > FILE"));
+        }
+        if format == OutputFormat::Parquet && follow.as_ref().is_some_and(|follow| !follow.once) {
+            return Err(Failure::usage(
+                "a Parquet file cannot be read before its end, and this statement has none",
+            )
+            .try_this("add --once, or use --output arrow"));
+        }
+        let progress = Arc::new(Progress::new());
+        let mut settings = settings::engine(&arguments, sources);
+        settings.observer = Arc::<Progress>::clone(&progress);
+        let engine = Engine::new(settings).map_err(failure)?;
+        Ok(Self {
+            arguments,
+            engine,
+            follow,
+            format,
+            progress,
+        })
+    }
+
+    pub(crate) fn statement(&self) -> Option<&str> {
+        self.arguments.statement.as_deref()
+    }
+
+    pub(crate) async fn run(&self, statement: &str) -> Outcome {
+        if let Some((follow, destination)) = self
+            .follow
+            .as_ref()
+            .zip(settings::destination(&self.arguments))
+        {
+            let stop = jobs::shutdown::on_signal()?;
+            let written = self
+                .engine
+                .follow_into(statement, follow, &destination, &stop);
+            return written.await.map(|()| None).map_err(failure);
+        }
+        let (mut interrupt, mut terminate) = (
+            signal(SignalKind::interrupt())?,
+            signal(SignalKind::terminate())?,
+        );
+        // A signal is the usual end of an endless statement, but leaves any other result incomplete.
+        let is_endless = self.follow.as_ref().is_some_and(|follow| !follow.once);
+        let stopped = (!is_endless).then_some(Exit::Stopped);
+        let show_progress = async {
+            if self.follow.is_none() {
+                self.progress.show_later().await;
+            }
+            pending::<()>().await;
+        };
+        let ended = tokio::select! {
+            biased;
+            () = show_progress => Ok(None),
+            _ = interrupt.recv() => Ok(stopped),
+            _ = terminate.recv() => Ok(stopped),
+            printed = self.print(statement) => printed.map(|()| None),
+            () = pipe_closed() => Ok(None),
+        };
+        self.progress.hide();
+        ended
+    }
+
+    async fn print(&self, statement: &str) -> Result<(), Failure> {
+        let answer = match &self.follow {
+            Some(follow) => self.engine.follow(statement, follow).await,
+            None => self.engine.query(statement).await,
+        };
+        let mut answer = answer.map_err(failure)?;
+        if io::stdout().is_terminal() {
+            self.progress.hide();
+        }
+        let mut encoder =
+            Encoder::new(self.format, answer.schema(), self.arguments.exact).map_err(unwritable)?;
+        while let Some(rows) = answer.try_next().await.map_err(failure)? {
+            if !write(
+                encoder
+                    .encode(&rows, self.follow.is_some())
+                    .map_err(unwritable)?,
+            )
+            .await?
+            {
+                return Ok(());
+            }
+        }
+        write(encoder.finish().map_err(unwritable)?).await.map(drop)
+    }
+}
+
+fn failure(error: loader_sql::Error) -> Failure {
+    let remedy = error.remedy().map(str::to_owned);
+    let failure = Failure::new(error.exit(), error);
+    remedy.into_iter().fold(failure, Failure::try_this)
+}
+
+fn unwritable(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
+    let failure =
+        Failure::new(Exit::Usage, error).concerning("cannot express the result in this format");
+    failure.try_this("cast the column, or choose another --output")
+}
+
+/// Writes on another thread, so that a stalled reader delays no signal. Returns false if the pipe is closed.
+async fn write(bytes: Vec<u8>) -> Result<bool, Failure> {
+    if bytes.is_empty() {
+        return Ok(true);
+    }
+    let written = tokio::task::spawn_blocking(move || {
+        let mut out = io::stdout().lock();
+        out.write_all(&bytes).and_then(|()| out.flush())
+    });
+    match written.await.map_err(io::Error::other)? {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::from(error).concerning("cannot write the result")),
+    }
+}
+
+/// Returns when the reader of standard output has gone, even if nothing is being written. A file never does.
+async fn pipe_closed() {
+    // The checked constructor would make the pipe non-blocking for its writer too.
+    let out = io::stdout().as_fd().try_clone_to_owned();
+    match out.and_then(pipe::Sender::from_owned_fd_unchecked) {
+        Ok(out) if out.ready(Interest::ERROR).await.is_ok() => {}
+        _ => pending().await,
+    }
+}

@@ -1,0 +1,53 @@
+//! Turns the arguments into the engine's settings.
+
+use jobs::cli::sql::{Sources, Sql, StartArgument};
+use jobs::failure::Failure;
+use loader_sql::{Destination, FollowSettings, IdlePolicy, Settings, Start, Window};
+
+pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
+    let mut settings = Settings::new(sources.client, sources.registry);
+    (settings.format, settings.jobs) = (sources.format, sources.jobs);
+    settings.reads_tails = !arguments.no_tail;
+    (settings.memory, settings.threads) = (arguments.memory, arguments.threads);
+    settings.spill_dir.clone_from(&arguments.spill_dir);
+    settings
+}
+
+/// Returns `None` for a statement that runs once.
+pub(crate) fn follow(arguments: &Sql) -> Result<Option<FollowSettings>, Failure> {
+    if !arguments.follow && arguments.window.is_none() {
+        return Ok(None);
+    }
+    let mut settings = FollowSettings::default();
+    settings.start = match arguments.start()? {
+        StartArgument::Latest => Start::Latest,
+        StartArgument::Time(time) => Start::Time(time),
+        _ => Start::Earliest,
+    };
+    settings.partitions = arguments.partition.iter().copied().collect();
+    settings.refresh = arguments.refresh.unwrap_or(settings.refresh);
+    settings.once = arguments.once;
+    settings.window = arguments.window.map(|size| {
+        let mut window = Window::new(size);
+        window.hop = arguments.hop.unwrap_or(size);
+        window.grace = arguments.grace.unwrap_or(window.grace);
+        window.within = arguments.within;
+        window.event_time.clone_from(&arguments.time);
+        window.max_future = arguments.max_future.unwrap_or(window.max_future);
+        window.idle = arguments.idle.as_deref().map(|policy| match policy {
+            "clock" => IdlePolicy::Clock,
+            _ => IdlePolicy::Wait,
+        });
+        window
+    });
+    Ok(Some(settings))
+}
+
+pub(crate) fn destination(arguments: &Sql) -> Option<Destination> {
+    let mut destination = Destination::new(arguments.into.clone()?);
+    destination.late_topic.clone_from(&arguments.late);
+    if let Some(name) = &arguments.name {
+        destination.name.clone_from(name);
+    }
+    Some(destination)
+}

@@ -1,0 +1,211 @@
+//! Finds the table that a name stands for: a job, one dataset of a job, or a topic.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_client::Client;
+use broker_client::manage::Listing;
+use broker_client::protocol::ids::TopicName;
+use loader_dataset::commit::latest::latest_number;
+use loader_pipeline::error::{Error as LoadError, Exit};
+use loader_pipeline::job::placeholders::placeholder;
+use loader_pipeline::job::{JobConfig, OutputConfig, RecordFormat};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{self, Target};
+use loader_pipeline::tail::{self, Tail};
+use loader_rows::columns::REST;
+use loader_rows::decode::ValueFormat;
+
+use crate::error::{Error, Retry, nearest, quoted};
+use crate::now_ms;
+use crate::observer::Omissions;
+use crate::settings::Settings;
+use crate::table::{Archive, Table};
+
+/// The tables of one statement. It connects to a cluster or a store when it first needs it.
+#[derive(Debug, Clone)]
+pub(crate) struct Catalog {
+    topics: Session,
+    format: Option<RecordFormat>,
+    jobs: Vec<Session>,
+    reads_tails: bool,
+    pub(crate) omissions: Arc<Omissions>,
+}
+
+impl Catalog {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let output = OutputConfig::new(String::new());
+        Self {
+            topics: tail::session(&JobConfig::new(
+                "sql".to_owned(),
+                settings.source.clone(),
+                output,
+            )),
+            format: settings.format,
+            jobs: settings.jobs.iter().map(tail::session).collect(),
+            reads_tails: settings.reads_tails,
+            omissions: Omissions::new(&settings.observer),
+        }
+    }
+
+    /// Returns the client of the cluster whose topics are tables.
+    pub(crate) async fn client(&self) -> Result<Client, Error> {
+        Ok(self.topics.client().await?)
+    }
+
+    /// Returns each table's name and kind, jobs first.
+    pub(crate) async fn tables(&self) -> Result<Vec<(String, &'static str)>, Error> {
+        let mut tables = Vec::new();
+        for session in &self.jobs {
+            let datasets = self.datasets(session).await?;
+            tables.extend(datasets.into_iter().map(|(name, _)| (name, "job")));
+        }
+        if self.reads_tails {
+            let client = self.client().await?;
+            client
+                .warn_of_hidden(Listing::Topics, &["*".to_owned()])
+                .await?;
+            let topics = client
+                .topics(None)
+                .await?
+                .into_iter()
+                .filter(|topic| !topic.internal);
+            let mut names: Vec<String> = topics.map(|topic| topic.name.to_string()).collect();
+            names.retain(|name| !tables.iter().any(|(job, _)| job == name));
+            names.sort();
+            tables.extend(names.into_iter().map(|name| (name, "topic")));
+        }
+        Ok(tables)
+    }
+
+    /// Opens a table as it is now.
+    pub(crate) async fn open(&self, name: &str) -> Result<Table, Error> {
+        for session in self
+            .jobs
+            .iter()
+            .filter(|session| name.starts_with(&session.job().name))
+        {
+            let mut datasets = self.datasets(session).await?.into_iter();
+            if let Some((_, target)) = datasets.find(|(found, _)| found == name) {
+                return self.open_dataset(name, session, &target).await;
+            }
+        }
+        if let Ok(topic) = name.parse::<TopicName>() {
+            match Tail::of_topic(&self.topics, &topic, self.format, now_ms()).await {
+                Err(LoadError::UnknownTopics { .. }) => {}
+                Err(error @ LoadError::Refused { .. }) => {
+                    let remedy = "check --format and --registry, or describe the records in a job file for --job";
+                    return Err(Error::from(error).with_remedy(remedy));
+                }
+                tail => return self.open_topic(name, tail?),
+            }
+        }
+        let tables = self.tables().await?;
+        let remedy = match nearest(name, tables.iter().map(|(name, _)| name.as_str())) {
+            Some(nearest) => format!("did you mean {}?", quoted(nearest)),
+            None => "a table is a topic, or the name of a job in --job, never a file; `show tables` lists them".to_owned(),
+        };
+        Err(Error::refused(format!("no such table: {name}"), remedy))
+    }
+
+    /// Returns a job's datasets by their tables' names: `JOB`, or `JOB.TOPIC` if each topic has its own.
+    async fn datasets(&self, session: &Session) -> Result<Vec<(String, Target)>, Error> {
+        let job = session.job();
+        let Some(placeholder) = placeholder(job) else {
+            let targets = match self.reads_tails {
+                true => targets::at_source(session).await?.found,
+                false => Vec::new(),
+            };
+            let topics = targets
+                .into_iter()
+                .flat_map(|target| target.topics)
+                .collect();
+            let location = job.output.dataset.clone();
+            return Ok(vec![(job.name.clone(), Target { location, topics })]);
+        };
+        let targets = match self.reads_tails {
+            true => targets::at_source(session).await?.found,
+            false => targets::in_store(session).await?,
+        };
+        let named = |target: Target| {
+            let value = broker_client::selection::placeholder_value(
+                &job.output.dataset,
+                placeholder,
+                &target.location,
+            );
+            Some((format!("{}.{}", job.name, value?), target.clone()))
+        };
+        Ok(targets.into_iter().filter_map(named).collect())
+    }
+
+    async fn open_dataset(
+        &self,
+        name: &str,
+        session: &Session,
+        target: &Target,
+    ) -> Result<Table, Error> {
+        let place = session.locate(&target.location).await?;
+        let archive = Archive::open(name, place.clone(), &self.omissions).await?;
+        let newest = archive.newest.as_ref();
+        if newest.is_none() {
+            let problem = format!("{name}: no run is published at {}", target.location);
+            if !self.reads_tails {
+                return Err(Error::refused(
+                    problem,
+                    "check `output.dataset`, or leave out --no-tail",
+                ));
+            }
+            self.omissions.observer.warn(&format!(
+                "{problem}, so the table has only the records in the topics"
+            ));
+        }
+        if !self.reads_tails {
+            return Table::new(name, Some(archive), None, &self.omissions);
+        }
+        let tail = match Tail::of_dataset(session, target, newest, now_ms()).await {
+            // A load may have taken the missing offsets since the manifests were read.
+            Err(error)
+                if error.exit() == Exit::OffsetsGone
+                    && latest_number(&place).await? != newest.map(|run| run.number) =>
+            {
+                return Err(Error::from(error).with_retry(Retry::Reopen));
+            }
+            tail => tail?,
+        };
+        let planned = &tail.plan().partitions;
+        let continued: BTreeSet<_> = planned.iter().filter_map(|p| p.previous_key()).collect();
+        let states = newest.iter().flat_map(|run| &run.partitions);
+        for state in states.filter(|state| !continued.contains(&state.key)) {
+            self.omissions.add(
+                name,
+                "partitions that this job does not read, whose tails are left out",
+                1,
+                || {
+                    format!(
+                        "for example {} of cluster `{}`",
+                        state.key, state.key.cluster_id
+                    )
+                },
+            );
+        }
+        Table::new(name, Some(archive), Some(tail), &self.omissions)
+    }
+
+    fn open_topic(&self, name: &str, tail: Tail) -> Result<Table, Error> {
+        let plan = tail.plan();
+        let note = match plan.format {
+            _ if plan.schema.columns.is_empty() => {
+                Some(format!("has no fields yet; later ones are in `{REST}`"))
+            }
+            ValueFormat::Raw if self.format.is_none() => Some(
+                "is neither JSON nor text, so `value` holds its bytes; Avro needs --registry"
+                    .to_owned(),
+            ),
+            _ => None,
+        };
+        if let Some(note) = note {
+            self.omissions.observer.warn(&format!("{name} {note}"));
+        }
+        Table::new(name, None, Some(tail), &self.omissions)
+    }
+}

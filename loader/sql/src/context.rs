@@ -1,0 +1,126 @@
+//! Sets `DataFusion` up for one statement, and plans the statement.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
+use datafusion::execution::context::SQLOptions;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::execution::{SendableRecordBatchStream, SessionStateBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::physical_plan::execute_stream;
+use datafusion::prelude::{SessionConfig, SessionContext};
+use datafusion::sql::parser::Statement;
+use datafusion::sql::sqlparser::ast;
+use datafusion_functions_json::JSON_UNION_DATA_TYPE;
+use datafusion_functions_json::functions::json_union_to_text;
+
+use crate::error::Error;
+use crate::statement;
+
+/// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub(crate) session: SessionContext,
+}
+
+impl Context {
+    /// With `sorts_joins`, joins are slower, but can spill.
+    pub(crate) fn new(
+        runtime: &Arc<RuntimeEnv>,
+        threads: usize,
+        sorts_joins: bool,
+    ) -> Result<Self, Error> {
+        let mut config = SessionConfig::new()
+            // Only a plan with several partitions gets a sort-merge join.
+            .with_target_partitions(threads.max(1 + usize::from(sorts_joins)))
+            // Scans fill the threads, and a single partition keeps its order.
+            .with_round_robin_repartition(false);
+        let options = config.options_mut();
+        options.sql_parser.enable_ident_normalization = false;
+        options.sql_parser.map_string_types_to_utf8view = false;
+        options.execution.time_zone = Some("UTC".to_owned());
+        options.optimizer.prefer_hash_join = !sorts_joins;
+        let mut state = SessionStateBuilder::new()
+            .with_config(config)
+            .with_runtime_env(Arc::clone(runtime))
+            .with_default_features()
+            .build();
+        datafusion_functions_json::register_all(&mut state)?;
+        Ok(Self {
+            session: SessionContext::new_with_state(state),
+        })
+    }
+
+    /// Returns the names of the tables that a statement reads.
+    pub(crate) fn table_names(&self, syntax: &ast::Statement) -> Result<Vec<String>, Error> {
+        let state = self.session.state();
+        let statement = Statement::Statement(Box::new(syntax.clone()));
+        let references = state.resolve_table_references(&statement)?.into_iter();
+        let names = references.map(|reference| reference.table().to_owned());
+        // A topic may have the name of a function that makes rows, so only a call is one.
+        let text = syntax.to_string();
+        let is_call = |name: &String| {
+            state.table_functions().contains_key(name) && text.contains(&format!("{name}("))
+        };
+        Ok(names.filter(|name| !is_call(name)).collect())
+    }
+
+    pub(crate) fn register(&self, name: &str, table: Arc<dyn TableProvider>) -> Result<(), Error> {
+        self.session
+            .register_table(TableReference::bare(name), table)?;
+        Ok(())
+    }
+
+    /// Plans a statement whose tables are registered.
+    pub(crate) async fn plan(&self, syntax: &ast::Statement) -> Result<LogicalPlan, Error> {
+        let statement = Statement::Statement(Box::new(syntax.clone()));
+        let plan = self.session.state().statement_to_plan(statement).await?;
+        let read_only = SQLOptions::new()
+            .with_allow_ddl(false)
+            .with_allow_dml(false)
+            .with_allow_statements(false);
+        read_only
+            .verify_plan(&plan)
+            .map_err(|_| statement::writes())?;
+        Ok(plan)
+    }
+
+    pub(crate) async fn execute(
+        &self,
+        plan: &LogicalPlan,
+    ) -> Result<SendableRecordBatchStream, Error> {
+        let state = self.session.state();
+        let physical = state.create_physical_plan(plan).await?;
+        Ok(execute_stream(physical, state.task_ctx())?)
+    }
+}
+
+/// Makes a result fit for any output: `leading` columns come first, names are unique, and `->` gives JSON text.
+pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<LogicalPlan, Error> {
+    if matches!(
+        plan,
+        LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_)
+    ) {
+        return Ok(plan);
+    }
+    let schema = Arc::clone(plan.schema());
+    let taken: HashSet<&String> = schema.fields().iter().map(|field| field.name()).collect();
+    let mut columns = leading;
+    columns.retain(|column| !taken.contains(&column.name_for_alias().unwrap_or_default()));
+    let mut used = HashSet::new();
+    for (column, field) in schema.columns().into_iter().zip(schema.fields()) {
+        let (mut name, mut number) = (field.name().clone(), 1);
+        while (number > 1 && taken.contains(&name)) || !used.insert(name.clone()) {
+            number += 1;
+            name = format!("{}_{number}", field.name());
+        }
+        let value = match *field.data_type() == *JSON_UNION_DATA_TYPE {
+            true => json_union_to_text(Expr::Column(column)),
+            false => Expr::Column(column),
+        };
+        columns.push(value.alias(name));
+    }
+    Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
+}

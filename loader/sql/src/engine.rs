@@ -1,0 +1,204 @@
+//! The entry points: a query, and a statement that keeps running.
+
+use std::sync::Arc;
+
+use broker_common::quantity::in_bytes;
+use bytesize::ByteSize;
+use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::execution::memory_pool::FairSpillPool;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use futures::future::BoxFuture;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use loader_pipeline::error::Exit;
+use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
+
+use crate::answer::Answer;
+use crate::catalog::Catalog;
+use crate::context::{Context, for_output};
+use crate::error::{Error, Retry};
+use crate::settings::{Destination, FollowSettings, Settings};
+use crate::statement::{self, Statement};
+use crate::stream::{FollowedStatement, write_into};
+
+/// The number of times that a query starts, if its dataset changes before its first rows.
+const MAX_ATTEMPTS: usize = 5;
+const MIN_MEMORY: ByteSize = ByteSize::mib(64);
+/// The memory that each thread needs to sort and spill.
+const MEMORY_PER_THREAD: usize = 64 << 20;
+
+/// Runs statements. Each sees the tables as they are when it starts.
+///
+/// Its futures and answers need a multi-threaded Tokio runtime, and must end before the engine is dropped.
+#[derive(Debug)]
+pub struct Engine {
+    settings: Settings,
+    runtime: Arc<RuntimeEnv>,
+    /// Removes the spilled rows of statements that were cut short.
+    _spill_dir: TempDir,
+}
+
+impl Engine {
+    /// Creates an engine, which connects to nothing yet.
+    ///
+    /// # Errors
+    /// The settings are invalid, or the directory for spilled rows cannot be created.
+    pub fn new(settings: Settings) -> Result<Self, Error> {
+        if settings.memory < MIN_MEMORY {
+            let problem = format!("{} of memory are too little", settings.memory);
+            return Err(Error::refused(problem, "give --memory 64MiB or more"));
+        }
+        let mut names: Vec<&String> = settings.jobs.iter().map(|job| &job.name).collect();
+        names.sort();
+        if let Some([name, ..]) = names.chunk_by(PartialEq::eq).find(|same| same.len() > 1) {
+            return Err(Error::refused(
+                format!("two jobs have the name `{name}`"),
+                "set another `name` in one job file",
+            ));
+        }
+        let parent = settings
+            .spill_dir
+            .clone()
+            .unwrap_or_else(std::env::temp_dir);
+        let spill_dir = TempDir::with_prefix_in("logferry-sql-", &parent).map_err(|error| {
+            let problem = format!(
+                "cannot create a directory for spilled rows in {}",
+                parent.display()
+            );
+            Error::new(
+                Exit::Unavailable,
+                problem,
+                "name a writable directory with --spill-dir",
+            )
+            .caused_by(error)
+        })?;
+        let runtime = RuntimeEnvBuilder::new()
+            .with_memory_pool(Arc::new(FairSpillPool::new(in_bytes(settings.memory))))
+            .with_temp_file_path(spill_dir.path())
+            .with_max_temp_directory_size(u64::MAX)
+            .build_arc()?;
+        Ok(Self {
+            settings,
+            runtime,
+            _spill_dir: spill_dir,
+        })
+    }
+
+    /// Runs a query, `explain`, `describe` or `show tables`, and returns when its first rows are ready.
+    ///
+    /// # Errors
+    /// The statement is invalid or writes, or a table cannot be read completely. The answer may fail likewise.
+    pub fn query<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Answer, Error>> {
+        Box::pin(async move {
+            let statement = statement::parse(text, false)?;
+            let (mut attempt, mut sorts_joins) = (1, false);
+            loop {
+                let error = match self.attempt(&statement, sorts_joins).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                };
+                match error.retry {
+                    Some(Retry::Reopen) if attempt < MAX_ATTEMPTS => attempt += 1,
+                    Some(Retry::SortJoins) if !sorts_joins => sorts_joins = true,
+                    _ => return Err(error),
+                }
+            }
+        })
+    }
+
+    async fn attempt(&self, statement: &Statement, sorts_joins: bool) -> Result<Answer, Error> {
+        let catalog = Catalog::new(&self.settings);
+        let Statement::Planned { syntax, .. } = statement else {
+            return show_tables(&catalog).await;
+        };
+        let context = Context::new(&self.runtime, self.threads(), sorts_joins)?;
+        for name in context.table_names(syntax)? {
+            context.register(&name, Arc::new(catalog.open(&name).await?))?;
+        }
+        let plan = for_output(context.plan(syntax).await?, Vec::new())?;
+        let mut batches = context.execute(&plan).await?;
+        let first = loop {
+            match batches.try_next().await? {
+                Some(batch) if batch.num_rows() == 0 => {}
+                first => break first,
+            }
+        };
+        let schema = batches.schema();
+        let batches = match first {
+            Some(first) => stream::iter([Ok(first)]).chain(batches.err_into()).boxed(),
+            None => stream::empty().boxed(),
+        };
+        Ok(Answer::new(schema, batches, &catalog.omissions))
+    }
+
+    fn threads(&self) -> usize {
+        let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let wanted = self.settings.threads.unwrap_or_else(cores);
+        wanted
+            .min(in_bytes(self.settings.memory) / MEMORY_PER_THREAD)
+            .max(1)
+    }
+
+    /// Keeps a statement running on new records, or on each window that closes. Nothing is stored.
+    ///
+    /// # Errors
+    /// Those of [`Self::query`]; or the statement could never return rows from an endless stream.
+    pub fn follow<'a>(
+        &'a self,
+        text: &'a str,
+        settings: &'a FollowSettings,
+    ) -> BoxFuture<'a, Result<Answer, Error>> {
+        Box::pin(async move { self.prepare(text, settings).await?.into_answer().await })
+    }
+
+    /// Like [`Self::follow`], but writes each row into a topic exactly once, as JSON, and continues at the checkpoint of
+    /// an earlier call. It returns when `stop` is cancelled.
+    ///
+    /// Cancel safe, but readers of the topic then wait up to a minute for the open transaction to be aborted.
+    ///
+    /// # Errors
+    /// Those of [`Self::follow`]; another instance has taken over; the checkpoint does not fit the settings or the logs.
+    pub fn follow_into<'a>(
+        &'a self,
+        text: &'a str,
+        settings: &'a FollowSettings,
+        destination: &'a Destination,
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            match stop.run_until_cancelled(self.prepare(text, settings)).await {
+                Some(statement) => Box::pin(write_into(statement?, destination, stop)).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    async fn prepare(
+        &self,
+        text: &str,
+        settings: &FollowSettings,
+    ) -> Result<FollowedStatement, Error> {
+        let context = Context::new(&self.runtime, 1, false)?;
+        Box::pin(FollowedStatement::prepare(
+            text,
+            settings,
+            Catalog::new(&self.settings),
+            context,
+        ))
+        .await
+    }
+}
+
+async fn show_tables(catalog: &Catalog) -> Result<Answer, Error> {
+    let (names, kinds): (Vec<_>, Vec<_>) = catalog.tables().await?.into_iter().unzip();
+    let columns: [(&str, ArrayRef); 2] = [
+        ("name", Arc::new(StringArray::from(names))),
+        ("kind", Arc::new(StringArray::from(kinds))),
+    ];
+    let rows = RecordBatch::try_from_iter(columns)?;
+    Ok(Answer::new(
+        rows.schema(),
+        stream::iter([Ok(rows)]).boxed(),
+        &catalog.omissions,
+    ))
+}

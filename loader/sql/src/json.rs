@@ -1,0 +1,103 @@
+//! Arrow values as JSON, without loss.
+//!
+//! Bytes are a string if they are UTF-8, and otherwise `{"hex": "…"}`, as in `logferry cat`. Floats that JSON lacks
+//! are the strings `"NaN"`, `"Infinity"` and `"-Infinity"`.
+
+use std::io::Write as _;
+use std::sync::Arc;
+
+use datafusion::arrow::array::{Array, AsArray as _, BinaryArray, Float64Array};
+use datafusion::arrow::compute::cast;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
+use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::json::writer::{NullableEncoder, make_encoder};
+use datafusion::arrow::json::{Encoder, EncoderFactory, EncoderOptions};
+
+/// Calls `visit` with the JSON text of each value. The rows of a batch are the values of its `StructArray`.
+///
+/// # Errors
+/// JSON cannot express the type.
+pub fn for_each(values: &dyn Array, mut visit: impl FnMut(&[u8])) -> Result<(), ArrowError> {
+    let field = Arc::new(Field::new("", values.data_type().clone(), true));
+    let options = EncoderOptions::default()
+        .with_explicit_nulls(true)
+        .with_encoder_factory(Arc::new(LosslessEncoders));
+    let mut encoder = make_encoder(&field, values, &options)?;
+    let mut text = Vec::new();
+    for row in 0..values.len() {
+        text.clear();
+        if encoder.is_null(row) {
+            text.extend_from_slice(b"null");
+        } else {
+            encoder.encode(row, &mut text);
+        }
+        visit(&text);
+    }
+    Ok(())
+}
+
+#[derive(Debug)]
+struct LosslessEncoders;
+
+impl EncoderFactory for LosslessEncoders {
+    fn make_default_encoder<'a>(
+        &self,
+        _: &'a FieldRef,
+        array: &'a dyn Array,
+        _: &'a EncoderOptions,
+    ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
+        let encoder: Box<dyn Encoder> = match array.data_type() {
+            DataType::Binary | DataType::LargeBinary | DataType::BinaryView => Box::new(
+                BytesEncoder(cast(array, &DataType::Binary)?.as_binary().clone()),
+            ),
+            DataType::Float32 | DataType::Float64 => {
+                let values = cast(array, &DataType::Float64)?;
+                Box::new(FloatEncoder {
+                    values: values.as_primitive::<Float64Type>().clone(),
+                    is_single: *array.data_type() == DataType::Float32,
+                })
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(NullableEncoder::new(encoder, array.logical_nulls())))
+    }
+}
+
+struct BytesEncoder(BinaryArray);
+
+// Writing to a vector cannot fail, here and below.
+impl Encoder for BytesEncoder {
+    fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
+        let bytes = self.0.value(row);
+        if let Ok(text) = str::from_utf8(bytes) {
+            return drop(serde_json::to_writer(out, text));
+        }
+        out.extend_from_slice(b"{\"hex\":\"");
+        for byte in bytes {
+            drop(write!(out, "{byte:02x}"));
+        }
+        out.extend_from_slice(b"\"}");
+    }
+}
+
+struct FloatEncoder {
+    values: Float64Array,
+    /// True if the values had 32 bits, and need fewer digits.
+    is_single: bool,
+}
+
+impl Encoder for FloatEncoder {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the value came from 32 bits"
+    )]
+    fn encode(&mut self, row: usize, out: &mut Vec<u8>) {
+        drop(match self.values.value(row) {
+            value if value.is_nan() => serde_json::to_writer(out, "NaN"),
+            f64::INFINITY => serde_json::to_writer(out, "Infinity"),
+            f64::NEG_INFINITY => serde_json::to_writer(out, "-Infinity"),
+            value if self.is_single => serde_json::to_writer(out, &(value as f32)),
+            value => serde_json::to_writer(out, &value),
+        });
+    }
+}

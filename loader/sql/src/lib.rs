@@ -1,0 +1,41 @@
+//! SQL over topics, and over a job's dataset together with its tail, on `DataFusion`.
+//!
+//! ```text
+//! text ─► statement ─► catalog ─► table: archive, then tail ─► DataFusion ─► Answer
+//!                         └─────► stream: partitions ─► windows ─► DataFusion, per window ─► Answer or topic
+//! ```
+//! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
+//! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
+//!
+//! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `statement`, `table`, `catalog`,
+//! `context`, `answer`, `stream`, `engine`.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "plans, types and errors of other crates have many variants, of which few matter here"
+)]
+
+mod answer;
+mod catalog;
+mod context;
+mod engine;
+mod error;
+pub mod json;
+mod observer;
+mod settings;
+mod statement;
+mod stream;
+mod table;
+
+pub use answer::Answer;
+pub use datafusion::arrow;
+pub use engine::Engine;
+pub use error::Error;
+pub use observer::Observer;
+pub use settings::{Destination, FollowSettings, IdlePolicy, Settings, Start, Window};
+pub use statement::statement_end;
+
+/// Returns the time in milliseconds since 1970.
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}

@@ -1,0 +1,168 @@
+//! The settings of an engine and of the statements that it keeps running.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_client::ClientConfig;
+use broker_client::protocol::ids::TopicName;
+use broker_registry::client::RegistrySettings;
+use bytesize::ByteSize;
+use loader_pipeline::job::{JobConfig, RecordFormat, SourceConfig};
+use loader_rows::partitioner::EventTimeSource;
+
+use crate::observer::{LoggingObserver, Observer};
+
+/// The tables and the limits of an [`Engine`](crate::Engine).
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The cluster whose topics are tables, and its schema registry. The keys that select topics are ignored.
+    pub source: SourceConfig,
+    /// The format of those topics. Default: the one that each topic's records suggest.
+    pub format: Option<RecordFormat>,
+    /// The jobs whose names are tables. A job hides a topic of the same name.
+    pub jobs: Vec<JobConfig>,
+    /// If false, a job's table is its dataset alone, and needs no broker. Default true.
+    pub reads_tails: bool,
+    /// The memory for sorts, groups, joins and windows. Default 1 GiB, at least 64 MiB.
+    pub memory: ByteSize,
+    /// The directory for rows that do not fit into memory. Default: the system's temporary directory.
+    pub spill_dir: Option<PathBuf>,
+    /// The number of threads that a query keeps busy. Default: all cores.
+    pub threads: Option<usize>,
+    /// The receiver of progress and warnings. By default warnings are logged.
+    pub observer: Arc<dyn Observer>,
+}
+
+impl Settings {
+    /// Returns the default settings for the cluster that `client` reaches.
+    #[must_use]
+    pub fn new(client: ClientConfig, registry: Option<RegistrySettings>) -> Self {
+        let mut source = SourceConfig::new(client.bootstrap, Vec::new());
+        (source.tls, source.sasl, source.registry) = (client.tls, client.sasl, registry);
+        Self {
+            source,
+            format: None,
+            jobs: Vec::new(),
+            reads_tails: true,
+            memory: ByteSize::gib(1),
+            spill_dir: None,
+            threads: None,
+            observer: Arc::new(LoggingObserver),
+        }
+    }
+}
+
+/// The settings of a statement that keeps running.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FollowSettings {
+    /// The windows. Without them, the statement runs on records as they arrive.
+    pub window: Option<Window>,
+    /// The first record, unless there is a checkpoint.
+    pub start: Start,
+    /// The partitions of the followed topics to read; empty means all.
+    pub partitions: BTreeSet<i32>,
+    /// The time after which lookup tables are read again. Default 5 minutes.
+    pub refresh: Duration,
+    /// Ends at the present ends of the logs. Windows that are open then give no result. Default false.
+    pub once: bool,
+}
+
+impl Default for FollowSettings {
+    fn default() -> Self {
+        Self {
+            window: None,
+            start: Start::Earliest,
+            partitions: BTreeSet::new(),
+            refresh: Duration::from_secs(300),
+            once: false,
+        }
+    }
+}
+
+/// The place in the logs at which a followed statement begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// The oldest records.
+    Earliest,
+    /// The next records, or the next whole window.
+    Latest,
+    /// The first record, or the first whole window, at or after this time.
+    Time(jiff::Timestamp),
+}
+
+/// Tumbling or hopping windows of event time, aligned with 1970-01-01T00:00Z.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Window {
+    /// The length of a window.
+    pub size: Duration,
+    /// The distance between the starts of two windows, which must divide `size`. Default: `size`.
+    pub hop: Duration,
+    /// The time for which a window stays open after its end. Default 10 s.
+    pub grace: Duration,
+    /// The time before and after a window from which other streams supply rows. Required if there is one.
+    pub within: Option<Duration>,
+    /// The candidates for a table's event time; it takes the first that it has. Default: a job's event time, or else
+    /// the record timestamp.
+    pub event_time: Vec<EventTimeSource>,
+    /// The meaning of a partition without new records. Default: [`IdlePolicy::Wait`] for a mirror's copy, and
+    /// otherwise [`IdlePolicy::Clock`].
+    pub idle: Option<IdlePolicy>,
+    /// A record whose event time is further ahead of the clock is bad. Default 1 day.
+    pub max_future: Duration,
+}
+
+impl Window {
+    /// Returns tumbling windows with the default settings.
+    #[must_use]
+    pub const fn new(size: Duration) -> Self {
+        Self {
+            size,
+            hop: size,
+            grace: Duration::from_secs(10),
+            within: None,
+            event_time: Vec::new(),
+            idle: None,
+            max_future: Duration::from_secs(86_400),
+        }
+    }
+}
+
+/// The meaning of a partition that is read to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IdlePolicy {
+    /// Nothing has happened, so the clock closes windows, except behind an open transaction.
+    Clock,
+    /// Records may be delayed, so only records close windows.
+    Wait,
+}
+
+/// The topics that receive a followed statement's results, exactly once.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Destination {
+    /// The topic for the results.
+    pub topic: TopicName,
+    /// The topic for late rows. Without it they are only counted.
+    pub late_topic: Option<TopicName>,
+    /// Distinguishes the statements that write into one topic. Default `default`.
+    pub name: String,
+}
+
+impl Destination {
+    /// Returns the destination with the default name.
+    #[must_use]
+    pub fn new(topic: TopicName) -> Self {
+        Self {
+            topic,
+            late_topic: None,
+            name: "default".to_owned(),
+        }
+    }
+}

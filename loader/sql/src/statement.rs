@@ -1,0 +1,287 @@
+//! Parses a statement, and refuses those that write or that are too complex to plan.
+
+use std::ops::ControlFlow;
+
+use datafusion::sql::sqlparser::ast::{
+    self, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Select,
+    SelectItem, VisitMut as _, VisitorMut,
+};
+use datafusion::sql::sqlparser::dialect::GenericDialect;
+use datafusion::sql::sqlparser::keywords::Keyword;
+use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+use crate::error::Error;
+
+/// The names that stand for the bounds of the current window.
+pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["window_start", "window_end"];
+
+/// The maximum nesting of parentheses and subqueries.
+const MAX_NESTING: usize = 50;
+/// The maximum depth of an expression, where each operator of a chain is a level.
+const MAX_EXPRESSION_DEPTH: usize = 256;
+/// The maximum number of operators and keywords. It bounds the depth of the syntax tree before there is one.
+const MAX_OPERATORS: usize = 5_000;
+/// The maximum number of `select` and `join`.
+const MAX_RELATIONS: usize = 200;
+
+/// A statement that only reads.
+#[derive(Debug, Clone)]
+pub(crate) enum Statement {
+    ShowTables,
+    /// A query, `explain` or `describe`.
+    Planned {
+        syntax: Box<ast::Statement>,
+        /// True if it names a bound of the window.
+        names_window: bool,
+    },
+}
+
+/// Returns the length of the first statement in `text`, with its semicolon; `None` if no semicolon ends one.
+#[must_use]
+pub fn statement_end(text: &str) -> Option<usize> {
+    let mut ends = text.match_indices(';').map(|(at, _)| at + 1);
+    ends.find(|end| {
+        let tokens = Tokenizer::new(&GenericDialect, text.split_at(*end).0).tokenize();
+        tokens.is_ok_and(|tokens| tokens.last() == Some(&Token::SemiColon))
+    })
+}
+
+/// Parses one statement. With `has_windows`, the [`WINDOW_BOUNDS`] become calls of functions of the same names.
+pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
+    let text = text.trim_start_matches('\u{feff}');
+    let tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
+    let mut tokens = tokens.map_err(|error| invalid(error.into()))?;
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    check_size(&tokens)?;
+    if tokens
+        .first()
+        .is_some_and(|first| keyword(first) == Keyword::COPY)
+    {
+        return Err(writes());
+    }
+    let mut parser = Parser::new(&GenericDialect)
+        .with_recursion_limit(MAX_NESTING)
+        .with_tokens_with_locations(group_json_paths(tokens));
+    let mut statements = parser.parse_statements().map_err(invalid)?;
+    let (Some(mut syntax), true) = (statements.pop(), statements.is_empty()) else {
+        return Err(Error::refused(
+            "expected exactly one statement",
+            "give one, such as \"select * from TOPIC limit 10\", or pipe several into `logferry sql`",
+        ));
+    };
+    match syntax {
+        ast::Statement::ShowTables { .. } => return Ok(Statement::ShowTables),
+        ast::Statement::Query(_)
+        | ast::Statement::Explain { .. }
+        | ast::Statement::ExplainTable { .. } => {}
+        _ => return Err(writes()),
+    }
+    let mut rewriter = NameRewriter {
+        has_windows,
+        names_window: false,
+        depth: 0,
+    };
+    match syntax.visit(&mut rewriter) {
+        ControlFlow::Break(error) => Err(error),
+        ControlFlow::Continue(()) => Ok(Statement::Planned {
+            syntax: Box::new(syntax),
+            names_window: rewriter.names_window,
+        }),
+    }
+}
+
+/// Returns the refusal of a statement that is no query.
+pub(crate) fn writes() -> Error {
+    Error::refused(
+        "only `select`, `explain`, `describe` and `show tables` are allowed: a statement changes nothing",
+        "to keep a result, use --output parquet > FILE, or --into TOPIC",
+    )
+}
+
+fn too_complex(limit: usize, of: &str) -> Error {
+    Error::refused(
+        format!("the statement is too complex: it has more than {limit} {of}"),
+        "simplify it; `in (…)` replaces a chain of `or`, and takes any number of values",
+    )
+}
+
+fn invalid(error: ParserError) -> Error {
+    match error {
+        ParserError::RecursionLimitExceeded => too_complex(MAX_NESTING, "levels of nesting"),
+        ParserError::TokenizerError(problem) | ParserError::ParserError(problem) => Error::refused(
+            format!("the statement is not valid SQL: {problem}"),
+            "text goes in single quotes; a name that is a keyword or has a dash goes in double quotes: \"page-views\"",
+        ),
+    }
+}
+
+const fn keyword(token: &TokenWithSpan) -> Keyword {
+    match &token.token {
+        Token::Word(word) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+const fn is_literal(token: &Token) -> bool {
+    matches!(token, Token::Number(..) | Token::SingleQuotedString(_))
+}
+
+fn check_size(tokens: &[TokenWithSpan]) -> Result<(), Error> {
+    let is_operator = |token: &&TokenWithSpan| match &token.token {
+        Token::Word(word) => word.keyword != Keyword::NoKeyword,
+        Token::Comma | Token::LParen | Token::RParen => false,
+        other => !is_literal(other),
+    };
+    if tokens.iter().filter(is_operator).count() > MAX_OPERATORS {
+        return Err(too_complex(MAX_OPERATORS, "operators and keywords"));
+    }
+    let is_relation =
+        |word: &Keyword| matches!(word, Keyword::SELECT | Keyword::JOIN | Keyword::VALUES);
+    if tokens.iter().map(keyword).filter(is_relation).count() > MAX_RELATIONS {
+        return Err(too_complex(MAX_RELATIONS, "selects and joins"));
+    }
+    Ok(())
+}
+
+/// Puts each path such as `t.column -> 'a' ->> 'b'` in parentheses. The parser binds arrows more loosely than
+/// comparisons, unlike Postgres.
+fn group_json_paths(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let is_arrow = |token: &TokenWithSpan| matches!(token.token, Token::Arrow | Token::LongArrow);
+    let mut grouped: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    let mut tokens = tokens.into_iter().peekable();
+    let mut name_start = 0;
+    let mut is_in_path = false;
+    while let Some(token) = tokens.next() {
+        let previous = grouped.last().map(|last| &last.token);
+        let follows_name = matches!(previous, Some(Token::Word(_)));
+        if matches!(token.token, Token::Word(_)) && previous != Some(&Token::Period) {
+            name_start = grouped.len();
+        }
+        let continues_path = is_arrow(&token) && (follows_name || is_in_path);
+        let key = tokens.next_if(|key| continues_path && is_literal(&key.token));
+        grouped.push(token);
+        is_in_path = key.is_some();
+        grouped.extend(key);
+        let has_more = tokens.peek().is_some_and(is_arrow);
+        if is_in_path && !has_more {
+            grouped.insert(name_start, TokenWithSpan::wrap(Token::LParen));
+            grouped.push(TokenWithSpan::wrap(Token::RParen));
+            is_in_path = false;
+        }
+    }
+    grouped
+}
+
+/// Joins the parts of table names, replaces the window's bounds, and limits the depth of expressions.
+struct NameRewriter {
+    has_windows: bool,
+    names_window: bool,
+    depth: usize,
+}
+
+impl NameRewriter {
+    /// Returns the bound that an expression names. A quoted name is a column.
+    fn window_bound(&self, expression: &Expr) -> Option<Ident> {
+        let Expr::Identifier(name) = expression else {
+            return None;
+        };
+        let mut bounds = WINDOW_BOUNDS.into_iter();
+        let bound = bounds.find(|bound| name.value.eq_ignore_ascii_case(bound))?;
+        (self.has_windows && name.quote_style.is_none()).then(|| Ident::new(bound))
+    }
+}
+
+impl VisitorMut for NameRewriter {
+    type Break = Error;
+
+    /// There are no schemas or catalogs, so `logs.web` is one topic.
+    fn pre_visit_relation(&mut self, relation: &mut ObjectName) -> ControlFlow<Error> {
+        let parts = relation.0.iter().filter_map(|part| part.as_ident());
+        let parts: Vec<&str> = parts.map(|part| part.value.as_str()).collect();
+        if parts.len() > 1 {
+            *relation = ObjectName::from(vec![Ident::with_quote('"', parts.join("."))]);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && let Some(alias) = self.window_bound(expr)
+            {
+                let expr = expr.clone();
+                *item = SelectItem::ExprWithAlias { expr, alias };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
+        self.depth += 1;
+        if self.depth > MAX_EXPRESSION_DEPTH {
+            return ControlFlow::Break(too_complex(MAX_EXPRESSION_DEPTH, "operators in one chain"));
+        }
+        if let Some(bound) = self.window_bound(expression) {
+            self.names_window = true;
+            *expression = call(bound);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Error> {
+        self.depth -= 1;
+        ControlFlow::Continue(())
+    }
+}
+
+fn call(function: Ident) -> Expr {
+    Expr::Function(Function {
+        name: ObjectName::from(vec![function]),
+        uses_odbc_syntax: false,
+        parameters: FunctionArguments::None,
+        args: FunctionArguments::List(FunctionArgumentList {
+            duplicate_treatment: None,
+            args: Vec::new(),
+            clauses: Vec::new(),
+        }),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: Vec::new(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rewritten(text: &str) -> String {
+        match parse(text, true).unwrap() {
+            Statement::Planned { syntax, .. } => syntax.to_string(),
+            Statement::ShowTables => panic!("not planned"),
+        }
+    }
+
+    #[test]
+    fn a_json_path_binds_more_tightly_than_a_comparison() {
+        assert_eq!(
+            rewritten("select 1 from a.b t where t._rest->'u'->>0 = 'x' and c->>'d' is null"),
+            "SELECT 1 FROM \"a.b\" t WHERE (t._rest -> 'u' ->> 0) = 'x' AND (c ->> 'd') IS NULL"
+        );
+    }
+
+    #[test]
+    fn only_an_unquoted_bound_is_the_windows() {
+        assert_eq!(
+            rewritten("select Window_Start, \"window_end\" from t"),
+            "SELECT window_start() AS window_start, \"window_end\" FROM t"
+        );
+    }
+
+    #[test]
+    fn a_semicolon_in_text_or_a_comment_ends_no_statement() {
+        assert_eq!(statement_end("select ';' -- ;\n; select"), Some(17));
+        assert_eq!(statement_end("select ';"), None);
+    }
+}

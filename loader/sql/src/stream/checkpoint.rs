@@ -1,0 +1,204 @@
+//! The state from which a statement continues, and the compacted topic that holds it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use broker_client::protocol::ErrorCode;
+use broker_client::protocol::ids::TopicName;
+use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, ProducerRecord};
+use loader_dataset::envelope::{self, Document};
+use loader_pipeline::error::Exit;
+use serde::{Deserialize, Serialize};
+
+use super::position::StoredPosition;
+use super::schedule::Schedule;
+use crate::error::Error;
+use crate::settings::Destination;
+
+/// Small segments let compaction keep the topic quick to read.
+const TOPIC_SETTINGS: [(&str, &str); 2] =
+    [("cleanup.policy", "compact"), ("segment.bytes", "8388608")];
+const MAX_BATCH_BYTES: usize = 64 << 20;
+pub(super) const START_OVER: &str =
+    "to start over, give another --name; --from sets the first window";
+
+/// The state of a statement after the results that were committed with it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub(super) statement: String,
+    /// Each stream's name and event time.
+    pub(super) streams: Vec<String>,
+    /// Empty means all.
+    pub(super) selected_partitions: BTreeSet<i32>,
+    pub(super) schedule: Option<Schedule>,
+    /// The late rows since the first start.
+    pub(super) late_rows: u64,
+    pub(super) partitions: Vec<PartitionCheckpoint>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PartitionCheckpoint {
+    pub(super) table: String,
+    pub(super) topic: String,
+    pub(super) topic_id: Option<String>,
+    pub(super) partition: i32,
+    #[serde(flatten)]
+    pub(super) position: StoredPosition,
+}
+
+impl Document for Checkpoint {
+    const FORMAT: &'static str = "logferry-checkpoint";
+    const VERSION: u32 = 1;
+}
+
+impl Checkpoint {
+    fn overlaps(&self, other: &Self) -> bool {
+        let (own, others) = (&self.selected_partitions, &other.selected_partitions);
+        own.is_empty() || others.is_empty() || !own.is_disjoint(others)
+    }
+
+    /// Returns the difference for which a statement with the state `wanted` cannot continue from this one.
+    fn conflict(&self, wanted: &Self) -> Option<String> {
+        let has_same_windows = match (&self.schedule, &wanted.schedule) {
+            (Some(own), Some(other)) => own.has_windows_of(other),
+            (own, other) => own.is_none() && other.is_none(),
+        };
+        if self.selected_partitions != wanted.selected_partitions {
+            Some("an overlapping set of partitions".to_owned())
+        } else if self.streams != wanted.streams {
+            Some(format!("the streams {}", self.streams.join(" and ")))
+        } else {
+            (!has_same_windows).then(|| "another --window, --hop or --within".to_owned())
+        }
+    }
+}
+
+/// The checkpoints of one instance of a statement, in the topic `RESULTS.checkpoints`.
+#[derive(Debug)]
+pub(super) struct CheckpointStore {
+    client: Client,
+    topic: TopicName,
+    name: String,
+    /// The name, then the selected partitions.
+    pub(super) key: String,
+}
+
+impl CheckpointStore {
+    /// Creates the topic if it is missing.
+    pub(super) async fn open(
+        client: &Client,
+        destination: &Destination,
+        partitions: &BTreeSet<i32>,
+    ) -> Result<Self, Error> {
+        let Destination { topic, name, .. } = destination;
+        let topic: TopicName = format!("{topic}.checkpoints").parse().map_err(|error| {
+            Error::refused(
+                format!("{topic} can have no topic for its checkpoints"),
+                "choose a shorter name",
+            )
+            .caused_by(error)
+        })?;
+        let failed = |error: broker_client::Error| {
+            let remedy = format!(
+                "have it created: logferry topics create {topic} --partitions 1 --config cleanup.policy=compact"
+            );
+            Error::new(
+                Exit::Unavailable,
+                format!("cannot create the topic {topic}"),
+                remedy,
+            )
+            .caused_by(error)
+        };
+        let found = client.topics(Some(std::slice::from_ref(&topic))).await?;
+        if found
+            .iter()
+            .any(|found| found.error == Some(ErrorCode::UnknownTopicOrPartition))
+        {
+            match client.create_topic(&topic, 1, -1, &TOPIC_SETTINGS).await {
+                Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+                created => created.map_err(failed)?,
+            }
+        }
+        let key = partitions
+            .iter()
+            .fold(name.clone(), |key, partition| format!("{key}/{partition}"));
+        Ok(Self {
+            client: client.clone(),
+            name: name.clone(),
+            topic,
+            key,
+        })
+    }
+
+    pub(super) fn record(&self, checkpoint: &Checkpoint) -> Result<ProducerRecord, Error> {
+        let value = envelope::encode(checkpoint)?;
+        Ok(ProducerRecord::new(self.topic.clone(), value)
+            .with_partition(0)
+            .with_key(self.key.clone()))
+    }
+
+    /// Returns the last committed checkpoint, if a statement with the initial state `wanted` may continue from it.
+    ///
+    /// Under `ReadUncommitted` it first waits until the transactions of other instances have ended, because they may
+    /// hide this one's.
+    pub(super) async fn load(
+        &self,
+        wanted: &Checkpoint,
+        up_to: IsolationLevel,
+    ) -> Result<Option<Checkpoint>, Error> {
+        let mut own = None;
+        for (key, value) in self.newest_values(up_to).await? {
+            let about = format!("the checkpoint `{key}` in {}", self.topic);
+            let stored: Checkpoint = envelope::decode(&value).map_err(|damage| {
+                let remedy = format!("use the build that wrote it or a newer one; {START_OVER}");
+                Error::new(Exit::Failed, format!("{about} cannot be read"), remedy)
+                    .caused_by(damage)
+            })?;
+            if let Some(conflict) = stored.conflict(wanted).filter(|_| stored.overlaps(wanted)) {
+                let remedy = format!("run the statement with its earlier settings; {START_OVER}");
+                return Err(Error::refused(format!("{about} is for {conflict}"), remedy));
+            }
+            if key == self.key {
+                own = Some(stored);
+            }
+        }
+        Ok(own)
+    }
+
+    /// Returns the newest value of each instance with this name.
+    async fn newest_values(
+        &self,
+        up_to: IsolationLevel,
+    ) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+        let mut logs = self.client.log_ranges(&self.topic, &[0], up_to).await?;
+        let offsets = logs
+            .remove(&0)
+            .ok_or_else(|| Error::internal("the end of the checkpoints is unknown"))??;
+        let mut fetch =
+            self.client
+                .fetch_range(self.topic.clone(), 0, offsets, FetchOptions::default());
+        let damaged = |error| {
+            Error::new(
+                Exit::Data,
+                format!("a batch in {} is damaged", self.topic),
+                "repair the log, or delete the topic to start over",
+            )
+            .caused_by(error)
+        };
+        let mut newest = BTreeMap::new();
+        while let Some(fetched) = fetch.next().await? {
+            if fetched.kind != BatchKind::Data {
+                continue;
+            }
+            for record in &fetched.batch.records(MAX_BATCH_BYTES).map_err(damaged)? {
+                let record = record.map_err(damaged)?;
+                let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
+                match record.value {
+                    _ if key.split('/').next() != Some(&self.name) => None,
+                    Some(value) => newest.insert(key, value.to_vec()),
+                    None => newest.remove(&key),
+                };
+            }
+        }
+        Ok(newest)
+    }
+}

@@ -1,0 +1,125 @@
+//! A table: the files of a dataset, then the tail of its topics. A topic's table has only the tail.
+//!
+//! ```text
+//! filters ─► pruning ─► archive: files ─► parquet_file, avro_file ─┐
+//!                   └─► log: ranges ─► loader_pipeline::tail ──────┴─► columns ─► scan
+//! ```
+//! The manifests are read before the ends of the logs, and the tail begins where the newest of them ends. A record is
+//! therefore in exactly one of the two, whatever loads do meanwhile.
+
+mod archive;
+mod avro_file;
+mod columns;
+mod keys;
+mod log;
+mod parquet_file;
+mod pruning;
+mod scan;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_plan::ExecutionPlan;
+use futures::stream::BoxStream;
+use loader_pipeline::error::Exit;
+use loader_pipeline::tail::Tail;
+
+pub(crate) use self::archive::Archive;
+use self::keys::DirectoryKeys;
+pub(crate) use self::log::{Log, LogRows};
+use self::pruning::Pruner;
+pub(crate) use self::scan::TableScan;
+use crate::error::Error;
+use crate::observer::Omissions;
+
+/// The batches of a part of a table.
+pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, Error>>;
+
+/// A table as one statement sees it. Clones are cheap.
+#[derive(Debug, Clone)]
+pub(crate) struct Table {
+    pub(crate) name: String,
+    pub(crate) schema: SchemaRef,
+    /// Set for a job.
+    pub(crate) archive: Option<Arc<Archive>>,
+    pub(crate) log: Option<Arc<Log>>,
+    pub(crate) omissions: Arc<Omissions>,
+}
+
+impl Table {
+    /// Joins an archive and the tail that follows it.
+    ///
+    /// # Errors
+    /// A partition of the tail has no leader, so its records would be missing.
+    pub(crate) fn new(
+        name: &str,
+        archive: Option<Archive>,
+        tail: Option<Tail>,
+        omissions: &Arc<Omissions>,
+    ) -> Result<Self, Error> {
+        let plan = tail.as_ref().map(Tail::plan);
+        if let Some(missing) = plan.and_then(|plan| plan.left_out.first()) {
+            return Err(Error::new(
+                Exit::Unavailable,
+                format!(
+                    "cannot read {}-{}: {}",
+                    missing.topic, missing.partition, missing.reason
+                ),
+                "run the statement again when the partition has a leader",
+            ));
+        }
+        let keys = archive
+            .as_ref()
+            .map_or_else(DirectoryKeys::default, |archive| archive.keys(plan));
+        let planned = plan.map(|plan| plan.schema.to_arrow());
+        let stored = archive.iter().flat_map(Archive::schemas);
+        let schema = columns::union(planned.into_iter().chain(stored), &keys);
+        Ok(Self {
+            name: name.to_owned(),
+            schema,
+            archive: archive.map(Arc::new),
+            log: tail.map(|tail| Arc::new(Log::new(name, tail, keys, omissions))),
+            omissions: Arc::clone(omissions),
+        })
+    }
+}
+
+#[async_trait]
+impl TableProvider for Table {
+    fn schema(&self) -> SchemaRef {
+        Arc::clone(&self.schema)
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(
+        &self,
+        filters: &[&Expr],
+    ) -> datafusion::error::Result<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    async fn scan(
+        &self,
+        state: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> datafusion::error::Result<Arc<dyn ExecutionPlan>> {
+        let columns = match projection {
+            Some(projection) => Arc::new(self.schema.project(projection)?),
+            None => Arc::clone(&self.schema),
+        };
+        let pruner = Pruner::new(state, &self.schema, filters);
+        let threads = state.config().target_partitions();
+        let scan = TableScan::plan(self, columns, pruner, threads, limit).await?;
+        self.omissions.observer.planned(scan.records());
+        Ok(Arc::new(scan))
+    }
+}

@@ -1,0 +1,298 @@
+//! The part of a table that is in topics: selects its ranges, reads them, and counts the records without a row.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_client::OffsetSpec;
+use datafusion::arrow::array::{
+    Array as _, ArrayRef, Int32Array, RecordBatch, StringArray, UInt32Array,
+};
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::{Field, SchemaRef};
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use loader_dataset::plan::{Isolation, PlannedPartition, TaskRange};
+use loader_pipeline::job::clients::isolation;
+use loader_pipeline::tail::{Tail, TailRows};
+use loader_rows::columns::{HEADERS, KEY, OFFSET, PARTITION, TIMESTAMP, TOPIC};
+use loader_rows::transform::{BadRecordPolicy, OrderedRows, TombstonePolicy, TransformSettings};
+use loader_rows::untaken::{Kind, Untaken};
+
+use super::columns;
+use super::keys::{self, DirectoryKeys};
+use super::pruning::{Bounds, Pruner, narrow};
+use crate::error::Error;
+use crate::observer::Omissions;
+
+/// The record timestamps among which a lower bound is sought. In nanoseconds they still fit 64 bits.
+const TIMESTAMPS_MS: std::ops::Range<i64> = -(1 << 43)..1 << 43;
+
+/// The topics of a table.
+#[derive(Debug)]
+pub(crate) struct Log {
+    table: String,
+    pub(crate) tail: Arc<Tail>,
+    keys: DirectoryKeys,
+    omissions: Arc<Omissions>,
+}
+
+/// The rows of consecutive offsets of one partition.
+#[derive(Debug)]
+pub(crate) struct LogRows {
+    /// The wanted columns.
+    pub(crate) rows: RecordBatch,
+    pub(crate) decoded: OrderedRows,
+    /// The offset up to which the range has been read, exclusive.
+    pub(crate) end: i64,
+}
+
+impl Log {
+    pub(super) fn new(
+        table: &str,
+        tail: Tail,
+        keys: DirectoryKeys,
+        omissions: &Arc<Omissions>,
+    ) -> Self {
+        Self {
+            table: table.to_owned(),
+            tail: Arc::new(tail),
+            keys,
+            omissions: Arc::clone(omissions),
+        }
+    }
+
+    /// Returns the ranges of the tail that may hold matching rows.
+    pub(super) async fn matching_ranges(&self, pruner: &Pruner) -> Result<Vec<TaskRange>, Error> {
+        let (plan, mut ranges) = (self.tail.plan(), Vec::new());
+        let first_time = self.first_timestamp(pruner);
+        for partitions in plan
+            .partitions
+            .chunk_by(|one, next| one.topic == next.topic)
+        {
+            self.warn_of_open_transactions(partitions).await;
+            let first = ranges.len();
+            ranges.extend(
+                partitions
+                    .iter()
+                    .filter_map(|partition| self.matching_range(partition, pruner)),
+            );
+            let of_topic = ranges.get_mut(first..).unwrap_or_default();
+            let (Some(time), Some(any)) = (first_time, of_topic.first()) else {
+                continue;
+            };
+            let numbers: Vec<i32> = of_topic.iter().map(|range| range.partition).collect();
+            let (at, level) = (
+                OffsetSpec::Timestamp(time),
+                isolation(plan.source.isolation),
+            );
+            let mut listed = self
+                .tail
+                .client()
+                .list_offsets(&any.topic, &numbers, at, level)
+                .await?;
+            for range in of_topic {
+                match listed.remove(&range.partition).transpose()? {
+                    Some(found) if found.offset < 0 => range.start = range.end,
+                    Some(found) => range.start = found.offset.clamp(range.start, range.end),
+                    None => {}
+                }
+            }
+        }
+        ranges.retain(|range| range.start < range.end);
+        Ok(ranges)
+    }
+
+    /// Warns if an open transaction hides the newest records of a topic. Planning has done so for an empty tail.
+    async fn warn_of_open_transactions(&self, partitions: &[PlannedPartition]) {
+        let unloaded = partitions.iter().filter(|p| p.start < p.end);
+        if let Some(any) = partitions.first()
+            && self.tail.plan().source.isolation == Isolation::ReadCommitted
+        {
+            let ends = unloaded.map(|p| (p.partition, p.end)).collect();
+            self.tail
+                .client()
+                .warn_of_open_transactions(&any.topic, &ends)
+                .await;
+        }
+    }
+
+    fn matching_range(&self, partition: &PlannedPartition, pruner: &Pruner) -> Option<TaskRange> {
+        let has_coordinates = self.tail.plan().schema.coordinates;
+        let may_match = |offsets: std::ops::Range<i64>| {
+            let constant = |values: ArrayRef| Some(Bounds::constant(values));
+            pruner.may_match(1, |field| match field.name().as_str() {
+                keys::RUN if self.keys.contains(keys::RUN) => {
+                    constant(keys::values(field, [""].into_iter()).ok()?)
+                }
+                _ if !has_coordinates => None,
+                TOPIC => constant(Arc::new(StringArray::from(vec![partition.topic.as_str()]))),
+                PARTITION => constant(Arc::new(Int32Array::from(vec![partition.partition]))),
+                OFFSET => Some(Bounds::of_numbers(
+                    [Some((offsets.start, offsets.end - 1))].into_iter(),
+                )),
+                _ => None,
+            }) == [true]
+        };
+        let whole = partition.start..partition.end;
+        let offsets = match pruner.mentions(OFFSET) {
+            true => narrow(whole, may_match),
+            false => Some(whole.clone()).filter(|_| !whole.is_empty() && may_match(whole))?,
+        };
+        Some(TaskRange {
+            topic: partition.topic.clone(),
+            partition: partition.partition,
+            start: offsets.start,
+            end: offsets.end,
+            holes_allowed: partition.holes_allowed,
+        })
+    }
+
+    /// Returns the least record timestamp that can match. An upper bound is useless, because records arrive late.
+    fn first_timestamp(&self, pruner: &Pruner) -> Option<i64> {
+        if !pruner.mentions(TIMESTAMP) || !self.tail.plan().schema.coordinates {
+            return None;
+        }
+        let matching = narrow(TIMESTAMPS_MS, |times| {
+            let bounds = || Bounds::of_numbers([Some((times.start, times.end - 1))].into_iter());
+            pruner.may_match(1, |field| (field.name() == TIMESTAMP).then(bounds)) == [true]
+        });
+        Some(matching.start).filter(|start| *start > 0)
+    }
+
+    /// Returns the settings that give the rows of a load, with at least the `wanted` columns.
+    ///
+    /// Every field is decoded whatever the statement selects, so that the same records are bad for all statements.
+    pub(crate) fn settings(&self, wanted: &SchemaRef) -> TransformSettings {
+        let mut settings = self.tail.plan().transform_settings();
+        let (schema, policy) = (&mut settings.schema, &mut settings.policy);
+        policy.bad_records = BadRecordPolicy::Reject;
+        if policy.tombstones == TombstonePolicy::Fail {
+            policy.tombstones = TombstonePolicy::Reject;
+        }
+        let is_wanted = |name| wanted.index_of(name).is_ok();
+        schema.key &= is_wanted(KEY) || policy.tombstones == TombstonePolicy::Write;
+        schema.headers &= is_wanted(HEADERS);
+        schema.file_order.clear();
+        settings
+    }
+
+    /// Reads a range with about twice `buffer_bytes` of memory, and counts the records that give no row.
+    pub(crate) fn read(
+        self: &Arc<Self>,
+        range: TaskRange,
+        wanted: &SchemaRef,
+        settings: TransformSettings,
+        buffer_bytes: usize,
+    ) -> BoxStream<'static, Result<LogRows, Error>> {
+        self.read_rows(range, wanted, settings, buffer_bytes, true)
+    }
+
+    /// Like [`Self::read`] for a caller that applies the tombstones among the rejected records.
+    pub(crate) fn read_with_deletions(
+        self: &Arc<Self>,
+        range: TaskRange,
+        wanted: &SchemaRef,
+        buffer_bytes: usize,
+    ) -> BoxStream<'static, Result<LogRows, Error>> {
+        self.read_rows(range, wanted, self.settings(wanted), buffer_bytes, false)
+    }
+
+    fn read_rows(
+        self: &Arc<Self>,
+        range: TaskRange,
+        wanted: &SchemaRef,
+        settings: TransformSettings,
+        buffer_bytes: usize,
+        counts_tombstones: bool,
+    ) -> BoxStream<'static, Result<LogRows, Error>> {
+        let (log, wanted, mut reported) = (Arc::clone(self), Arc::clone(wanted), HashMap::new());
+        let rows = self
+            .tail
+            .read(range, settings, buffer_bytes)
+            .map(move |read| {
+                let TailRows {
+                    decoded,
+                    end,
+                    untaken,
+                    ..
+                } = read?;
+                log.count_rejected(&decoded, counts_tombstones);
+                log.count_misfits(&untaken, &wanted, &mut reported);
+                let key = |field: &Field| {
+                    let values =
+                        keys::values(field, decoded.directories.iter().map(|path| &**path))?;
+                    take(
+                        &values,
+                        &UInt32Array::from(decoded.directory_of_row.clone()),
+                        None,
+                    )
+                };
+                let rows = columns::conform(&decoded.rows, &wanted, &log.keys, key)?;
+                Ok(LogRows { rows, decoded, end })
+            });
+        rows.boxed()
+    }
+
+    fn count_rejected(&self, decoded: &OrderedRows, counts_tombstones: bool) {
+        let Some(values) = decoded
+            .rejected
+            .as_ref()
+            .and_then(|rejected| rejected.column_by_name("value"))
+        else {
+            return;
+        };
+        let tombstones = values.null_count();
+        for (kind, count, is_tombstone) in [
+            ("bad records left out", values.len() - tombstones, false),
+            (
+                "tombstones left out",
+                if counts_tombstones { tombstones } else { 0 },
+                true,
+            ),
+        ] {
+            self.omissions.add(&self.table, kind, count as u64, || {
+                let mut samples = decoded.samples.iter().enumerate();
+                match samples.find(|(row, _)| values.is_null(*row) == is_tombstone) {
+                    Some((_, first)) => format!(
+                        "for example {}-{} at offset {}: {}",
+                        first.topic, first.partition, first.offset, first.reason
+                    ),
+                    None => "`logferry cat --output json` shows the records".to_owned(),
+                }
+            });
+        }
+    }
+
+    /// Counts the values that a wanted column does not hold exactly. `reported` has the range's earlier counts.
+    fn count_misfits(
+        &self,
+        untaken: &Untaken,
+        wanted: &SchemaRef,
+        reported: &mut HashMap<String, u64>,
+    ) {
+        let is_wanted = |path: &str| {
+            let columns = self.tail.plan().schema.columns.iter();
+            let mut columns = columns.filter(|column| wanted.index_of(&column.name).is_ok());
+            columns.any(|column| {
+                let inner = path.strip_prefix(column.json_key());
+                inner.is_some_and(|inner| inner.is_empty() || inner.starts_with(['.', '[']))
+            })
+        };
+        for (kind, fate) in [
+            (
+                Kind::MisfitValues,
+                "have another type, and are null there but kept in `_rest`",
+            ),
+            (Kind::RoundedIntegers, "were rounded to fit a float"),
+        ] {
+            for (path, tally) in untaken.names(kind).filter(|(path, _)| is_wanted(path)) {
+                let kind = format!("values of `{path}` that {fate}");
+                let before = reported.insert(kind.clone(), tally.count).unwrap_or(0);
+                self.omissions.add(&self.table, &kind, tally.count - before, || {
+                    let first = tally.sample.as_deref().unwrap_or_default();
+                    format!("for example {first}; to choose the type, declare the column in a job file for --job")
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! One scan of a table: its files and ranges, shared among threads.
+
+use std::fmt;
+use std::sync::Arc;
+
+use datafusion::arrow::array::UInt32Array;
+use datafusion::arrow::compute::take;
+use datafusion::arrow::datatypes::{Field, SchemaRef};
+use datafusion::common::Statistics;
+use datafusion::common::stats::Precision;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::error::Result as EngineResult;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::{EquivalenceProperties, PhysicalExpr};
+use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{
+    DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
+};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use loader_dataset::manifest::FileFormat;
+use loader_dataset::plan::TaskRange;
+
+use super::archive::{Archive, DataFile};
+use super::pruning::Pruner;
+use super::{Batches, Log, Table, avro_file, columns, keys, parquet_file};
+use crate::error::Error;
+
+/// The bytes that each thread fetches ahead, and decodes at once.
+const BUFFER_BYTES: usize = 4 << 20;
+/// The same for a scan that needs at most [`FEW_ROWS`].
+const SMALL_BUFFER_BYTES: usize = 128 << 10;
+const FEW_ROWS: usize = 10_000;
+/// The files whose footers each thread reads ahead.
+const OPEN_FILES: usize = 8;
+
+/// The parts of a table that a statement reads. Clones are cheap.
+#[derive(Debug, Clone)]
+pub(crate) struct TableScan {
+    table: Table,
+    columns: SchemaRef,
+    pruner: Arc<Pruner>,
+    files: Arc<[Arc<DataFile>]>,
+    ranges: Arc<[TaskRange]>,
+    needs_few_rows: bool,
+    properties: Arc<PlanProperties>,
+}
+
+impl TableScan {
+    /// Plans to read `columns` of every row, on one thread.
+    pub(crate) async fn whole(table: &Table, columns: SchemaRef) -> Result<Self, Error> {
+        Self::plan(table, columns, Pruner::default(), 1, None).await
+    }
+
+    pub(super) async fn plan(
+        table: &Table,
+        columns: SchemaRef,
+        pruner: Pruner,
+        threads: usize,
+        limit: Option<usize>,
+    ) -> Result<Self, Error> {
+        let files = table
+            .archive
+            .as_ref()
+            .map(|archive| archive.matching_files(&pruner));
+        let files = files.unwrap_or_default();
+        let ranges = match &table.log {
+            Some(log) => log.matching_ranges(&pruner).await?,
+            None => Vec::new(),
+        };
+        let needs_few_rows = limit.is_some_and(|rows| rows <= FEW_ROWS);
+        let threads = if needs_few_rows {
+            1
+        } else {
+            threads.min(files.len().max(ranges.len())).max(1)
+        };
+        let properties = PlanProperties::new(
+            EquivalenceProperties::new(Arc::clone(&columns)),
+            Partitioning::UnknownPartitioning(threads),
+            EmissionType::Incremental,
+            Boundedness::Bounded,
+        );
+        Ok(Self {
+            table: table.clone(),
+            columns,
+            pruner: Arc::new(pruner),
+            files: files.into(),
+            ranges: ranges.into(),
+            needs_few_rows,
+            properties: Arc::new(properties),
+        })
+    }
+
+    /// The rows of the files and the offsets of the ranges.
+    pub(super) fn records(&self) -> u64 {
+        self.files.iter().map(|file| file.rows).sum::<u64>() + self.offsets()
+    }
+
+    fn offsets(&self) -> u64 {
+        self.ranges
+            .iter()
+            .map(|range| range.start.abs_diff(range.end))
+            .sum()
+    }
+
+    fn threads(&self) -> usize {
+        self.properties.partitioning.partition_count()
+    }
+
+    /// Reads one thread's share.
+    pub(crate) fn batches(&self, thread: usize) -> Batches {
+        fn share<T: Clone>(
+            all: &[T],
+            thread: usize,
+            threads: usize,
+        ) -> stream::Iter<std::vec::IntoIter<T>> {
+            stream::iter(
+                all.iter()
+                    .skip(thread)
+                    .step_by(threads)
+                    .cloned()
+                    .collect::<Vec<_>>(),
+            )
+        }
+        let mut parts: Vec<Batches> = Vec::new();
+        if let Some(archive) = self.table.archive.clone() {
+            let (scan, ahead) = (
+                self.clone(),
+                if self.needs_few_rows { 1 } else { OPEN_FILES },
+            );
+            let files = share(&self.files, thread, self.threads());
+            let opened = files.map(move |file| scan.clone().read_file(Arc::clone(&archive), file));
+            parts.push(opened.buffered(ahead).try_flatten().boxed());
+        }
+        if let Some(log) = self.table.log.clone() {
+            let scan = self.clone();
+            let ranges = share(&self.ranges, thread, self.threads());
+            parts.push(
+                ranges
+                    .flat_map(move |range| scan.read_range(&log, range))
+                    .boxed(),
+            );
+        }
+        stream::iter(parts).flatten().boxed()
+    }
+
+    async fn read_file(self, archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
+        let source = (Arc::clone(&archive), Arc::clone(&file));
+        let stored = match file.format {
+            FileFormat::Avro => avro_file::open(source.0, source.1)?,
+            _ => parquet_file::open(source.0, source.1, &self.columns, &self.pruner).await?,
+        };
+        let keys = archive.keys(None);
+        let conformed = stored.map(move |rows| {
+            let rows = rows?;
+            self.table.omissions.observer.advanced(rows.num_rows() as u64);
+            let key = |field: &Field| {
+                let value = keys::values(field, [file.path.as_str()].into_iter())?;
+                take(&value, &UInt32Array::from_value(0, rows.num_rows()), None)
+            };
+            columns::conform(&rows, &self.columns, &keys, key).map_err(|error| {
+                let remedy = "a column of this run has another type in later runs; select the runs with `where run …`";
+                archive.unreadable(&file, error).with_remedy(remedy)
+            })
+        });
+        Ok(conformed.boxed())
+    }
+
+    fn read_range(&self, log: &Arc<Log>, range: TaskRange) -> Batches {
+        let (observer, mut position) = (Arc::clone(&self.table.omissions.observer), range.start);
+        let buffer_bytes = if self.needs_few_rows {
+            SMALL_BUFFER_BYTES
+        } else {
+            BUFFER_BYTES
+        };
+        let read = log.read(
+            range,
+            &self.columns,
+            log.settings(&self.columns),
+            buffer_bytes,
+        );
+        read.map_ok(move |read| {
+            observer.advanced(std::mem::replace(&mut position, read.end).abs_diff(read.end));
+            read.rows
+        })
+        .boxed()
+    }
+}
+
+impl DisplayAs for TableScan {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (table, files, offsets) = (&self.table.name, self.files.len(), self.offsets());
+        write!(f, "TableScan: {table}, files={files}, offsets={offsets}")
+    }
+}
+
+impl ExecutionPlan for TableScan {
+    fn name(&self) -> &'static str {
+        "TableScan"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        &self.properties
+    }
+
+    fn children(&self) -> Vec<&Arc<dyn ExecutionPlan>> {
+        Vec::new()
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> EngineResult<TreeNodeRecursion>,
+    ) -> EngineResult<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(
+        self: Arc<Self>,
+        _: Vec<Arc<dyn ExecutionPlan>>,
+    ) -> EngineResult<Arc<dyn ExecutionPlan>> {
+        Ok(self)
+    }
+
+    fn execute(
+        &self,
+        thread: usize,
+        _: Arc<TaskContext>,
+    ) -> EngineResult<SendableRecordBatchStream> {
+        let batches = self.batches(thread).err_into();
+        Ok(Box::pin(RecordBatchStreamAdapter::new(
+            Arc::clone(&self.columns),
+            batches,
+        )))
+    }
+
+    /// The estimate lets a join keep its smaller side in memory.
+    fn statistics_from_inputs(
+        &self,
+        _: &[Arc<Statistics>],
+        args: &StatisticsArgs,
+    ) -> EngineResult<Arc<Statistics>> {
+        let shares = args.partition().map_or(1, |_| self.threads());
+        let rows = usize::try_from(self.records()).unwrap_or(usize::MAX) / shares;
+        Ok(Arc::new(
+            Statistics::new_unknown(&self.columns).with_num_rows(Precision::Inexact(rows)),
+        ))
+    }
+}

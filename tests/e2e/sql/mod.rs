@@ -1,0 +1,47 @@
+//! `logferry sql`
+
+mod queries;
+mod streams;
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::harness::{Loaded, assert_success, logferry};
+
+fn sql(brokers: &str, options: &[&str], statement: &str) -> Command {
+    let mut command = logferry();
+    command
+        .args(["sql", "--brokers", brokers])
+        .args(options)
+        .arg(statement);
+    command
+}
+
+/// Returns the output and the warnings of a command that must succeed.
+#[track_caller]
+fn printed(mut command: Command) -> (String, String) {
+    let output = command.output().unwrap();
+    assert_success(&output);
+    (
+        String::from_utf8(output.stdout).unwrap(),
+        String::from_utf8(output.stderr).unwrap(),
+    )
+}
+
+/// Returns the result as an array of rows, each an array of values.
+#[track_caller]
+fn rows(command: Command) -> Value {
+    let values = |line: &str| {
+        let row: serde_json::Map<String, Value> = serde_json::from_str(line).unwrap();
+        row.into_values().collect::<Value>()
+    };
+    printed(command).0.lines().map(values).collect()
+}
+
+#[track_caller]
+fn fails(mut command: Command, code: i32, things: &[&str]) {
+    Loaded::from(command.output().unwrap())
+        .expect(code)
+        .says(things);
+}

@@ -1,0 +1,111 @@
+//! Statements that keep running.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{fails, printed, rows, sql};
+use crate::harness::{Loaded, OurBroker, assert_has, assert_success, produce, spawn, wait};
+
+/// Records with these seconds since 1970 in `s`.
+fn at_seconds(seconds: &[i64]) -> Vec<String> {
+    seconds
+        .iter()
+        .map(|s| format!(r#"{{"k":"a","s":{s}}}"#))
+        .collect()
+}
+
+const BY_MINUTE: [&str; 4] = ["--window", "1m", "--time", "s:s"];
+
+#[test]
+fn windows_tumble_hop_and_join() {
+    let broker = OurBroker::holding(&at_seconds(&[61, 62, 119, 125, 40_000_000_000]));
+    let once = |more: &[&str], statement| {
+        sql(
+            &broker.address,
+            &[&BY_MINUTE[..], &["--once"], more].concat(),
+            statement,
+        )
+    };
+    assert_has(
+        &printed(once(&[], "select count(*) from t")).1,
+        "too far in the future left out: 1",
+    );
+    let counts = "select to_unixtime(window_start), count(*) from t";
+    assert_eq!(rows(once(&[], counts)), json!([[60, 3], [120, 1]]));
+    assert_eq!(
+        rows(once(&["--hop", "30s"], counts)),
+        json!([[30, 2], [60, 3], [90, 2], [120, 1]])
+    );
+    assert_has(
+        &printed(once(&["--idle", "wait"], counts)).1,
+        "windows wait for t-0",
+    );
+
+    broker.create_topic("u", 1, &[]);
+    broker.produce("u", 0, &at_seconds(&[57, 122]));
+    let pairs =
+        "select to_unixtime(window_end), t.s, u.s from t join u on abs(t.s - u.s) < 5 order by 2";
+    fails(once(&[], pairs), 2, &["--within"]);
+    assert_eq!(
+        rows(once(&["--within", "5s"], pairs)),
+        json!([[120, 61, 57], [120, 119, 122], [180, 125, 122]])
+    );
+}
+
+#[test]
+fn a_followed_statement_joins_the_newest_value_of_each_key() {
+    let broker = OurBroker::holding(&at_seconds(&[1, 2]));
+    broker.create_topic("names", 1, &["cleanup.policy=compact"]);
+    let names = [r#"{"k":"a","name":"old"}"#, r#"{"k":"a","name":"new"}"#].map(str::to_owned);
+    assert_success(&produce(
+        &broker.address,
+        "names",
+        &["--format", "json", "--key", "k"],
+        &names,
+    ));
+    let follow = |statement| sql(&broker.address, &["--follow"], statement);
+    assert_eq!(
+        rows(follow(
+            "select s, name from t left join names using (k) limit 2"
+        )),
+        json!([[1, "new"], [2, "new"]])
+    );
+    fails(follow("select count(*) from t"), 2, &["--window 1m"]);
+    fails(
+        follow("select * from t right join names using (k)"),
+        2,
+        &["left join"],
+    );
+}
+
+#[test]
+fn results_and_late_rows_are_written_once_across_a_second_instance_and_a_kill() {
+    let broker = OurBroker::holding(&at_seconds(&[61, 62, 125]));
+    broker.create_topic("out", 1, &[]);
+    broker.create_topic("late", 1, &[]);
+    let into = |more: &[&str]| {
+        let options = [&BY_MINUTE[..], &["--into", "out", "--late", "late"], more].concat();
+        sql(&broker.address, &options, "select count(*) n from t")
+    };
+    let all = |statement| rows(sql(&broker.address, &[], statement));
+    let wait_for = |statement, expected| {
+        test_support::wait_until(Duration::from_secs(60), || all(statement) == expected).unwrap()
+    };
+    let first = spawn(into(&[]));
+    wait_for("select count(*) from out", json!([[2]]));
+    broker.add(&at_seconds(&[63]));
+    wait_for("select count(*) from late", json!([[1]]));
+
+    let mut second = spawn(into(&[]));
+    Loaded::from(wait(first, Duration::from_secs(60)))
+        .expect(75)
+        .says(&["another instance"]);
+    broker.add(&at_seconds(&[64]));
+    second.kill().unwrap();
+    second.wait().unwrap();
+    fails(into(&["--hop", "30s"]), 2, &["another --window", "--name"]);
+    printed(into(&["--once"]));
+    assert_eq!(all("select n from out"), json!([[2], [1]]));
+    assert_eq!(all("select s from late"), json!([[63], [64]]));
+}
