@@ -90,7 +90,7 @@ fn results_and_late_rows_are_written_once_across_a_second_instance_and_a_kill() 
     };
     let all = |statement| rows(sql(&broker.address, &[], statement));
     let wait_for = |statement, expected| {
-        test_support::wait_until(Duration::from_secs(60), || all(statement) == expected).unwrap()
+        test_support::wait_until(Duration::from_secs(60), || all(statement) == expected).unwrap();
     };
     let first = spawn(into(&[]));
     wait_for("select count(*) from out", json!([[2]]));
