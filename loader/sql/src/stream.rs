@@ -78,6 +78,8 @@ pub(crate) struct FollowedStatement {
     /// True if the last step was a pause.
     has_paused: bool,
     polled_at: Instant,
+    /// The time at which the lookup tables were last read completely.
+    refreshed_at: Option<Instant>,
     reported_at: Instant,
 }
 
@@ -151,6 +153,7 @@ impl FollowedStatement {
             late_rows: 0,
             has_paused: false,
             polled_at: Instant::now(),
+            refreshed_at: None,
             reported_at: Instant::now(),
         })
     }
@@ -223,17 +226,17 @@ impl FollowedStatement {
             self.catalog.omissions.report();
             self.reported_at = Instant::now();
         }
-        let refresh = self.settings.refresh;
-        if let Some(lookup) = self
-            .lookups
-            .iter_mut()
-            .find(|lookup| lookup.is_due(refresh))
-        {
+        // The streams get their turn, however short the interval is.
+        let refresh = self.settings.refresh.max(POLL_INTERVAL);
+        let is_due = self.refreshed_at.is_none_or(|at| at.elapsed() >= refresh);
+        if is_due && !self.lookups.is_empty() {
             if !has_paused {
                 return Ok(Some(self.pause()));
             }
-            Box::pin(lookup.refresh(&self.catalog, &self.memory)).await?;
-            self.has_paused = true;
+            for lookup in &mut self.lookups {
+                Box::pin(lookup.refresh(&self.catalog, &self.memory)).await?;
+            }
+            self.refreshed_at = Some(Instant::now());
             return Ok(Some(Step::Read { late: None }));
         }
         if let Some(rows) = self.close_window().await? {

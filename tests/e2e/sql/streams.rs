@@ -64,7 +64,7 @@ fn a_followed_statement_joins_the_newest_value_of_each_key() {
         &["--format", "json", "--key", "k"],
         &names,
     ));
-    let follow = |statement| sql(&broker.address, &["--follow"], statement);
+    let follow = |statement| sql(&broker.address, &["--follow", "--refresh", "0s"], statement);
     assert_eq!(
         rows(follow(
             "select s, name from t left join names using (k) limit 2"

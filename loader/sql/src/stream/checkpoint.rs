@@ -202,3 +202,17 @@ impl CheckpointStore {
         Ok(newest)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_of_version_1_opens_whole() {
+        let sample = include_bytes!("../../../../tests/samples/checkpoint-1.json");
+        let stored: Checkpoint = envelope::decode(sample).unwrap();
+        let position = &stored.partitions[0].position;
+        assert_eq!((position.resume, position.seen), (0, 5));
+        assert_eq!(envelope::encode(&stored).unwrap(), sample[..]);
+    }
+}

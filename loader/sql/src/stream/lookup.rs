@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, Schema, SchemaRef, TimestampMillisecondType};
@@ -10,7 +9,6 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt as _;
 use loader_dataset::plan::TaskRange;
 use loader_rows::columns::{KEY, TIMESTAMP};
-use tokio::time::Instant;
 
 use super::inputs::InputTable;
 use super::panes::select;
@@ -27,7 +25,6 @@ pub(super) struct Lookup {
     name: String,
     columns: SchemaRef,
     input: Arc<InputTable>,
-    read_at: Option<Instant>,
     /// The memory that its rows have reserved.
     reserved: Option<MemoryReservation>,
 }
@@ -38,13 +35,8 @@ impl Lookup {
             name: name.to_owned(),
             columns,
             input,
-            read_at: None,
             reserved: None,
         }
-    }
-
-    pub(super) fn is_due(&self, interval: Duration) -> bool {
-        self.read_at.is_none_or(|at| at.elapsed() >= interval)
     }
 
     /// Replaces the rows by the table's present ones.
@@ -74,7 +66,6 @@ impl Lookup {
             }
         };
         self.input.set(rows);
-        self.read_at = Some(Instant::now());
         Ok(())
     }
 }
