@@ -50,7 +50,7 @@ reload_units
 
 %files
 %defattr(-,root,root,-)
-/usr/bin/logferry
+/usr/bin/logferry*
 /usr/lib/systemd/system/*
 /usr/share/bash-completion/completions/*
 /usr/share/fish/vendor_completions.d/*

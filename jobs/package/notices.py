@@ -1,4 +1,4 @@
-"""notices.py TARGET  prints the licences of the libraries in the binary, each distinct text once."""
+"""notices.py TARGET PACKAGE...  prints the licences of the libraries in the binaries, each distinct text once."""
 
 import json
 import re
@@ -14,8 +14,9 @@ def cargo(*arguments):
     return subprocess.check_output(["cargo", "--locked", "--quiet", *arguments], encoding="utf-8")
 
 
-def linked_crates(target):
-    tree = cargo("tree", "--edges=normal,no-proc-macro", "--prefix=none", "--target", target)
+def linked_crates(target, packages):
+    selected = [f"--package={package}" for package in packages]
+    tree = cargo("tree", "--edges=normal,no-proc-macro", "--prefix=none", "--target", target, *selected)
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     crates = json.loads(cargo("metadata", "--format-version=1", "--filter-platform", target))["packages"]
     return [crate for crate in crates if crate["source"] and (crate["name"], "v" + crate["version"]) in linked]
@@ -29,9 +30,9 @@ def licence_texts(crate):
     return texts or ["These crates name their licence but ship no text of it."]
 
 
-def main(target):
+def main(target, *packages):
     users = defaultdict(set)
-    for crate in linked_crates(target):
+    for crate in linked_crates(target, packages):
         for text in licence_texts(crate):
             users[text].add("{name} {version} ({license})".format(**crate))
     print("logferry is licensed under Apache-2.0; see the file LICENSE. It contains the following libraries.")
@@ -40,4 +41,4 @@ def main(target):
 
 
 sys.stdout.reconfigure(encoding="utf-8")
-main(sys.argv[1])
+main(*sys.argv[1:])

@@ -167,10 +167,13 @@ fn check_contents(root: &Root, prefix: &str) {
         root,
         &format!("logferry docs install | cmp - {doc}/docs/install.md"),
     );
-    run(root, &format!("grep '^zstd-sys ' {doc}/copyright"));
+    for library in ["zstd-sys", "datafusion"] {
+        run(root, &format!("grep '^{library} ' {doc}/copyright"));
+    }
 }
 
 fn check_demo(root: &Root) {
     let printed = run(root, "logferry demo --events 2000 --dir $(mktemp -d)");
     assert_has(&printed, "2000 rows: every offset is there once");
+    assert_eq!(run(root, "logferry sql 'select 6 * 7 n'"), "{\"n\":42}\n");
 }

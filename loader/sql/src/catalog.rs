@@ -22,6 +22,23 @@ use crate::observer::Omissions;
 use crate::settings::Settings;
 use crate::table::{Archive, Table};
 
+/// The number of times that a read starts, if a dataset changes under it.
+const MAX_ATTEMPTS: usize = 5;
+
+/// Repeats `read`, which opens its tables, while it fails because a dataset has changed since.
+pub(crate) async fn with_reopening<T, Read>(read: impl Fn() -> Read) -> Result<T, Error>
+where
+    Read: Future<Output = Result<T, Error>>,
+{
+    for _ in 1..MAX_ATTEMPTS {
+        match read().await {
+            Err(error) if error.retry == Some(Retry::Reopen) => {}
+            outcome => return outcome,
+        }
+    }
+    read().await
+}
+
 /// The tables of one statement. It connects to a cluster or a store when it first needs it.
 #[derive(Debug, Clone)]
 pub(crate) struct Catalog {

@@ -41,6 +41,7 @@ impl Context {
         options.sql_parser.enable_ident_normalization = false;
         options.sql_parser.map_string_types_to_utf8view = false;
         options.execution.time_zone = Some("UTC".to_owned());
+        options.explain.physical_plan_only = true;
         options.optimizer.prefer_hash_join = !sorts_joins;
         let mut state = SessionStateBuilder::new()
             .with_config(config)

@@ -4,45 +4,42 @@ use std::sync::Arc;
 
 use broker_common::quantity::in_bytes;
 use bytesize::ByteSize;
-use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray as _, RecordBatch, StringArray};
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
+use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use loader_pipeline::error::Exit;
-use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::answer::Answer;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, with_reopening};
 use crate::context::{Context, for_output};
 use crate::error::{Error, Retry};
 use crate::settings::{Destination, FollowSettings, Settings};
+use crate::spill::SpillDirectory;
 use crate::statement::{self, Statement};
 use crate::stream::{FollowedStatement, write_into};
 
-/// The number of times that a query starts, if its dataset changes before its first rows.
-const MAX_ATTEMPTS: usize = 5;
 const MIN_MEMORY: ByteSize = ByteSize::mib(64);
 /// The memory that each thread needs to sort and spill.
 const MEMORY_PER_THREAD: usize = 64 << 20;
 
 /// Runs statements. Each sees the tables as they are when it starts.
 ///
-/// Its futures and answers need a multi-threaded Tokio runtime, and must end before the engine is dropped.
+/// Its futures and answers need a multi-threaded Tokio runtime.
 #[derive(Debug)]
 pub struct Engine {
     settings: Settings,
     runtime: Arc<RuntimeEnv>,
-    /// Removes the spilled rows of statements that were cut short.
-    _spill_dir: TempDir,
 }
 
 impl Engine {
     /// Creates an engine, which connects to nothing yet.
     ///
     /// # Errors
-    /// The settings are invalid, or the directory for spilled rows cannot be created.
+    /// The settings are invalid.
     pub fn new(settings: Settings) -> Result<Self, Error> {
         if settings.memory < MIN_MEMORY {
             let problem = format!("{} of memory are too little", settings.memory);
@@ -56,32 +53,18 @@ impl Engine {
                 "set another `name` in one job file",
             ));
         }
-        let parent = settings
-            .spill_dir
-            .clone()
-            .unwrap_or_else(std::env::temp_dir);
-        let spill_dir = TempDir::with_prefix_in("logferry-sql-", &parent).map_err(|error| {
-            let problem = format!(
-                "cannot create a directory for spilled rows in {}",
-                parent.display()
-            );
-            Error::new(
-                Exit::Unavailable,
-                problem,
-                "name a writable directory with --spill-dir",
-            )
-            .caused_by(error)
-        })?;
+        let directory = settings.spill_dir.clone();
+        if let Some(missing) = directory.as_ref().filter(|directory| !directory.is_dir()) {
+            let problem = format!("{} is no directory", missing.display());
+            return Err(Error::refused(problem, "create it, or change --spill-dir"));
+        }
+        let directory = SpillDirectory(directory.unwrap_or_else(std::env::temp_dir));
+        let spills = DiskManagerMode::Custom(Arc::new(directory));
         let runtime = RuntimeEnvBuilder::new()
             .with_memory_pool(Arc::new(FairSpillPool::new(in_bytes(settings.memory))))
-            .with_temp_file_path(spill_dir.path())
-            .with_max_temp_directory_size(u64::MAX)
+            .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(spills))
             .build_arc()?;
-        Ok(Self {
-            settings,
-            runtime,
-            _spill_dir: spill_dir,
-        })
+        Ok(Self { settings, runtime })
     }
 
     /// Runs a query, `explain`, `describe` or `show tables`, and returns when its first rows are ready.
@@ -91,17 +74,11 @@ impl Engine {
     pub fn query<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             let statement = statement::parse(text, false)?;
-            let (mut attempt, mut sorts_joins) = (1, false);
-            loop {
-                let error = match self.attempt(&statement, sorts_joins).await {
-                    Ok(answer) => return Ok(answer),
-                    Err(error) => error,
-                };
-                match error.retry {
-                    Some(Retry::Reopen) if attempt < MAX_ATTEMPTS => attempt += 1,
-                    Some(Retry::SortJoins) if !sorts_joins => sorts_joins = true,
-                    _ => return Err(error),
+            match with_reopening(|| self.attempt(&statement, false)).await {
+                Err(error) if error.retry == Some(Retry::SortJoins) => {
+                    with_reopening(|| self.attempt(&statement, true)).await
                 }
+                answer => answer,
             }
         })
     }
@@ -117,6 +94,9 @@ impl Engine {
         }
         let plan = for_output(context.plan(syntax).await?, Vec::new())?;
         let mut batches = context.execute(&plan).await?;
+        if matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {
+            return explain(&batches.try_collect::<Vec<_>>().await?, &catalog);
+        }
         let first = loop {
             match batches.try_next().await? {
                 Some(batch) if batch.num_rows() == 0 => {}
@@ -142,7 +122,7 @@ impl Engine {
     /// Keeps a statement running on new records, or on each window that closes. Nothing is stored.
     ///
     /// # Errors
-    /// Those of [`Self::query`]; or the statement could never return rows from an endless stream.
+    /// As for [`Self::query`], or the statement could never return rows from an endless stream.
     pub fn follow<'a>(
         &'a self,
         text: &'a str,
@@ -157,7 +137,7 @@ impl Engine {
     /// Cancel safe, but readers of the topic then wait up to a minute for the open transaction to be aborted.
     ///
     /// # Errors
-    /// Those of [`Self::follow`]; another instance has taken over; the checkpoint does not fit the settings or the logs.
+    /// As for [`Self::follow`]; another instance has taken over; the checkpoint does not fit the settings or the logs.
     pub fn follow_into<'a>(
         &'a self,
         text: &'a str,
@@ -191,14 +171,31 @@ impl Engine {
 
 async fn show_tables(catalog: &Catalog) -> Result<Answer, Error> {
     let (names, kinds): (Vec<_>, Vec<_>) = catalog.tables().await?.into_iter().unzip();
-    let columns: [(&str, ArrayRef); 2] = [
-        ("name", Arc::new(StringArray::from(names))),
-        ("kind", Arc::new(StringArray::from(kinds))),
-    ];
+    text_answer(
+        [
+            ("name", names),
+            ("kind", kinds.into_iter().map(String::from).collect()),
+        ],
+        catalog,
+    )
+}
+
+/// Returns one row for each line of the plans that `DataFusion` has described.
+fn explain(plans: &[RecordBatch], catalog: &Catalog) -> Result<Answer, Error> {
+    let texts = plans
+        .iter()
+        .filter_map(|plans| plans.columns().last()?.as_string_opt::<i32>());
+    let lines = texts.flatten().flatten().flat_map(str::lines);
+    text_answer([("plan", lines.map(String::from).collect())], catalog)
+}
+
+fn text_answer<const N: usize>(
+    columns: [(&str, Vec<String>); N],
+    catalog: &Catalog,
+) -> Result<Answer, Error> {
+    let columns =
+        columns.map(|(name, texts)| (name, Arc::new(StringArray::from(texts)) as ArrayRef));
     let rows = RecordBatch::try_from_iter(columns)?;
-    Ok(Answer::new(
-        rows.schema(),
-        stream::iter([Ok(rows)]).boxed(),
-        &catalog.omissions,
-    ))
+    let (schema, batches) = (rows.schema(), stream::iter([Ok(rows)]).boxed());
+    Ok(Answer::new(schema, batches, &catalog.omissions))
 }

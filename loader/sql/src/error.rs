@@ -1,5 +1,6 @@
 //! The failure of a statement, with its exit status and remedy.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -243,6 +244,8 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
             "text goes in single quotes, and columns need a table after `from`".to_owned()
         }
         None => {
+            let mut listed = HashSet::new();
+            names.retain(|name| listed.insert(*name));
             names.truncate(MAX_LISTED_COLUMNS);
             format!(
                 "text goes in single quotes, and a field without a column is `_rest ->> '{}'`; the columns include {}",

@@ -7,7 +7,7 @@
 //! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
-//! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `statement`, `table`, `catalog`,
+//! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `spill`, `statement`, `table`, `catalog`,
 //! `context`, `answer`, `stream`, `engine`.
 
 #![expect(
@@ -23,6 +23,7 @@ mod error;
 pub mod json;
 mod observer;
 mod settings;
+mod spill;
 mod statement;
 mod stream;
 mod table;

@@ -1,7 +1,7 @@
 //! Keeps a statement running over endless topics, without a state store: the log is the state.
 //!
 //! ```text
-//! source: poll the ends, read the slowest partition ─► position: held, late or skipped ─► panes
+//! reader: poll the ends, read the slowest partition ─► position: held, late or skipped ─► source: panes
 //!     schedule: the next window closes ─► inputs: its rows, and the lookup tables ─► DataFusion ─► Step
 //! ```
 //! Between two steps, [`FollowedStatement::checkpoint`] describes exactly the steps so far. `sink` commits it together
@@ -12,6 +12,7 @@ mod inputs;
 mod lookup;
 mod panes;
 mod position;
+mod reader;
 mod schedule;
 mod shape;
 mod sink;
@@ -192,8 +193,8 @@ impl FollowedStatement {
                 schedule.continue_from(stored);
             }
             for source in &mut self.sources {
-                source.restore(&checkpoint.partitions);
-                source.poll(Start::Earliest).await?;
+                source.reader.restore(&checkpoint.partitions);
+                source.reader.poll(Start::Earliest).await?;
             }
             return Ok(());
         }
@@ -202,7 +203,7 @@ impl FollowedStatement {
                 Some(schedule) => schedule.begin(self.settings.start, source.margin_ms, now_ms()),
                 None => self.settings.start,
             };
-            source.poll(start).await?;
+            source.reader.poll(start).await?;
         }
         Ok(())
     }
@@ -257,8 +258,8 @@ impl FollowedStatement {
         tokio::time::sleep_until(self.polled_at + POLL_INTERVAL).await;
         self.polled_at = Instant::now();
         for source in &mut self.sources {
-            source.poll(Start::Earliest).await?;
-            source.warn_if_stalled();
+            source.reader.poll(Start::Earliest).await?;
+            source.reader.warn_if_stalled();
         }
         Ok(Some(Step::Read { late: None }))
     }
@@ -294,7 +295,11 @@ impl FollowedStatement {
         let Some(schedule) = &mut self.schedule else {
             return Ok(None);
         };
-        let progress = self.sources.iter().map(Source::progress_ms).min();
+        let progress = self
+            .sources
+            .iter()
+            .map(|source| source.reader.progress_ms())
+            .min();
         let watermark = progress.unwrap_or(i64::MIN).min(now_ms());
         let oldest = self.sources.iter().filter_map(Source::oldest_pane_ms).min();
         let closed = schedule.close_next(oldest, watermark);
@@ -320,6 +325,7 @@ impl FollowedStatement {
             let kind = "rows that were read for windows that are still open";
             let detail = || {
                 source
+                    .reader
                     .stall()
                     .unwrap_or_else(|| "a later run closes them".to_owned())
             };

@@ -47,6 +47,7 @@ pub(crate) struct Table {
     /// Set for a job.
     pub(crate) archive: Option<Arc<Archive>>,
     pub(crate) log: Option<Arc<Log>>,
+    keys: Arc<DirectoryKeys>,
     pub(crate) omissions: Arc<Omissions>,
 }
 
@@ -82,7 +83,8 @@ impl Table {
             name: name.to_owned(),
             schema,
             archive: archive.map(Arc::new),
-            log: tail.map(|tail| Arc::new(Log::new(name, tail, keys, omissions))),
+            log: tail.map(|tail| Arc::new(Log::new(name, tail, keys.clone(), omissions))),
+            keys: Arc::new(keys),
             omissions: Arc::clone(omissions),
         })
     }

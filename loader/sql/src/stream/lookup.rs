@@ -7,18 +7,15 @@ use datafusion::arrow::array::{ArrayRef, AsArray as _, RecordBatch};
 use datafusion::arrow::datatypes::{Int64Type, Schema, SchemaRef, TimestampMillisecondType};
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::TryStreamExt as _;
-use loader_dataset::plan::TaskRange;
 use loader_rows::columns::{KEY, TIMESTAMP};
 
 use super::inputs::InputTable;
 use super::panes::select;
-use crate::catalog::Catalog;
-use crate::error::{Error, Retry};
+use crate::catalog::{Catalog, with_reopening};
+use crate::error::Error;
 use crate::table::{Log, LogRows, Table, TableScan};
 
 const BUFFER_BYTES: usize = 4 << 20;
-/// The number of times that a table is read, if it changes meanwhile.
-const MAX_ATTEMPTS: usize = 5;
 
 #[derive(Debug)]
 pub(super) struct Lookup {
@@ -46,26 +43,20 @@ impl Lookup {
         memory: &MemoryReservation,
     ) -> Result<(), Error> {
         self.input.set(Vec::new());
-        let mut attempt = 1;
-        let rows = loop {
-            let memory = self.reserved.insert(memory.new_empty());
-            let read = async {
-                let table = catalog.open(&self.name).await?;
-                match &table.log {
-                    Some(log) if table.archive.is_none() => {
-                        newest_values(&table, log, &self.columns, memory).await
-                    }
-                    _ => all_rows(&table, &self.columns, memory).await,
+        self.reserved = None;
+        let (rows, reserved) = with_reopening(|| async {
+            let (table, memory) = (catalog.open(&self.name).await?, memory.new_empty());
+            let rows = match &table.log {
+                Some(log) if table.archive.is_none() => {
+                    newest_values(&table, log, &self.columns, &memory).await?
                 }
+                _ => all_rows(&table, &self.columns, &memory).await?,
             };
-            match read.await {
-                Err(error) if error.retry == Some(Retry::Reopen) && attempt < MAX_ATTEMPTS => {
-                    attempt += 1;
-                }
-                rows => break rows?,
-            }
-        };
+            Ok((rows, memory))
+        })
+        .await?;
         self.input.set(rows);
+        self.reserved = Some(reserved);
         Ok(())
     }
 }
@@ -109,13 +100,11 @@ async fn newest_values(
     let columns = Arc::new(Schema::new(fields));
     let mut values = NewestValues::default();
     for planned in &log.tail.plan().partitions {
-        let range = TaskRange {
-            topic: planned.topic.clone(),
-            partition: planned.partition,
-            start: planned.start,
-            end: planned.end,
-            holes_allowed: true,
-        };
+        let range = log.range(
+            &planned.topic,
+            planned.partition,
+            planned.start..planned.end,
+        );
         let mut reads = log.read_with_deletions(range, &columns, BUFFER_BYTES);
         while let Some(read) = reads.try_next().await? {
             values.add(planned.partition, read)?;

@@ -230,7 +230,11 @@ async fn check(
         ));
     }
     for topic in std::iter::once(&destination.topic).chain(&destination.late_topic) {
-        if statement.sources.iter().any(|source| source.reads(topic)) {
+        if statement
+            .sources
+            .iter()
+            .any(|source| source.reader.reads(topic))
+        {
             let problem = format!("the statement would read the rows that it writes into {topic}");
             return Err(Error::refused(problem, "write into another topic"));
         }

@@ -113,7 +113,7 @@ impl Archive {
         Ok(archive)
     }
 
-    /// Returns the columns of the newest run, then those of older ones.
+    /// Returns the columns of each run, newest first.
     pub(super) fn schemas(&self) -> impl Iterator<Item = SchemaRef> {
         let newest = self.newest.iter().filter(|run| run.pins());
         newest
@@ -148,7 +148,10 @@ impl Archive {
             })
         };
         let by_known = may_match(|file, ticks| ticks.covering(file.event_time_ms?));
-        let by_unknown = may_match(|_, _| Some(UNKNOWN_TIMES));
+        let by_unknown = match files.iter().any(|file| file.has_unknown_times) {
+            true => may_match(|_, _| Some(UNKNOWN_TIMES)),
+            false => vec![false; files.len()],
+        };
         let verdicts = files.iter().zip(by_known.into_iter().zip(by_unknown));
         verdicts
             .filter(|(file, (known, unknown))| *known || (*unknown && file.has_unknown_times))

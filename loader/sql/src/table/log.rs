@@ -1,9 +1,11 @@
 //! The part of a table that is in topics: selects its ranges, reads them, and counts the records without a row.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use broker_client::OffsetSpec;
+use broker_client::protocol::ids::TopicName;
 use datafusion::arrow::array::{
     Array as _, ArrayRef, Int32Array, RecordBatch, StringArray, UInt32Array,
 };
@@ -25,7 +27,7 @@ use crate::error::Error;
 use crate::observer::Omissions;
 
 /// The record timestamps among which a lower bound is sought. In nanoseconds they still fit 64 bits.
-const TIMESTAMPS_MS: std::ops::Range<i64> = -(1 << 43)..1 << 43;
+const TIMESTAMPS_MS: Range<i64> = -(1 << 43)..1 << 43;
 
 /// The topics of a table.
 #[derive(Debug)]
@@ -118,7 +120,7 @@ impl Log {
 
     fn matching_range(&self, partition: &PlannedPartition, pruner: &Pruner) -> Option<TaskRange> {
         let has_coordinates = self.tail.plan().schema.coordinates;
-        let may_match = |offsets: std::ops::Range<i64>| {
+        let may_match = |offsets: Range<i64>| {
             let constant = |values: ArrayRef| Some(Bounds::constant(values));
             pruner.may_match(1, |field| match field.name().as_str() {
                 keys::RUN if self.keys.contains(keys::RUN) => {
@@ -138,13 +140,24 @@ impl Log {
             true => narrow(whole, may_match),
             false => Some(whole.clone()).filter(|_| !whole.is_empty() && may_match(whole))?,
         };
-        Some(TaskRange {
-            topic: partition.topic.clone(),
-            partition: partition.partition,
+        Some(self.range(&partition.topic, partition.partition, offsets))
+    }
+
+    /// Returns some offsets of a partition, which may be newer than the plan, as a range to read.
+    pub(crate) fn range(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> TaskRange {
+        let mut planned = self.tail.plan().partitions.iter();
+        TaskRange {
+            topic: topic.clone(),
+            partition,
             start: offsets.start,
             end: offsets.end,
-            holes_allowed: partition.holes_allowed,
-        })
+            holes_allowed: planned.any(|planned| planned.holes_allowed && planned.topic == *topic),
+        }
     }
 
     /// Returns the least record timestamp that can match. An upper bound is useless, because records arrive late.

@@ -150,7 +150,6 @@ impl TableScan {
             FileFormat::Avro => avro_file::open(source.0, source.1)?,
             _ => parquet_file::open(source.0, source.1, &self.columns, &self.pruner).await?,
         };
-        let keys = archive.keys(None);
         let conformed = stored.map(move |rows| {
             let rows = rows?;
             self.table.omissions.observer.advanced(rows.num_rows() as u64);
@@ -158,7 +157,7 @@ impl TableScan {
                 let value = keys::values(field, [file.path.as_str()].into_iter())?;
                 take(&value, &UInt32Array::from_value(0, rows.num_rows()), None)
             };
-            columns::conform(&rows, &self.columns, &keys, key).map_err(|error| {
+            columns::conform(&rows, &self.columns, &self.table.keys, key).map_err(|error| {
                 let remedy = "a column of this run has another type in later runs; select the runs with `where run …`";
                 archive.unreadable(&file, error).with_remedy(remedy)
             })
