@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_client::protocol::TopicName;
 use broker_client::{ProducerConfig, ProducerRecord};
 use test_support::process::tail;
-use test_support::{Process, Scratch, random_topic, wait_until};
+use test_support::{Process, Scratch, jars, random_topic, wait_until};
 
 use crate::brokers::ask;
 use crate::feed::{Feed, seeds};
@@ -295,4 +295,29 @@ fn a_repeated_and_a_skipped_count_are_named() {
     assert_eq!(repeated.unwrap_err(), "a: count 1 after 1");
     let skipped = counts("count a 1\ncount a 3\n");
     assert_eq!(skipped.unwrap_err(), "a: count 3 after 1");
+}
+
+#[test]
+fn the_benchmarks_application_compiles_without_a_warning() {
+    let (jars, classes) = (
+        jars::KAFKA_STREAMS.fetch().unwrap(),
+        Scratch::new("logferry-classes-").unwrap(),
+    );
+    let mut javac = Command::new("javac");
+    javac.args([
+        "-Xlint:all,-classfile",
+        "-Werror",
+        "-cp",
+        &format!("{}/*", jars.display()),
+    ]);
+    javac.arg(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/speed/sql/WindowCount.java"
+    ));
+    let output = javac.arg("-d").arg(classes.path()).output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }

@@ -10,9 +10,9 @@ use crate::harness::{Job, OurBroker, assert_success, logferry};
 const TO_JSON: &str = "
 import sys, csv, json
 numbers = {'year','month','day','dep_time','sched_dep_time','dep_delay','arr_time','sched_arr_time','arr_delay','flight','air_time','distance','hour','minute'}
-with open(sys.argv[1]) as f, open(sys.argv[2], 'w') as out:
+with open(sys.argv[1]) as f:
     for row in csv.DictReader(f):
-        out.write(json.dumps({k: None if v in ('NA', '') else int(float(v)) if k in numbers else v for k, v in row.items()}) + '\\n')
+        sys.stdout.write(json.dumps({k: None if v in ('NA', '') else int(float(v)) if k in numbers else v for k, v in row.items()}) + '\\n')
 ";
 
 /// Compares the loaded rows with the CSV, as multisets.
@@ -62,7 +62,8 @@ const COLUMNS: &[(&str, &str)] = &[
     ("time_hour", "timestamp_ms"),
 ];
 
-fn schema(hour: &str) -> String {
+/// Returns the table `[schema]`, with this declaration of the field `hour`.
+pub(crate) fn schema(hour: &str) -> String {
     let mut columns: Vec<String> = COLUMNS
         .iter()
         .map(|(name, column)| format!("{{name='{name}', type='{column}'}}"))
@@ -72,18 +73,23 @@ fn schema(hour: &str) -> String {
 }
 
 /// The flights are years old, so the window must be wide.
-const BY_DAY: &str = "[grouping]\nevent_time = ['time_hour']\nmax_past = '36500d'\n";
+pub(crate) const BY_DAY: &str = "[grouping]\nevent_time = ['time_hour']\nmax_past = '36500d'\n";
+
+/// Returns all flights as JSON, in the order of the CSV.
+pub(crate) fn json_lines() -> Vec<String> {
+    let python = test_support::python();
+    let lines = python.run(TO_JSON, &[python.flights_csv().to_str().unwrap()]);
+    lines.unwrap().lines().map(str::to_owned).collect()
+}
 
 fn load_and_compare(brokers: &str, topic: &str, create: impl Fn(&str)) {
     let dir = tempfile::TempDir::new().unwrap();
     let python = test_support::python();
     let csv = python.flights_csv();
-    let (csv, json) = (csv.to_str().unwrap(), dir.path().join("flights.json"));
-    python.run(TO_JSON, &[csv, json.to_str().unwrap()]).unwrap();
+    let csv = csv.to_str().unwrap();
     create(topic);
 
-    let lines = fs::read_to_string(&json).unwrap();
-    let lines: Vec<&str> = lines.lines().collect();
+    let lines = json_lines();
     assert_eq!(lines.len(), 336_776);
 
     // The CSV has its own `hour` column: it collides with a partition key and is refused …

@@ -170,13 +170,7 @@ impl OurBroker {
     }
 
     pub(crate) fn create_topic(&self, topic: &str, partitions: i32, config: &[&str]) {
-        let mut command = logferry();
-        command.args(["topics", "--brokers", &self.address, "create", topic]);
-        command.args(["--partitions", &partitions.to_string()]);
-        for config in config {
-            command.args(["--config", config]);
-        }
-        assert_success(&command.output().unwrap());
+        create_topic(&self.address, topic, partitions, config);
     }
 
     pub(crate) fn topics(&self, arguments: &[&str]) -> Output {
@@ -216,6 +210,16 @@ impl Drop for OurBroker {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+pub(crate) fn create_topic(brokers: &str, topic: &str, partitions: i32, config: &[&str]) {
+    let mut command = logferry();
+    command.args(["topics", "--brokers", brokers, "create", topic]);
+    command.args(["--partitions", &partitions.to_string()]);
+    for config in config {
+        command.args(["--config", config]);
+    }
+    assert_success(&command.output().unwrap());
 }
 
 /// `logferry produce` with lines on standard input.
@@ -348,6 +352,15 @@ impl Job {
         for (name, value) in &self.environment {
             command.env(name, value);
         }
+        command
+    }
+
+    /// `logferry sql` with this job as a table.
+    pub(crate) fn sql(&self, options: &[&str], statement: &str) -> Command {
+        let mut command = logferry();
+        command.args(["sql", "--job"]).arg(&self.file);
+        command.args(options).arg(statement);
+        command.envs(self.environment.iter().cloned());
         command
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | mirror] [--rounds N]
+//!                               | audited | audit | cluster | loads | mirror | sql] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -23,6 +23,7 @@ mod loads;
 mod mirror;
 mod peers;
 mod rounds;
+mod sql;
 mod transactions;
 
 use std::fs::File;
@@ -84,6 +85,8 @@ enum Part {
         #[arg(long, default_value_t = 3_600_000, value_parser = clap::value_parser!(u64).range(mirror::REQUEST_RECORDS..))]
         records: u64,
     },
+    /// Queries and windows, beside jq, a file reader and Kafka Streams. Runs only by name.
+    Sql(sql::Options),
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -140,6 +143,7 @@ fn main() -> Result<()> {
         Part::Cluster(options) => cluster::run(&options, rounds),
         Part::Loads { records } => loads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),
+        Part::Sql(options) => sql::run(&options, rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }

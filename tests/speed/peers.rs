@@ -15,7 +15,7 @@ const START_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct Peer {
     pub name: &'static str,
     pub address: String,
-    pid: u32,
+    pub pid: u32,
     has_topics: bool,
     /// Dropping this stops the server and removes its data.
     _server: Server,

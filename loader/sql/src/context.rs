@@ -7,7 +7,9 @@ use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::RuntimeEnv;
-use datafusion::execution::{SendableRecordBatchStream, SessionStateBuilder};
+use datafusion::execution::{
+    FunctionRegistry as _, SendableRecordBatchStream, SessionStateBuilder,
+};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::{SessionConfig, SessionContext};
@@ -16,6 +18,7 @@ use datafusion::sql::sqlparser::ast;
 use datafusion_functions_json::JSON_UNION_DATA_TYPE;
 use datafusion_functions_json::functions::json_union_to_text;
 
+use crate::arrows::NestedArrowPlanner;
 use crate::error::Error;
 use crate::statement;
 
@@ -26,28 +29,33 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// With `sorts_joins`, joins are slower, but can spill.
+    /// With `saves_memory`, statements are slower, but joins can spill and batches are small.
     pub(crate) fn new(
         runtime: &Arc<RuntimeEnv>,
         threads: usize,
-        sorts_joins: bool,
+        saves_memory: bool,
     ) -> Result<Self, Error> {
         let mut config = SessionConfig::new()
             // Only a plan with several partitions gets a sort-merge join.
-            .with_target_partitions(threads.max(1 + usize::from(sorts_joins)))
+            .with_target_partitions(threads.max(1 + usize::from(saves_memory)))
             // Scans fill the threads, and a single partition keeps its order.
             .with_round_robin_repartition(false);
         let options = config.options_mut();
         options.sql_parser.enable_ident_normalization = false;
         options.sql_parser.map_string_types_to_utf8view = false;
         options.execution.time_zone = Some("UTC".to_owned());
+        if saves_memory {
+            options.set("datafusion.execution.batch_size", "512")?;
+            options.execution.sort_spill_reservation_bytes = 1 << 20;
+        }
         options.explain.physical_plan_only = true;
-        options.optimizer.prefer_hash_join = !sorts_joins;
+        options.optimizer.prefer_hash_join = !saves_memory;
         let mut state = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
             .build();
+        state.register_expr_planner(Arc::new(NestedArrowPlanner))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),

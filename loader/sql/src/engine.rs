@@ -75,7 +75,7 @@ impl Engine {
         Box::pin(async move {
             let statement = statement::parse(text, false)?;
             match with_reopening(|| self.attempt(&statement, false)).await {
-                Err(error) if error.retry == Some(Retry::SortJoins) => {
+                Err(error) if error.retry == Some(Retry::SaveMemory) => {
                     with_reopening(|| self.attempt(&statement, true)).await
                 }
                 answer => answer,
@@ -83,12 +83,12 @@ impl Engine {
         })
     }
 
-    async fn attempt(&self, statement: &Statement, sorts_joins: bool) -> Result<Answer, Error> {
+    async fn attempt(&self, statement: &Statement, saves_memory: bool) -> Result<Answer, Error> {
         let catalog = Catalog::new(&self.settings);
         let Statement::Planned { syntax, .. } = statement else {
             return show_tables(&catalog).await;
         };
-        let context = Context::new(&self.runtime, self.threads(), sorts_joins)?;
+        let context = Context::new(&self.runtime, self.threads(), saves_memory)?;
         for name in context.table_names(syntax)? {
             context.register(&name, Arc::new(catalog.open(&name).await?))?;
         }

@@ -28,8 +28,8 @@ pub struct Error {
 pub(crate) enum Retry {
     /// With the dataset's newest runs.
     Reopen,
-    /// With joins that can spill.
-    SortJoins,
+    /// With small batches, and joins that can spill.
+    SaveMemory,
 }
 
 impl Error {
@@ -179,7 +179,7 @@ impl From<DataFusionError> for Error {
                 ),
                 "raise --memory, or select fewer rows and columns",
             )
-            .with_retry(Retry::SortJoins),
+            .with_retry(Retry::SaveMemory),
             DataFusionError::IoError(_) | DataFusionError::ArrowError(..) if is_io(root) => {
                 Self::new(
                     Exit::Unavailable,

@@ -8,7 +8,7 @@
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
 //! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `spill`, `statement`, `table`, `catalog`,
-//! `context`, `answer`, `stream`, `engine`.
+//! `arrows`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -16,6 +16,7 @@
 )]
 
 mod answer;
+mod arrows;
 mod catalog;
 mod context;
 mod engine;

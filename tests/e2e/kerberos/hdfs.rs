@@ -4,7 +4,7 @@ use std::fs;
 
 use test_support::Kdc;
 
-use super::{PATIENCE, Secure, hadoop, is_refused, loads, text};
+use super::{PATIENCE, ROWS, Secure, hadoop, is_refused, loads, text};
 use crate::campaign::fake_clock;
 use crate::harness::{Loaded, spawn, wait};
 
@@ -32,6 +32,11 @@ fn each_proof_works(secure: &Secure) {
     for job in [by_keytab, by_ticket, by_variable] {
         loads(&job);
         assert_eq!(secure.owner(&job), "alice");
+        let count = job
+            .sql(&[], "select count(run) n from job")
+            .output()
+            .unwrap();
+        assert_eq!(Loaded::from(count).expect(0).json["n"], ROWS);
     }
     secure.load_by_token("java");
     secure.load_by_token("protobuf");

@@ -1,13 +1,47 @@
 //! `logferry sql`
 
+mod examples;
+mod flights;
+mod kills;
+mod live;
 mod queries;
+mod sources;
 mod streams;
 
-use std::process::Command;
+use std::process::{Child, Command};
+use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Loaded, assert_success, logferry};
+use crate::harness::{Loaded, assert_success, logferry, spawn, wait};
+
+/// A statement in the background; killed when dropped.
+struct Running(Option<Child>);
+
+impl Running {
+    fn start(command: Command) -> Self {
+        Self(Some(spawn(command)))
+    }
+
+    fn has_ended(&mut self) -> bool {
+        self.0.as_mut().unwrap().try_wait().unwrap().is_some()
+    }
+
+    /// Waits until it ends by itself.
+    fn end(mut self) -> Loaded {
+        wait(self.0.take().unwrap(), Duration::from_secs(60)).into()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            // Both fail only when it has ended already.
+            drop(child.kill());
+            drop(child.wait());
+        }
+    }
+}
 
 fn sql(brokers: &str, options: &[&str], statement: &str) -> Command {
     let mut command = logferry();

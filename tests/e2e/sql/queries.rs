@@ -1,9 +1,13 @@
 //! Statements that run once.
 
+use std::io::Read as _;
+use std::time::Duration;
+
+use rustix::process::Signal;
 use serde_json::json;
 
 use super::{fails, printed, rows, sql};
-use crate::harness::{Job, OurBroker, assert_has, assert_success, events};
+use crate::harness::{Job, OurBroker, assert_has, events, spawn, wait};
 
 #[test]
 fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
@@ -15,13 +19,7 @@ fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
             "[limits]\nmax_offsets_per_partition = 100\n",
         );
         job.edit("[output]\n", &format!("[output]\nformat = '{format}'\n"));
-        let ask = |statement| {
-            sql(
-                &broker.address,
-                &["--job", job.file.to_str().unwrap()],
-                statement,
-            )
-        };
+        let ask = |statement| job.sql(&[], statement);
         let counts = "select count(*), count(distinct _offset), sum(n), count(run) from job";
         for loaded in [100, 200] {
             job.load().expect(0);
@@ -62,35 +60,8 @@ fn columns_that_changed_between_runs_are_united() {
     broker.add(&[r#"{"a":5000000000,"s":{"p":2,"q":"y"}}"#]);
     let statement = "select a, old, s from job order by a";
     assert_eq!(
-        rows(sql(
-            &broker.address,
-            &["--job", job.file.to_str().unwrap()],
-            statement
-        )),
+        rows(job.sql(&[], statement)),
         json!([[1, "x", {"p": 1, "q": null}], [5_000_000_000_i64, null, {"p": 2, "q": "y"}]])
-    );
-}
-
-#[test]
-fn a_recreated_topic_stops_the_query_and_the_dataset_stays_readable() {
-    let broker = OurBroker::holding(&events(0, 10, 100));
-    let job = Job::new(&broker.address, "t", "");
-    job.load().expect(0);
-    assert_success(&broker.topics(&["delete", "t"]));
-    broker.create_topic("t", 1, &[]);
-    let (file, statement) = (job.file.to_str().unwrap(), "select count(*) from job");
-    fails(
-        sql(&broker.address, &["--job", file], statement),
-        66,
-        &["--no-tail"],
-    );
-    assert_eq!(
-        rows(sql(
-            &broker.address,
-            &["--job", file, "--no-tail"],
-            statement
-        )),
-        json!([[10]])
     );
 }
 
@@ -142,6 +113,16 @@ fn a_bad_record_is_counted_and_a_json_path_reaches_into_text() {
 }
 
 #[test]
+fn arrows_reach_into_structs_and_lists() {
+    let broker = OurBroker::holding(&[r#"{"s":{"n":7,"l":["a","b","c"]}}"#]);
+    let statement = "select s -> 'n', s ->> 'n' t, s -> 'l' ->> 0, s -> 'l' ->> 2 from t";
+    assert_eq!(
+        rows(sql(&broker.address, &[], statement)),
+        json!([[7, "7", "a", "c"]])
+    );
+}
+
+#[test]
 fn text_stays_text_in_csv_and_in_a_table() {
     let broker = OurBroker::holding(&[r#"{"t":"=1+1","n":-5}"#, r#"{"t":"a,\u001b"}"#]);
     let output = |options: &[&str]| printed(sql(&broker.address, options, "select t, n from t")).0;
@@ -151,4 +132,45 @@ fn text_stays_text_in_csv_and_in_a_table() {
         output(&["-o", "table"]),
         "t            n\n=1+1        -5\na,\\u{1b}  NULL\n"
     );
+}
+
+#[test]
+fn a_sort_and_a_join_that_are_larger_than_memory_spill() {
+    let spills = tempfile::TempDir::new().unwrap();
+    let within = |directory: &str, statement: &str| {
+        // 100 MB of distinct texts, which need no broker.
+        let wide = "select value, repeat('x', 500) || (value * 7919 % 200003) s from generate_series(1, 200002)";
+        let options = ["--memory", "64MiB", "--spill-dir", directory];
+        sql(
+            "127.0.0.1:1",
+            &options,
+            &format!("with wide as ({wide}) {statement}"),
+        )
+    };
+    let (directory, sort) = (
+        spills.path().to_str().unwrap(),
+        "select right(s, 6) from (select s from wide order by s offset 200001)",
+    );
+    assert_eq!(rows(within(directory, sort)), json!([["x99999"]]));
+    let join = "select count(*) from wide a join wide b using (s)";
+    assert_eq!(rows(within(directory, join)), json!([[200_002]]));
+    fails(within("/proc", sort), 69, &["/proc", "--spill-dir"]);
+}
+
+#[test]
+fn a_closed_pipe_and_a_signal_end_a_statement() {
+    for (signal, code) in [(None, 0), (Some(Signal::INT), 143)] {
+        let endless = "select * from generate_series(1, 1000000000000)";
+        let mut child = spawn(sql("127.0.0.1:1", &[], endless));
+        let mut out = child.stdout.take().unwrap();
+        out.read_exact(&mut [0]).unwrap();
+        match signal {
+            Some(signal) => test_support::process::send(child.id(), signal).unwrap(),
+            None => drop(out),
+        }
+        assert_eq!(
+            wait(child, Duration::from_secs(60)).status.code(),
+            Some(code)
+        );
+    }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{fails, printed, rows, sql};
-use crate::harness::{Loaded, OurBroker, assert_has, assert_success, produce, spawn, wait};
+use super::{Running, fails, printed, rows, sql};
+use crate::harness::{OurBroker, assert_has, assert_success, produce};
 
 /// Records with these seconds since 1970 in `s`.
 fn at_seconds(seconds: &[i64]) -> Vec<String> {
@@ -80,7 +80,7 @@ fn a_followed_statement_joins_the_newest_value_of_each_key() {
 }
 
 #[test]
-fn results_and_late_rows_are_written_once_across_a_second_instance_and_a_kill() {
+fn results_and_late_rows_are_written_once_across_a_kill() {
     let broker = OurBroker::holding(&at_seconds(&[61, 62, 125]));
     broker.create_topic("out", 1, &[]);
     broker.create_topic("late", 1, &[]);
@@ -92,18 +92,13 @@ fn results_and_late_rows_are_written_once_across_a_second_instance_and_a_kill() 
     let wait_for = |statement, expected| {
         test_support::wait_until(Duration::from_secs(60), || all(statement) == expected).unwrap();
     };
-    let first = spawn(into(&[]));
+    let running = Running::start(into(&[]));
     wait_for("select count(*) from out", json!([[2]]));
     broker.add(&at_seconds(&[63]));
     wait_for("select count(*) from late", json!([[1]]));
 
-    let mut second = spawn(into(&[]));
-    Loaded::from(wait(first, Duration::from_secs(60)))
-        .expect(75)
-        .says(&["another instance"]);
+    drop(running);
     broker.add(&at_seconds(&[64]));
-    second.kill().unwrap();
-    second.wait().unwrap();
     fails(into(&["--hop", "30s"]), 2, &["another --window", "--name"]);
     printed(into(&["--once"]));
     assert_eq!(all("select n from out"), json!([[2], [1]]));

@@ -38,11 +38,20 @@ struct Workload {
     scratch: Scratch,
 }
 
+pub(crate) fn python() -> Result<Python> {
+    Python::with_packages("python-loads", PACKAGES)
+}
+
+/// Writes `events.json` and `events.avro` into `directory`.
+pub(crate) fn generate(python: &Python, directory: &Path, records: u64) -> Result<()> {
+    output(script(python, "generate.py", directory).arg(records.to_string())).map(drop)
+}
+
 pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
-    let python = Python::with_packages("python-loads", PACKAGES)?;
+    let python = python()?;
     let _pages = fill_page_cache()?;
     let scratch = Scratch::new("logferry-speed-")?;
-    output(script(&python, "generate.py", scratch.path()).arg(records.to_string()))?;
+    generate(&python, scratch.path(), records)?;
     let workload = Workload {
         records,
         checksum: output(script(&python, "checksum.py", scratch.path()).arg("input"))?,

@@ -59,6 +59,18 @@ pub fn cpu(pid: u32) -> Result<Duration> {
     Ok(Duration::from_millis(ticks * 1000 / ticks_per_second))
 }
 
+/// The bytes that a process has read from files and pipes, or sent from files.
+///
+/// # Errors
+/// If the process has ended.
+pub fn bytes_read(pid: u32) -> Result<u64> {
+    let counters = fs::read_to_string(format!("/proc/{pid}/io"))?;
+    let count = counters
+        .lines()
+        .find_map(|line| line.strip_prefix("rchar: "));
+    Ok(count.context("no rchar among the counters")?.parse()?)
+}
+
 /// The state letter of `/proc/PID/stat`, such as `R`, `S`, `T` (stopped) or `Z`; none if there is no such process.
 pub fn state(pid: u32) -> Option<char> {
     stat_fields(pid)?.trim_start().chars().next()

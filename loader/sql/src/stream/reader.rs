@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{MIRROR, MIRROR_GROUP};
-use broker_client::{Client, IsolationLevel, OffsetSpec, TopicMetadata};
+use broker_client::{IsolationLevel, OffsetSpec, TopicMetadata};
 use datafusion::arrow::datatypes::SchemaRef;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
@@ -97,9 +97,7 @@ impl TopicReader {
         for planned in &plan.partitions {
             if !topics.contains_key(&planned.topic) {
                 let policy = match settings.window.as_ref().map(|window| window.idle) {
-                    Some(None) => {
-                        default_idle_policy(log.tail.client(), &planned.topic, &omissions).await?
-                    }
+                    Some(None) => default_idle_policy(log, &planned.topic, &omissions).await?,
                     stated => stated.flatten().unwrap_or(IdlePolicy::Wait),
                 };
                 topics.insert(planned.topic.clone(), policy);
@@ -367,16 +365,23 @@ impl TopicReader {
 
 /// Silence in a mirror's copy may be an outage, so the clock applies only to a topic that is known to be none.
 async fn default_idle_policy(
-    client: &Client,
+    log: &Log,
     topic: &TopicName,
     omissions: &Omissions,
 ) -> Result<IdlePolicy, Error> {
+    let (client, planned) = (log.tail.client(), log.tail.plan().partitions.iter());
+    let planned = planned.filter(|planned| planned.topic == *topic);
+    let partitions: Vec<i32> = planned.map(|planned| planned.partition).collect();
     let is_copy = async {
         if client.topic_config(topic, MIRROR).await?.is_some() {
             return Ok(true);
         }
-        let positions =
-            client.committed(MIRROR_GROUP, topic, &[0], IsolationLevel::ReadUncommitted);
+        let positions = client.committed(
+            MIRROR_GROUP,
+            topic,
+            &partitions,
+            IsolationLevel::ReadUncommitted,
+        );
         Ok::<_, broker_client::Error>(positions.await?.values().any(Option::is_some))
     };
     match is_copy.await {

@@ -16,7 +16,7 @@ use loader_rows::columns::KEY;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::checkpoint::{Checkpoint, CheckpointStore, START_OVER};
+use super::checkpoint::{CheckpointStore, START_OVER};
 use super::{FollowedStatement, Step};
 use crate::error::Error;
 use crate::json;
@@ -26,7 +26,8 @@ use crate::settings::Destination;
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest time for which written rows stay uncommitted while there is more to read.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval between checkpoints without results.
+/// The interval between checkpoints without results. They keep the transactional id from expiring, and tell an idle
+/// instance that it was fenced.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that an abort may add to a stop or a failure.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,8 +61,7 @@ struct Sink<'a> {
     destination: &'a Destination,
     store: CheckpointStore,
     transaction: Transaction,
-    /// The last checkpoint, and the time of its commit.
-    committed: Option<Checkpoint>,
+    /// The time of the last commit.
     committed_at: Instant,
     /// The time of the first row or late row since then.
     pending_since: Option<Instant>,
@@ -114,7 +114,6 @@ impl<'a> Sink<'a> {
             destination,
             store,
             transaction,
-            committed,
             committed_at: Instant::now(),
             pending_since: None,
         })
@@ -195,13 +194,11 @@ impl<'a> Sink<'a> {
     }
 
     async fn commit(&mut self, statement: &mut FollowedStatement) -> Result<(), Error> {
-        let checkpoint = statement.checkpoint();
-        if self.pending_since.take().is_some() || self.committed.as_ref() != Some(&checkpoint) {
-            self.send(self.store.record(&checkpoint)?).await?;
-            let committed = self.transaction.commit_and_continue().await;
-            committed.map_err(|error| write_failed(self.destination, error))?;
-        }
-        (self.committed, self.committed_at) = (Some(checkpoint), Instant::now());
+        self.send(self.store.record(&statement.checkpoint())?)
+            .await?;
+        let committed = self.transaction.commit_and_continue().await;
+        committed.map_err(|error| write_failed(self.destination, error))?;
+        (self.committed_at, self.pending_since) = (Instant::now(), None);
         Ok(())
     }
 }

@@ -1,0 +1,76 @@
+//! The manual's examples, as they are printed.
+
+use std::process::Command;
+
+use tempfile::TempDir;
+use test_support::Python;
+
+use super::printed;
+use crate::harness::{OurBroker, logferry};
+
+/// Returns the code blocks of one language.
+fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
+    let code = page.split("```").skip(1).step_by(2);
+    code.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'))
+        .collect()
+}
+
+/// Puts the binary under test on the `PATH` of a command that runs in `dir`.
+fn as_user(mut command: Command, broker: &OurBroker, dir: &TempDir) -> Command {
+    let binary = logferry();
+    let bin = std::path::Path::new(binary.get_program()).parent().unwrap();
+    let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
+    command
+        .env("PATH", path)
+        .env("LOGFERRY_BROKERS", &broker.address)
+        .current_dir(dir);
+    command
+}
+
+fn shell(script: &str, broker: &OurBroker, dir: &TempDir) -> String {
+    let mut bash = Command::new("bash");
+    bash.args(["-euo", "pipefail", "-c", script]);
+    printed(as_user(bash, broker, dir)).0
+}
+
+#[test]
+fn the_ten_questions_have_their_answers() {
+    let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
+    let page = include_str!("../../../docs/query/questions.md");
+    let (scripts, answers) = (blocks(page, "sh"), blocks(page, "text"));
+    assert_eq!((scripts.len(), answers.len()), (11, 10));
+    shell(scripts[0], &broker, &dir);
+    for (script, answer) in scripts[1..].iter().zip(answers) {
+        // The page shows the output on a terminal.
+        let script = script.replace("logferry sql", "logferry sql --output table");
+        assert_eq!(shell(&script, &broker, &dir), answer, "{script}");
+    }
+}
+
+#[test]
+#[ignore = "installs pandas and polars: tests/long sql_frames"]
+fn long_sql_frames_read_the_arrow_stream() {
+    let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
+    shell(
+        blocks(include_str!("../../../docs/query/questions.md"), "sh")[0],
+        &broker,
+        &dir,
+    );
+    let packages = [
+        "duckdb==2.0.1",
+        "pandas==3.1.2",
+        "polars==2.2.0",
+        "pyarrow==26.0.1",
+    ];
+    let mut python = Python::with_packages("python-frames", &packages)
+        .unwrap()
+        .command();
+    let lines = blocks(include_str!("../../../docs/query/sql.md"), "python").concat();
+    let sums =
+        "print(in_pandas.ms.sum(), in_polars['ms'].sum(), in_duckdb.sum('ms').fetchall()[0][0])";
+    python.args(["-c", &format!("{lines}{sums}")]);
+    assert_eq!(
+        printed(as_user(python, &broker, &dir)).0,
+        "2160 2160 2160\n"
+    );
+}
