@@ -69,7 +69,7 @@ pub(super) struct Cat {
     #[command(flatten)]
     schemas: SchemaSource,
     #[command(flatten)]
-    membership: group::Membership,
+    membership: group::GroupArguments,
 }
 
 impl Cat {

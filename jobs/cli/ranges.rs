@@ -160,7 +160,7 @@ impl RangeArgs {
             Position::Earliest => consumer::Position::Earliest,
             Position::Latest => consumer::Position::Latest,
             Position::Offset(offset) => consumer::Position::Offset(offset),
-            Position::Time(time) => consumer::Position::Time(time.as_millisecond()),
+            Position::Time(time) => consumer::Position::Time(next_millisecond(time)),
         };
         (convert(self.from), (!follow).then(|| convert(self.to)))
     }

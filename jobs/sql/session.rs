@@ -77,10 +77,18 @@ impl Session {
                 .follow_into(statement, follow, &destination, &stop);
             return written.await.map(|()| None).map_err(failure);
         }
-        let (mut interrupt, mut terminate) = (
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        );
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        // A handler stays for ever, and at the prompt nothing would listen to it.
+        let has_prompt = self.statement().is_none() && io::stdin().is_terminal();
+        let terminate = (!has_prompt)
+            .then(|| signal(SignalKind::terminate()))
+            .transpose()?;
+        let terminated = async {
+            match terminate {
+                Some(mut signals) => signals.recv().await,
+                None => pending().await,
+            }
+        };
         // A signal is the usual end of an endless statement, but leaves any other result incomplete.
         let is_endless = self.follow.as_ref().is_some_and(|follow| !follow.once);
         let stopped = (!is_endless).then_some(Exit::Stopped);
@@ -94,7 +102,7 @@ impl Session {
             biased;
             () = show_progress => Ok(None),
             _ = interrupt.recv() => Ok(stopped),
-            _ = terminate.recv() => Ok(stopped),
+            _ = terminated => Ok(stopped),
             printed = self.print(statement) => printed.map(|()| None),
             () = pipe_closed() => Ok(None),
         };

@@ -139,7 +139,8 @@ impl Stream {
     /// Joins a group, whose members share the partitions, also with other processes.
     ///
     /// A record counts as processed once the iterator is asked for the next one. The stream commits such records as a
-    /// [`Consumer`] does. Dropping it leaves the group without a commit, so call [`commit`](Self::commit) first.
+    /// [`Consumer`] does. At its end it commits and leaves the group. Dropping it earlier commits nothing,
+    /// so call [`commit`](Self::commit) first.
     ///
     /// # Errors
     /// The cluster cannot be reached, or [`Consumer::open`] fails.
@@ -181,11 +182,18 @@ impl Stream {
         }
     }
 
+    fn leave(&self) {
+        if let Source::Member(consumer) = &mut *self.source.lock() {
+            self.runtime.block_on(consumer.leave());
+        }
+    }
+
     /// Waits for the next batch of any partition.
     fn receive(&mut self) -> Result<()> {
         self.mark_returned();
         let Some(batch) = self.runtime.block_on(self.source.lock().next())? else {
             self.has_ended = true;
+            self.leave();
             return Ok(());
         };
         self.ready = messages(&batch).map_err(|source| Error::CorruptBatch {
@@ -215,9 +223,7 @@ impl Iterator for Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        if let Source::Member(consumer) = &mut *self.source.lock() {
-            self.runtime.block_on(consumer.leave());
-        }
+        self.leave();
     }
 }
 

@@ -19,7 +19,7 @@ const ACCEPT_GAP: &str = "--accept-gap continues at the oldest record";
 
 /// The arguments that make `cat` a member of a group.
 #[derive(Debug, Args)]
-pub(super) struct Membership {
+pub(super) struct GroupArguments {
     /// Share the topics with the other consumers of this group, and continue at the group's offsets. --from applies
     /// only where the group has none.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "split", "by_record_time", "key", "last"])]
@@ -42,7 +42,7 @@ pub(super) enum MemberConfig {
     ZooKeeper(Box<zookeeper::ConsumerConfig>),
 }
 
-impl Membership {
+impl GroupArguments {
     /// Returns the consumer's settings, or `None` without a group. `bounds` gives its start and its end.
     pub(super) fn config(
         &self,

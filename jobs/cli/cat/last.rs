@@ -17,8 +17,9 @@ use crate::failure::Failure;
 const FIRST_STEP: i64 = 256;
 /// The factor by which each step is longer than the one before.
 const STEP_GROWTH: i64 = 4;
-/// The prefetch buffer of each partition in the merge.
-const PREFETCH_BYTES: usize = 1 << 20;
+/// The prefetch buffers of all partitions in the merge, and the least and the most that one gets.
+const PREFETCH_BYTES: usize = 64 << 20;
+const PARTITION_PREFETCH_BYTES: (usize, usize) = (16 << 10, 1 << 20);
 
 /// Cuts endless ranges at the current ends of their logs. Returns the parts before the cuts, and leaves the rest.
 pub(super) async fn split_off_stored(
@@ -51,11 +52,13 @@ pub(super) async fn print(
     count: usize,
     printer: &mut Printer,
 ) -> Result<bool, Failure> {
+    let (least, most) = PARTITION_PREFETCH_BYTES;
+    let prefetch_bytes = (PREFETCH_BYTES / parts.len().min(count).max(1)).clamp(least, most);
     let mut cursors = Vec::new();
-    for tail in find(client, parts, count, &printer.filter).await? {
-        printer.passed_over += tail.passed_over;
-        if !tail.chosen.range.is_empty() {
-            let open = tail.chosen.open(client, Some(PREFETCH_BYTES));
+    for scan in find(client, parts, count, &printer.filter).await? {
+        printer.passed_over += scan.passed_over;
+        if !scan.chosen.range.is_empty() {
+            let open = scan.chosen.open(client, Some(prefetch_bytes));
             cursors.push(Cursor {
                 open,
                 lines: VecDeque::new(),
@@ -93,32 +96,32 @@ async fn find(
     parts: Vec<PartitionRange>,
     count: usize,
     filter: &Filter,
-) -> Result<Vec<Tail>, Error> {
+) -> Result<Vec<BackwardScan>, Error> {
     let begin = |part| async move {
-        let mut tail = Tail::new(part);
-        tail.fill(client, filter, count).await.map(|()| tail)
+        let mut scan = BackwardScan::new(part);
+        scan.fill(client, filter, count).await.map(|()| scan)
     };
     let begun = stream::iter(parts).map(begin).buffered(MAX_OPEN);
-    let mut tails: Vec<Tail> = begun.try_collect().await?;
+    let mut scans: Vec<BackwardScan> = begun.try_collect().await?;
     let mut newest = BinaryHeap::new();
-    for (index, tail) in tails.iter().enumerate() {
-        newest.extend(tail.last_time().map(|time| (time, index)));
+    for (index, scan) in scans.iter().enumerate() {
+        newest.extend(scan.last_time().map(|time| (time, index)));
     }
     let mut wanted = count;
     while wanted > 0
         && let Some((_, index)) = newest.pop()
-        && let Some(tail) = tails.get_mut(index)
+        && let Some(scan) = scans.get_mut(index)
     {
         wanted -= 1;
-        tail.choose_last();
-        tail.fill(client, filter, wanted).await?;
-        newest.extend(tail.last_time().map(|time| (time, index)));
+        scan.choose_last();
+        scan.fill(client, filter, wanted).await?;
+        newest.extend(scan.last_time().map(|time| (time, index)));
     }
-    Ok(tails)
+    Ok(scans)
 }
 
 /// The end of a range, read backwards.
-struct Tail {
+struct BackwardScan {
     /// The offsets before those that were read.
     unread: PartitionRange,
     /// The timestamps and offsets of the selected records that were read but are not chosen, in the log's order.
@@ -129,7 +132,7 @@ struct Tail {
     passed_over: u64,
 }
 
-impl Tail {
+impl BackwardScan {
     fn new(part: PartitionRange) -> Self {
         Self {
             chosen: part.with_range(0..0),

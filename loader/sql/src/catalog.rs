@@ -107,7 +107,9 @@ impl Catalog {
                 return self.open_dataset(name, session, &target).await;
             }
         }
-        if let Ok(topic) = name.parse::<TopicName>() {
+        if let Ok(topic) = name.parse::<TopicName>()
+            && self.reads_tails
+        {
             match Tail::of_topic(&self.topics, &topic, self.format, now_ms()).await {
                 Err(LoadError::UnknownTopics { .. }) => {}
                 Err(error @ LoadError::Refused { .. }) => {

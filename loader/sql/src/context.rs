@@ -18,8 +18,8 @@ use datafusion::sql::sqlparser::ast;
 use datafusion_functions_json::JSON_UNION_DATA_TYPE;
 use datafusion_functions_json::functions::json_union_to_text;
 
-use crate::arrows::NestedArrowPlanner;
 use crate::error::Error;
+use crate::json_operators::NestedValuePlanner;
 use crate::statement;
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
@@ -55,7 +55,7 @@ impl Context {
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
             .build();
-        state.register_expr_planner(Arc::new(NestedArrowPlanner))?;
+        state.register_expr_planner(Arc::new(NestedValuePlanner))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),

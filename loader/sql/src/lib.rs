@@ -8,7 +8,7 @@
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
 //! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `spill`, `statement`, `table`, `catalog`,
-//! `arrows`, `context`, `answer`, `stream`, `engine`.
+//! `json_operators`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -16,12 +16,12 @@
 )]
 
 mod answer;
-mod arrows;
 mod catalog;
 mod context;
 mod engine;
 mod error;
 pub mod json;
+mod json_operators;
 mod observer;
 mod settings;
 mod spill;

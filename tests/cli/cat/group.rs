@@ -159,4 +159,17 @@ fn a_stream_joins_a_group_and_commits_what_it_has_returned() {
     fixed.commit().unwrap();
     let rest: Vec<_> = join().map(|message| message.unwrap().offset).collect();
     assert_eq!(rest, [2, 3]);
+    assert_eq!(join().count(), 0, "a stream commits at its end");
+}
+
+#[test]
+fn the_latest_position_is_the_one_before_the_rebalance() {
+    let broker = broker("1");
+    produce(&broker, 0, "old");
+    let mut config = ConsumerConfig::new("g", ["t".parse().unwrap()]);
+    (config.start, config.end) = (Position::Latest, Some(Position::Latest));
+    let stream = Stream::join(ClientConfig::new(&broker.address), config).unwrap();
+    produce(&broker, 0, "new");
+    let offsets: Vec<_> = stream.map(|message| message.unwrap().offset).collect();
+    assert_eq!(offsets, [1]);
 }

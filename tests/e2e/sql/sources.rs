@@ -23,6 +23,11 @@ fn a_recreated_topic_stops_the_query_and_the_dataset_stays_readable() {
     broker.create_topic("t", 1, &[]);
     fails(job.sql(&[], COUNT), 66, &["--no-tail"]);
     assert_eq!(rows(job.sql(&["--no-tail"], COUNT)), json!([[10]]));
+    fails(
+        job.sql(&["--no-tail"], "select * from t"),
+        2,
+        &["no such table"],
+    );
 }
 
 #[test]

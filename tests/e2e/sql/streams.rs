@@ -42,11 +42,16 @@ fn windows_tumble_hop_and_join() {
         "windows wait for t-0",
     );
 
-    broker.create_topic("u", 1, &[]);
+    broker.create_topic("u", 2, &[]);
     broker.produce("u", 0, &at_seconds(&[57, 122]));
     let pairs =
         "select to_unixtime(window_end), t.s, u.s from t join u on abs(t.s - u.s) < 5 order by 2";
     fails(once(&[], pairs), 2, &["--within"]);
+    fails(
+        once(&["--within", "5s", "--partition", "0"], pairs),
+        2,
+        &["different numbers of partitions"],
+    );
     assert_eq!(
         rows(once(&["--within", "5s"], pairs)),
         json!([[120, 61, 57], [120, 119, 122], [180, 125, 122]])

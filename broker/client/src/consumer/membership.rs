@@ -337,8 +337,15 @@ impl Member {
     }
 
     async fn partitions_of(&self, topics: &[TopicName]) -> Result<ByName> {
-        let found = self.client.topics(Some(topics)).await?.into_iter();
+        let mut found = self.client.topics(Some(topics)).await?;
+        for topic in &mut found {
+            // A passing error must not hide one of this member's own topics.
+            if topic.error.is_some() && self.config.topics.contains(&topic.name) {
+                *topic = self.client.current_topic(&topic.name).await?;
+            }
+        }
         let found = found
+            .into_iter()
             .filter(|topic| !topic.partitions.is_empty())
             .map(|topic| {
                 let partitions = topic.partitions.iter().map(|p| p.partition);

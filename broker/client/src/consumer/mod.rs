@@ -17,9 +17,10 @@ mod config;
 mod membership;
 mod takeover;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
+use broker_protocol::ids::{TopicId, TopicName};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -32,6 +33,7 @@ use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::group::CommittedOffset;
 pub use crate::position::Position;
+use crate::position::look_up;
 
 /// One member of a group. The group gets each committed record at least once.
 ///
@@ -53,11 +55,15 @@ pub use crate::position::Position;
 pub struct Consumer {
     client: Client,
     config: ConsumerConfig,
-    /// The partitions that the topics had when the consumer was opened.
-    first_partitions: BTreeSet<TopicPartition>,
+    /// The offset of [`ConsumerConfig::start`] in each partition when the consumer was opened.
+    starts: BTreeMap<TopicPartition, i64>,
+    /// The ids that the topics had then.
+    topic_ids: BTreeMap<TopicName, Option<TopicId>>,
+    /// True if the last commit timed out.
+    has_timed_out: bool,
     membership: Membership,
     generation: Option<Generation>,
-    share: Assignment,
+    assignment: Assignment,
     commit_at: Instant,
 }
 
@@ -69,25 +75,31 @@ impl Consumer {
     pub fn open(client: &Client, config: ConsumerConfig) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
             config.validate()?;
-            let mut first_partitions = BTreeSet::new();
+            let (mut starts, mut topic_ids) = (BTreeMap::new(), BTreeMap::new());
             for topic in &config.topics {
-                let partitions = client.current_topic(topic).await?.partitions;
-                first_partitions.extend(partitions.iter().map(|p| (topic.clone(), p.partition)));
+                let metadata = client.current_topic(topic).await?;
+                let partitions: Vec<_> = metadata.partitions.iter().map(|p| p.partition).collect();
+                for (partition, start) in look_up(client, topic, &partitions, config.start).await? {
+                    starts.insert((topic.clone(), partition), start);
+                }
+                topic_ids.insert(topic.clone(), metadata.topic_id);
             }
             Ok(Self {
                 membership: Membership::start(client, &config),
                 client: client.clone(),
                 config,
-                first_partitions,
+                starts,
+                topic_ids,
+                has_timed_out: false,
                 generation: None,
-                share: Assignment::default(),
+                assignment: Assignment::default(),
                 commit_at: Instant::now(),
             })
         })
     }
 
     /// Waits for a batch, and meanwhile commits and takes part in rebalances. Returns `None` once this consumer's
-    /// partitions are delivered up to [`ConsumerConfig::end`].
+    /// partitions are delivered up to [`ConsumerConfig::end`] and the marked offsets are committed.
     ///
     /// A rebalance waits for this call, up to [`ConsumerConfig::rebalance_timeout`]. Cancel safe.
     ///
@@ -102,7 +114,7 @@ impl Consumer {
                 continue;
             };
             if generation.revoked.is_cancelled()
-                || self.share.is_halted()
+                || self.assignment.is_halted()
                 || Instant::now() >= self.commit_at
             {
                 match self.commit_and_rebalance().await {
@@ -115,21 +127,22 @@ impl Consumer {
             let Some(generation) = &self.generation else {
                 continue;
             };
-            if let Some(batch) = self.share.take_batch() {
+            if let Some(batch) = self.assignment.take_batch() {
                 return Ok(Some(batch));
             }
-            if self.config.end.is_some() && self.share.is_at_end() {
+            if self.config.end.is_some() && self.assignment.is_at_end() {
+                self.commit().await?;
                 return Ok(None);
             }
             tokio::select! {
                 biased;
                 () = generation.revoked.cancelled() => {}
-                received = self.share.receive() => match received {
+                received = self.assignment.receive() => match received {
                     // The assignment is halted, and its restart reports or accepts the gap.
                     Ok(()) | Err(Error::OffsetOutOfRange { .. }) => {}
                     Err(error @ (Error::TopicReplaced { .. } | Error::UnknownTopic { .. })) => {
                         // A last commit would make the group skip records of the topic that now has the name.
-                        self.share.clear();
+                        self.assignment.clear();
                         return Err(error);
                     }
                     Err(error) => return Err(error),
@@ -142,7 +155,7 @@ impl Consumer {
     /// Declares that the batch's partition is processed below `end`, which the next commit stores. Has no effect if
     /// the consumer has given up its partitions since it returned the batch.
     pub fn mark(&mut self, batch: &Batch, end: i64) {
-        self.share.mark(batch, end);
+        self.assignment.mark(batch, end);
     }
 
     /// Stores the marked offsets now. Cancel safe.
@@ -150,21 +163,26 @@ impl Consumer {
     /// # Errors
     /// [`Error::PartitionsLost`], after which the consumer joins again; [`Error::Kafka`]; [`Error::Timeout`].
     pub async fn commit(&mut self) -> Result<()> {
-        let offsets = self.share.uncommitted();
-        self.store(&offsets).await?;
+        let offsets = self.assignment.uncommitted();
+        let stored = self.store(&offsets).await;
+        self.has_timed_out = matches!(stored, Err(Error::Timeout { .. }));
+        stored?;
         for (partition, offset) in &offsets {
-            self.share.set_committed(partition, *offset);
+            self.assignment.set_committed(partition, *offset);
         }
         Ok(())
     }
 
-    /// Commits and leaves the group, whose other members take over at once.
+    /// Commits, unless the last commit timed out, and leaves the group, whose other members take over at once.
     ///
     /// # Errors
     /// As [`commit`](Self::commit). The consumer leaves in any case.
     pub async fn close(mut self) -> Result<()> {
-        self.share.halt();
-        let committed = self.commit().await;
+        self.assignment.halt();
+        let committed = match self.has_timed_out {
+            true => Ok(()),
+            false => self.commit().await,
+        };
         self.leave().await;
         committed
     }
@@ -184,18 +202,18 @@ impl Consumer {
             };
             if generation.revoked.is_cancelled() {
                 self.release();
-            } else if self.share.is_halted() {
-                self.share.clear();
+            } else if self.assignment.is_halted() {
+                self.assignment.clear();
                 let takeover = takeover::plan(
                     &self.client,
                     &self.config,
-                    &self.first_partitions,
+                    &self.starts,
                     &generation.partitions,
                 )
                 .await?;
                 // The commit fixes the start of a new group for all later owners.
                 self.store(&takeover.new_starts).await?;
-                self.share.begin(&self.client, takeover.ranges);
+                self.assignment.begin(&self.client, takeover.ranges);
             }
             Ok(())
         })
@@ -212,6 +230,14 @@ impl Consumer {
                 .entry(topic)
                 .or_default()
                 .insert(*partition, CommittedOffset::at(*offset));
+        }
+        for topic in topics.keys().copied() {
+            // Batches of a deleted topic may still be buffered, and their offsets mean nothing in its successor.
+            let current = self.client.current_topic(topic).await?.topic_id;
+            if self.topic_ids.get(topic).is_some_and(|id| *id != current) {
+                let topic = topic.clone();
+                return Err(Error::TopicReplaced { topic });
+            }
         }
         let topics: Vec<_> = topics.iter().map(|(topic, of)| (*topic, of)).collect();
         let member = Some((&generation.member_id, generation.id));
@@ -231,7 +257,7 @@ impl Consumer {
 
     /// Gives up all partitions, which lets the member join the next generation.
     fn release(&mut self) {
-        self.share.clear();
+        self.assignment.clear();
         self.generation = None;
     }
 }

@@ -1,6 +1,6 @@
 //! The offsets at which a new owner begins and ends.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use broker_protocol::ids::TopicName;
@@ -10,7 +10,7 @@ use crate::assignment::TopicPartition;
 use crate::client::Client;
 use crate::error::Result;
 use crate::offsets::IsolationLevel;
-use crate::position::{look_up, within};
+use crate::position::{Position, look_up, within};
 
 #[derive(Debug, Default)]
 pub(super) struct Takeover {
@@ -20,11 +20,11 @@ pub(super) struct Takeover {
     pub(super) new_starts: Vec<(TopicPartition, i64)>,
 }
 
-/// Looks up the ranges of the assigned partitions. [`ConsumerConfig::start`] applies only to `first_partitions`.
+/// Looks up the ranges of the assigned partitions. One without an offset or a start begins at its oldest record.
 pub(super) async fn plan(
     client: &Client,
     config: &ConsumerConfig,
-    first_partitions: &BTreeSet<TopicPartition>,
+    starts: &BTreeMap<TopicPartition, i64>,
     assigned: &BTreeMap<TopicName, Vec<i32>>,
 ) -> Result<Takeover> {
     let mut takeover = Takeover::default();
@@ -33,13 +33,13 @@ pub(super) async fn plan(
             .committed_offsets(&config.group, topic, partitions)
             .await?;
         let stored = |partition: i32| committed.get(&partition).copied().flatten();
-        let mut unread = partitions.clone();
-        unread.retain(|p| stored(*p).is_none() && first_partitions.contains(&(topic.clone(), *p)));
-        let starts = look_up(client, topic, &unread, config.start).await?;
         let ends = match config.end {
             Some(end) => look_up(client, topic, partitions, end).await?,
             None => BTreeMap::new(),
         };
+        if config.end == Some(Position::Latest) {
+            client.warn_of_open_transactions(topic, &ends).await;
+        }
         let logs = client.log_ranges(topic, partitions, IsolationLevel::ReadUncommitted);
         for (partition, log) in logs.await? {
             let (log, stored) = (log?, stored(partition));
@@ -51,7 +51,12 @@ pub(super) async fn plan(
                     &log,
                     config.accept_gap,
                 )?,
-                None => log.start.max(starts.get(&partition).copied().unwrap_or(0)),
+                None => log.start.max(
+                    starts
+                        .get(&(topic.clone(), partition))
+                        .copied()
+                        .unwrap_or(0),
+                ),
             };
             let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
             takeover

@@ -19,7 +19,8 @@ const BUFFER_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct Lookup {
-    name: String,
+    /// The table as the statement was planned for it.
+    table: Table,
     columns: SchemaRef,
     input: Arc<InputTable>,
     /// The memory that its rows have reserved.
@@ -27,9 +28,9 @@ pub(super) struct Lookup {
 }
 
 impl Lookup {
-    pub(super) fn new(name: &str, columns: SchemaRef, input: Arc<InputTable>) -> Self {
+    pub(super) fn new(table: Table, columns: SchemaRef, input: Arc<InputTable>) -> Self {
         Self {
-            name: name.to_owned(),
+            table,
             columns,
             input,
             reserved: None,
@@ -45,12 +46,13 @@ impl Lookup {
         self.input.set(Vec::new());
         self.reserved = None;
         let (rows, reserved) = with_reopening(|| async {
-            let (table, memory) = (catalog.open(&self.name).await?, memory.new_empty());
+            let (table, memory) = (&self.table, memory.new_empty());
             let rows = match &table.log {
+                // A new sample of the topic could give other columns.
                 Some(log) if table.archive.is_none() => {
-                    newest_values(&table, log, &self.columns, &memory).await?
+                    newest_values(table, log, &self.columns, &memory).await?
                 }
-                _ => all_rows(&table, &self.columns, &memory).await?,
+                _ => all_rows(&catalog.open(&table.name).await?, &self.columns, &memory).await?,
             };
             Ok((rows, memory))
         })
@@ -99,15 +101,11 @@ async fn newest_values(
     fields.extend(missing.filter_map(|name| Some(Arc::clone(table.schema.fields().find(name)?.1))));
     let columns = Arc::new(Schema::new(fields));
     let mut values = NewestValues::default();
-    for planned in &log.tail.plan().partitions {
-        let range = log.range(
-            &planned.topic,
-            planned.partition,
-            planned.start..planned.end,
-        );
+    for range in log.present_ranges().await? {
+        let partition = range.partition;
         let mut reads = log.read_with_deletions(range, &columns, BUFFER_BYTES);
         while let Some(read) = reads.try_next().await? {
-            values.add(planned.partition, read)?;
+            values.add(partition, read)?;
             reserve(memory, values.key_bytes + values.row_bytes, table)?;
         }
     }

@@ -1,4 +1,4 @@
-//! The position of a statement in one partition, and the fate of each row that it reads there. No I/O and no clock.
+//! The position of a statement in one partition, and the class of each row that it reads there. No I/O and no clock.
 //!
 //! After a restart, the rows from `resume` to `seen` are read again. Each must be held exactly if it was held before.
 
@@ -17,7 +17,7 @@ const PROGRESS_RECORDS: usize = 100;
 pub(super) struct StoredPosition {
     /// The first offset that an open window may need.
     pub(super) resume: i64,
-    /// The offset up to which every row has had its fate, exclusive.
+    /// The offset up to which every row has been classified, exclusive.
     pub(super) seen: i64,
     progress_ms: i64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -38,16 +38,16 @@ pub(super) struct Position {
     seen: i64,
     /// In the order of their offsets.
     exclusions: Vec<Exclusion>,
-    /// The bounds of the last exclusion, while all rows since then have been judged by them.
+    /// The bounds of the last exclusion, while all rows since then have been classified by them.
     extendable: Option<Range<i64>>,
     /// The times of the last records. The first is the progress at the start, so one odd time moves nothing.
     recent: VecDeque<i64>,
     progress_ms: i64,
 }
 
-/// The fates of some rows. Rows are given by their index.
+/// Some rows by their classes. A row is given by its index.
 #[derive(Debug, Default)]
-pub(super) struct Verdicts {
+pub(super) struct RowClasses {
     /// Each with its time.
     pub(super) held: Vec<(u32, i64)>,
     pub(super) late: Vec<u32>,
@@ -114,31 +114,31 @@ impl Position {
         self.progress_ms
     }
 
-    /// Decides on rows with these offsets and times, which follow all earlier ones.
-    pub(super) fn judge(
+    /// Classifies rows with these offsets and times, which follow all earlier ones.
+    pub(super) fn classify(
         &mut self,
         offsets: &[i64],
         times: &[Option<i64>],
         limits: &Limits,
-    ) -> Verdicts {
+    ) -> RowClasses {
         self.extendable.take_if(|bounds| *bounds != limits.accepted);
-        let mut verdicts = Verdicts::default();
-        verdicts.held.reserve(offsets.len());
+        let mut classes = RowClasses::default();
+        classes.held.reserve(offsets.len());
         for ((row, &offset), &time) in (0..).zip(offsets).zip(times) {
             match time {
                 Some(time) if offset < self.seen => {
                     if time >= limits.needed_from && !self.was_excluded(offset, time) {
-                        verdicts.held.push((row, time));
+                        classes.held.push((row, time));
                     }
                 }
                 None if offset < self.seen => {}
-                None => verdicts.untimed.push(offset),
+                None => classes.untimed.push(offset),
                 Some(time) if time < limits.first => {}
-                Some(time) if limits.accepted.contains(&time) => verdicts.held.push((row, time)),
+                Some(time) if limits.accepted.contains(&time) => classes.held.push((row, time)),
                 Some(time) => {
                     match time < limits.accepted.start {
-                        true => verdicts.late.push(row),
-                        false => verdicts.future.push(offset),
+                        true => classes.late.push(row),
+                        false => classes.future.push(offset),
                     }
                     if time >= limits.needed_from {
                         self.exclude(offset, &limits.accepted);
@@ -147,7 +147,7 @@ impl Position {
             }
         }
         self.note_times(times, limits.accepted.end);
-        verdicts
+        classes
     }
 
     /// Updates the progress with the times of new rows, except those from `future` on.

@@ -32,7 +32,7 @@ pub(super) struct Schedule {
     closed_ms: Option<i64>,
 }
 
-/// The event times that decide the fate of a stream's rows.
+/// The event times that classify a stream's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Limits {
     /// An earlier row belongs to no window of the statement.

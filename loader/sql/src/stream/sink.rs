@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::checkpoint::{CheckpointStore, START_OVER};
-use super::{FollowedStatement, Step};
+use super::followed::{FollowedStatement, Step};
 use crate::error::Error;
 use crate::json;
 use crate::settings::Destination;

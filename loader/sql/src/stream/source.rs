@@ -58,6 +58,26 @@ pub(super) fn next_to_read(sources: &[Source], has_windows: bool) -> Option<(usi
     (!is_exhausted).then_some(place)
 }
 
+/// Refuses to share streams by partition if equal keys cannot be in equal partitions.
+pub(super) fn check_partitioned_alike(sources: &[Source]) -> Result<(), Error> {
+    let last_partition = |source: &Source| {
+        let planned = source.log.tail.plan().partitions.iter();
+        planned.map(|planned| planned.partition).max()
+    };
+    let mut pairs = sources.array_windows();
+    match pairs.find(|[one, next]| last_partition(one) != last_partition(next)) {
+        None => Ok(()),
+        Some([one, next]) => Err(Error::refused(
+            format!(
+                "{} and {} have different numbers of partitions, so --partition would lose matches",
+                one.name(),
+                next.name()
+            ),
+            "leave out --partition",
+        )),
+    }
+}
+
 impl Source {
     /// Prepares to read the `used` columns.
     pub(super) async fn open(
@@ -138,10 +158,10 @@ impl Source {
             &read.decoded.offsets,
             schedule.limits(self.margin_ms, now_ms()),
         );
-        let verdicts = partition
+        let classes = partition
             .position
-            .judge(offsets, &read.decoded.event_times_ms, &limits);
-        let late: Vec<i64> = verdicts
+            .classify(offsets, &read.decoded.event_times_ms, &limits);
+        let late: Vec<i64> = classes
             .late
             .iter()
             .filter_map(|row| offsets.get(*row as usize).copied())
@@ -154,12 +174,12 @@ impl Source {
             ),
             (
                 "rows from too far in the future left out",
-                &verdicts.future,
+                &classes.future,
                 "see --max-future",
             ),
             (
                 "rows without an event time left out",
-                &verdicts.untimed,
+                &classes.untimed,
                 "see --time",
             ),
         ] {
@@ -186,7 +206,7 @@ impl Source {
         };
         let bytes = self
             .panes
-            .add(&rows, &verdicts.held, schedule, self.margin_ms > 0)?;
+            .add(&rows, &classes.held, schedule, self.margin_ms > 0)?;
         memory.try_grow(bytes).map_err(|_| {
             Error::refused(
                 format!(
@@ -197,7 +217,7 @@ impl Source {
             )
         })?;
         Ok((!late.is_empty())
-            .then(|| select(&read.rows, verdicts.late.into_iter()))
+            .then(|| select(&read.rows, classes.late.into_iter()))
             .transpose()?)
     }
 

@@ -1,6 +1,6 @@
 //! The part of a table that is in topics: selects its ranges, reads them, and counts the records without a row.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -158,6 +158,29 @@ impl Log {
             end: offsets.end,
             holes_allowed: planned.any(|planned| planned.holes_allowed && planned.topic == *topic),
         }
+    }
+
+    /// Returns all committed offsets that the topics have now, also in partitions that are newer than the plan.
+    pub(crate) async fn present_ranges(&self) -> Result<Vec<TaskRange>, Error> {
+        let (plan, client, mut ranges) = (self.tail.plan(), self.tail.client(), Vec::new());
+        let mut names: Vec<_> = plan.partitions.iter().map(|p| p.topic.clone()).collect();
+        names.dedup();
+        for topic in client.topics(Some(&names)).await? {
+            // The planned partitions are asked for in any case, so that an error in the metadata hides none.
+            let planned = plan
+                .partitions
+                .iter()
+                .filter(|p| p.topic == topic.name)
+                .map(|p| p.partition);
+            let numbers: BTreeSet<i32> = planned
+                .chain(topic.partitions.iter().map(|p| p.partition))
+                .collect();
+            let (numbers, level) = (Vec::from_iter(numbers), isolation(plan.source.isolation));
+            for (partition, offsets) in client.log_ranges(&topic.name, &numbers, level).await? {
+                ranges.push(self.range(&topic.name, partition, offsets?));
+            }
+        }
+        Ok(ranges)
     }
 
     /// Returns the least record timestamp that can match. An upper bound is useless, because records arrive late.

@@ -86,17 +86,17 @@ impl Instance {
             .take(rows);
         let (offsets, times): (Vec<i64>, Vec<_>) =
             unread.map(|(offset, time)| (offset, Some(*time))).unzip();
-        let verdicts = position.judge(&offsets, &times, &limits);
+        let classes = position.classify(&offsets, &times, &limits);
         position.next += i64::try_from(offsets.len()).unwrap();
         let id = |row: u32| (partition, offsets[row as usize]);
         self.held
-            .extend(verdicts.held.iter().map(|(row, time)| (id(*row), *time)));
+            .extend(classes.held.iter().map(|(row, time)| (id(*row), *time)));
         self.output
             .excluded
-            .extend(verdicts.late.iter().map(|row| id(*row)));
+            .extend(classes.late.iter().map(|row| id(*row)));
         self.output
             .excluded
-            .extend(verdicts.future.iter().map(|offset| (partition, *offset)));
+            .extend(classes.future.iter().map(|offset| (partition, *offset)));
     }
 
     /// Any watermark must be safe, so the clock serves as one.

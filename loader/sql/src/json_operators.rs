@@ -11,9 +11,9 @@ use datafusion::logical_expr::{ExprSchemable as _, cast, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 
 #[derive(Debug)]
-pub(crate) struct NestedArrowPlanner;
+pub(crate) struct NestedValuePlanner;
 
-impl ExprPlanner for NestedArrowPlanner {
+impl ExprPlanner for NestedValuePlanner {
     fn plan_binary_op(
         &self,
         path: RawBinaryExpr,
