@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
+use std::pin::pin;
 
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
@@ -21,7 +22,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 use self::format::OutputFormat;
 use self::printer::Printer;
-use self::reading::{Filter, MAX_OPEN, OpenRange, PartitionRange};
+use self::reading::{Filter, MAX_OPEN, OpenRange, PartitionRange, added_partitions};
 use super::avro::{Decoder, SchemaSource};
 use super::ranges::RangeArgs;
 use super::topics::topic_name;
@@ -58,7 +59,7 @@ pub(super) struct Cat {
     #[arg(long, short = 'n')]
     count: Option<u64>,
     /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
-    #[arg(long, default_value = "raw")]
+    #[arg(long, short, default_value = "raw")]
     output: OutputFormat,
     /// Decode Avro values and print them as JSON. --registry, --framing and --schema imply it.
     #[arg(long)]
@@ -144,7 +145,7 @@ impl Cat {
                 partition: split.partition,
                 range: split.start..split.end,
             };
-            if !self.print(client, vec![part], printer).await? {
+            if !self.print(client, vec![part], &[], printer).await? {
                 break;
             }
         }
@@ -176,22 +177,34 @@ impl Cat {
                 return Ok(false);
             }
         }
-        self.print(client, parts, printer).await
+        let grows = self.follow && self.ranges.takes_all_partitions();
+        self.print(client, parts, if grows { topics } else { &[] }, printer)
+            .await
     }
 
-    /// Prints ranges as their batches arrive. Returns false once the count is reached or the reader has closed the pipe.
+    /// Prints ranges as their batches arrive, and the partitions that are added to the topics in `watched`. Returns
+    /// false once the count is reached or the reader has closed the pipe.
     async fn print(
         &self,
         client: &Client,
         parts: Vec<PartitionRange>,
+        watched: &[TopicName],
         printer: &mut Printer,
     ) -> Result<bool, Failure> {
         let next = |mut open: OpenRange| async move { (open.next().await, open) };
+        let mut added = pin!(added_partitions(client, watched, &parts));
         let mut waiting = parts.into_iter().map(|part| next(part.open(client, None)));
         let at_once = if self.follow { usize::MAX } else { MAX_OPEN };
         let mut fetches: FuturesUnordered<_> = waiting.by_ref().take(at_once).collect();
         while !printer.has_reached_count() {
-            let Some((batch, open)) = fetches.next().await else {
+            let fetched = tokio::select! {
+                fetched = fetches.next() => fetched,
+                Some(part) = added.next() => {
+                    fetches.push(next(part?.open(client, None)));
+                    continue;
+                }
+            };
+            let Some((batch, open)) = fetched else {
                 return Ok(true);
             };
             let Some(batch) = batch? else {

@@ -150,6 +150,10 @@ impl RangeArgs {
         }
     }
 
+    pub(super) const fn takes_all_partitions(&self) -> bool {
+        self.partition.is_empty()
+    }
+
     /// Returns the start of a new group, and the end unless `follow` is set.
     pub(super) fn of_group(
         &self,

@@ -1,6 +1,6 @@
 //! Reads statements from a terminal, with history, or from a pipe.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 
 use jobs::cli::sql::{report, warn};
@@ -12,6 +12,9 @@ use rustyline::error::ReadlineError;
 use crate::session::Session;
 
 const HISTORY_FILE: &str = ".logferry_sql_history";
+const HELP: &str =
+    "End a statement with `;`. Try `show tables;`, `describe TABLE;`, `show functions;` or
+`select * from TABLE limit 10;`. Ctrl-C stops a statement, and `exit` or Ctrl-D leaves.";
 
 pub(crate) async fn run(session: &Session) -> Outcome {
     if io::stdin().is_terminal() {
@@ -52,12 +55,20 @@ async fn interact(session: &Session) -> Outcome {
         // There is none at the first start.
         drop(editor.load_history(file));
     }
+    writeln!(io::stderr(), "{HELP}")?;
     let mut text = String::new();
     loop {
         let is_new = text.trim().is_empty();
         match editor.readline(if is_new { "sql> " } else { "...> " }) {
             Ok(line) if is_new && matches!(line.trim_end_matches([';', ' ']), "exit" | "quit") => {
                 return Ok(None);
+            }
+            Ok(line)
+                if is_new
+                    && (line.trim_end_matches([';', ' ']) == "help"
+                        || line.starts_with(['\\', '?'])) =>
+            {
+                writeln!(io::stderr(), "{HELP}")?;
             }
             Ok(line) => text.extend([&line, "\n"]),
             Err(ReadlineError::Interrupted) => text.clear(),

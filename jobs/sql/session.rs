@@ -9,6 +9,7 @@ use futures::TryStreamExt as _;
 use jobs::cli::sql::{OutputFormat, Sources, Sql};
 use jobs::failure::{Failure, Outcome};
 use loader_pipeline::error::Exit;
+use loader_sql::arrow::error::ArrowError;
 use loader_sql::{Engine, FollowSettings};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -142,10 +143,17 @@ fn failure(error: loader_sql::Error) -> Failure {
     remedy.into_iter().fold(failure, Failure::try_this)
 }
 
-fn unwritable(error: impl std::error::Error + Send + Sync + 'static) -> Failure {
-    let failure =
-        Failure::new(Exit::Usage, error).concerning("cannot express the result in this format");
-    failure.try_this("cast the column, or choose another --output")
+fn unwritable(error: ArrowError) -> Failure {
+    let (exit, remedy) = match error {
+        ArrowError::CastError(_) => (
+            Exit::Data,
+            "leave such values out with `where`, or cast the column to bigint",
+        ),
+        _ => (Exit::Usage, "cast the column, or choose another --output"),
+    };
+    Failure::new(exit, error)
+        .concerning("cannot express the result in this format")
+        .try_this(remedy)
 }
 
 /// Writes on another thread, so that a stalled reader delays no signal. Returns false if the pipe is closed.

@@ -1,10 +1,13 @@
 //! The ranges that `cat` reads, and the records that it selects in them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordBatch, Records};
 use broker_client::{BatchKind, Client, Error, FetchOptions, IsolationLevel, RangeFetch};
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 
 /// The size limit of a decompressed batch.
 const MAX_DECOMPRESSED: usize = 256 << 20;
@@ -12,12 +15,57 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 /// The number of ranges to read at a time, where there is a choice. Each takes a connection and a buffer.
 pub(super) const MAX_OPEN: usize = 64;
 
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The offsets of a partition that are to be read.
 #[derive(Clone)]
 pub(super) struct PartitionRange {
     pub(super) topic: TopicName,
     pub(super) partition: i32,
     pub(super) range: Range<i64>,
+}
+
+/// Yields the endless range of each partition that `topics` have or get beyond the `known` ones.
+pub(super) fn added_partitions<'a>(
+    client: &'a Client,
+    topics: &'a [TopicName],
+    known: &[PartitionRange],
+) -> impl Stream<Item = Result<PartitionRange, Error>> + use<'a> {
+    let known: BTreeSet<_> = known
+        .iter()
+        .map(|part| (part.topic.clone(), part.partition))
+        .collect();
+    let rounds = stream::try_unfold(known, async move |mut known| {
+        if topics.is_empty() {
+            return Ok::<_, Error>(None);
+        }
+        tokio::time::sleep(PARTITION_CHECK_INTERVAL).await;
+        let mut added = Vec::new();
+        for topic in client.topics(Some(topics)).await? {
+            let mut new: Vec<i32> = topic
+                .partitions
+                .iter()
+                .map(|found| found.partition)
+                .collect();
+            new.retain(|partition| known.insert((topic.name.clone(), *partition)));
+            if new.is_empty() {
+                continue;
+            }
+            for (partition, log) in client
+                .log_ranges(&topic.name, &new, IsolationLevel::ReadCommitted)
+                .await?
+            {
+                let (topic, range) = (topic.name.clone(), log?.start..i64::MAX);
+                added.push(Ok(PartitionRange {
+                    topic,
+                    partition,
+                    range,
+                }));
+            }
+        }
+        Ok(Some((stream::iter(added), known)))
+    });
+    rounds.try_flatten().fuse()
 }
 
 impl PartitionRange {

@@ -1,16 +1,18 @@
 //! Sets `DataFusion` up for one statement, and plans the statement.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
+use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{
-    FunctionRegistry as _, SendableRecordBatchStream, SessionStateBuilder,
+    FunctionRegistry as _, SendableRecordBatchStream, SessionState, SessionStateBuilder,
+    TaskContext,
 };
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Volatility};
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::{SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
@@ -20,6 +22,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
 use crate::json_operators::NestedValuePlanner;
+use crate::overflow::{CheckedArithmeticPlanner, with_checked_sums};
 use crate::statement;
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
@@ -56,6 +59,7 @@ impl Context {
             .with_default_features()
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
+        state.register_expr_planner(Arc::new(CheckedArithmeticPlanner))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),
@@ -96,18 +100,89 @@ impl Context {
         Ok(plan)
     }
 
-    pub(crate) async fn execute(
-        &self,
-        plan: &LogicalPlan,
-    ) -> Result<SendableRecordBatchStream, Error> {
+    /// Does the work that all executions of a plan share.
+    pub(crate) fn prepare(&self, plan: LogicalPlan) -> Result<PreparedPlan, Error> {
+        let is_stable = |part: &Expr| {
+            Ok(
+                matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
+            )
+        };
+        let mut reads_clock = false;
+        plan.apply_with_subqueries(|node| {
+            node.apply_expressions(|expression| {
+                reads_clock |= expression.exists(is_stable)?;
+                Ok(TreeNodeRecursion::Continue)
+            })
+        })?;
         let state = self.session.state();
-        let physical = state.create_physical_plan(plan).await?;
-        Ok(execute_stream(physical, state.task_ctx())?)
+        Ok(PreparedPlan {
+            plan: if reads_clock {
+                plan
+            } else {
+                state.optimize(&plan)?
+            },
+            task: state.task_ctx(),
+            session: self.session.clone(),
+            optimized_in: (!reads_clock).then_some(state),
+        })
+    }
+
+    /// Returns the name and the kind of each function, in order.
+    pub(crate) fn functions(&self) -> BTreeSet<(String, &'static str)> {
+        let state = self.session.state();
+        let scalars = state
+            .scalar_functions()
+            .keys()
+            .map(|name| (name.clone(), "scalar"));
+        let aggregates = state
+            .aggregate_functions()
+            .keys()
+            .map(|name| (name.clone(), "aggregate"));
+        let windows = state
+            .window_functions()
+            .keys()
+            .map(|name| (name.clone(), "window"));
+        scalars.chain(aggregates).chain(windows).collect()
     }
 }
 
-/// Makes a result fit for any output: `leading` columns come first, names are unique, and `->` gives JSON text.
-pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<LogicalPlan, Error> {
+/// A plan that can be executed many times, each time with the rows that its tables have then.
+pub(crate) struct PreparedPlan {
+    pub(crate) plan: LogicalPlan,
+    session: SessionContext,
+    task: Arc<TaskContext>,
+    /// `None` if the plan calls a function such as `now()`, which the optimiser replaces by its present value.
+    optimized_in: Option<SessionState>,
+}
+
+impl PreparedPlan {
+    pub(crate) async fn execute(&self) -> Result<SendableRecordBatchStream, Error> {
+        let physical = match &self.optimized_in {
+            Some(state) => {
+                state
+                    .query_planner()
+                    .create_physical_plan(&self.plan, state)
+                    .await?
+            }
+            None => {
+                self.session
+                    .state()
+                    .create_physical_plan(&self.plan)
+                    .await?
+            }
+        };
+        Ok(execute_stream(physical, Arc::clone(&self.task))?)
+    }
+}
+
+/// Makes a result fit for any output: `leading` columns come first, expressions have their `titles`, names are
+/// unique, sums are checked, and `->` gives JSON text.
+pub(crate) fn for_output(
+    plan: LogicalPlan,
+    leading: Vec<Expr>,
+    titles: &[Option<String>],
+) -> Result<LogicalPlan, Error> {
+    let plan = with_checked_sums(plan)?;
     if matches!(
         plan,
         LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_)
@@ -115,15 +190,22 @@ pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<Logica
         return Ok(plan);
     }
     let schema = Arc::clone(plan.schema());
-    let taken: HashSet<&String> = schema.fields().iter().map(|field| field.name()).collect();
+    let mut names: Vec<&String> = schema.fields().iter().map(|field| field.name()).collect();
+    // `unnest` can turn one expression into several columns.
+    if titles.len() == names.len() {
+        for (name, title) in names.iter_mut().zip(titles) {
+            *name = title.as_ref().unwrap_or(name);
+        }
+    }
+    let taken: HashSet<&String> = names.iter().copied().collect();
     let mut columns = leading;
     columns.retain(|column| !taken.contains(&column.name_for_alias().unwrap_or_default()));
     let mut used = HashSet::new();
-    for (column, field) in schema.columns().into_iter().zip(schema.fields()) {
-        let (mut name, mut number) = (field.name().clone(), 1);
+    for ((column, field), wanted) in schema.columns().into_iter().zip(schema.fields()).zip(names) {
+        let (mut name, mut number) = (wanted.clone(), 1);
         while (number > 1 && taken.contains(&name)) || !used.insert(name.clone()) {
             number += 1;
-            name = format!("{}_{number}", field.name());
+            name = format!("{wanted}_{number}");
         }
         let value = match *field.data_type() == *JSON_UNION_DATA_TYPE {
             true => json_union_to_text(Expr::Column(column)),

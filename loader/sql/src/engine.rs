@@ -5,10 +5,11 @@ use std::sync::Arc;
 use broker_common::quantity::in_bytes;
 use bytesize::ByteSize;
 use datafusion::arrow::array::{ArrayRef, AsArray as _, RecordBatch, StringArray};
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-use datafusion::logical_expr::LogicalPlan;
+use datafusion::logical_expr::{Distinct, LogicalPlan};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio_util::sync::CancellationToken;
@@ -17,6 +18,7 @@ use crate::answer::Answer;
 use crate::catalog::{Catalog, with_reopening};
 use crate::context::{Context, for_output};
 use crate::error::{Error, Retry};
+use crate::pitfalls;
 use crate::settings::{Destination, FollowSettings, Settings};
 use crate::spill::SpillDirectory;
 use crate::statement::{self, Statement};
@@ -67,7 +69,7 @@ impl Engine {
         Ok(Self { settings, runtime })
     }
 
-    /// Runs a query, `explain`, `describe` or `show tables`, and returns when its first rows are ready.
+    /// Runs a query, `explain`, `describe` or `show`, and returns when its first rows are ready.
     ///
     /// # Errors
     /// The statement is invalid or writes, or a table cannot be read completely. The answer may fail likewise.
@@ -85,16 +87,27 @@ impl Engine {
 
     async fn attempt(&self, statement: &Statement, saves_memory: bool) -> Result<Answer, Error> {
         let catalog = Catalog::new(&self.settings);
-        let Statement::Planned { syntax, .. } = statement else {
-            return show_tables(&catalog).await;
-        };
         let context = Context::new(&self.runtime, self.threads(), saves_memory)?;
+        let (syntax, titles) = match statement {
+            Statement::ShowTables => return listing(catalog.tables().await?, &catalog),
+            Statement::ShowFunctions => return listing(context.functions(), &catalog),
+            Statement::Planned { syntax, titles, .. } => (syntax, titles),
+        };
+        let mut tables = Vec::new();
         for name in context.table_names(syntax)? {
-            context.register(&name, Arc::new(catalog.open(&name).await?))?;
+            let table = catalog.open(&name).await?;
+            context.register(&name, Arc::new(table.clone()))?;
+            tables.push(table);
         }
-        let plan = for_output(context.plan(syntax).await?, Vec::new())?;
-        let mut batches = context.execute(&plan).await?;
-        if matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_)) {
+        let plan = context.plan(syntax).await?;
+        pitfalls::warn_of_json_comparisons(&plan, tables.iter())?;
+        if !plan.exists(|node| Ok(matches!(node, LogicalPlan::Distinct(Distinct::On(_)))))? {
+            pitfalls::warn_of_compacted_topics(&tables).await;
+        }
+        let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
+        let prepared = context.prepare(for_output(plan, Vec::new(), titles)?)?;
+        let mut batches = prepared.execute().await?;
+        if is_explained {
             return explain(&batches.try_collect::<Vec<_>>().await?, &catalog);
         }
         let first = loop {
@@ -169,8 +182,11 @@ impl Engine {
     }
 }
 
-async fn show_tables(catalog: &Catalog) -> Result<Answer, Error> {
-    let (names, kinds): (Vec<_>, Vec<_>) = catalog.tables().await?.into_iter().unzip();
+fn listing(
+    entries: impl IntoIterator<Item = (String, &'static str)>,
+    catalog: &Catalog,
+) -> Result<Answer, Error> {
+    let (names, kinds): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
     text_answer(
         [
             ("name", names),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DataFusionError, SchemaError};
 use loader_pipeline::error::{Error as LoadError, Exit};
+use loader_rows::columns::{REST, VALUE};
 
 /// The number of columns that a remedy lists.
 const MAX_LISTED_COLUMNS: usize = 40;
@@ -171,7 +172,7 @@ impl From<DataFusionError> for Error {
             | DataFusionError::SQL(..)
             | DataFusionError::NotImplemented(_) => Self::refused(
                 message,
-                "`describe TABLE` lists the columns, and `logferry docs sql` the functions",
+                "`describe TABLE` lists the columns, and `show functions` the functions",
             ),
             DataFusionError::ResourcesExhausted(_) => Self::refused(
                 format!(
@@ -218,7 +219,7 @@ fn failed_on_values(message: &str) -> Error {
     Error::new(
         Exit::Data,
         format!("the statement failed on a value: {message}"),
-        "leave such values out with `where`, `try_cast` or `nullif`",
+        "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double",
     )
 }
 
@@ -243,6 +244,9 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
         None if names.is_empty() => {
             "text goes in single quotes, and columns need a table after `from`".to_owned()
         }
+        None if !names.contains(&REST) && names.contains(&VALUE) => format!(
+            "the records are not JSON objects, so each is whole in `{VALUE}`; split_part({VALUE}, ',', 1) takes a part"
+        ),
         None => {
             let mut listed = HashSet::new();
             names.retain(|name| listed.insert(*name));

@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, AsArray as _, BinaryArray, Float64Array};
-use datafusion::arrow::compute::cast;
+use datafusion::arrow::compute::{CastOptions, cast, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Float64Type};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{NullableEncoder, make_encoder};
@@ -16,7 +16,7 @@ use datafusion::arrow::json::{Encoder, EncoderFactory, EncoderOptions};
 /// Calls `visit` with the JSON text of each value. The rows of a batch are the values of its `StructArray`.
 ///
 /// # Errors
-/// JSON cannot express the type.
+/// JSON cannot express the type, or a time is out of range.
 pub fn for_each(values: &dyn Array, mut visit: impl FnMut(&[u8])) -> Result<(), ArrowError> {
     let field = Arc::new(Field::new("", values.data_type().clone(), true));
     let options = EncoderOptions::default()
@@ -56,6 +56,17 @@ impl EncoderFactory for LosslessEncoders {
                     values: values.as_primitive::<Float64Type>().clone(),
                     is_single: *array.data_type() == DataType::Float32,
                 })
+            }
+            // Arrow's own encoder writes its error message in place of a time that is out of range.
+            temporal if temporal.is_temporal() => {
+                let strict = CastOptions {
+                    safe: false,
+                    ..CastOptions::default()
+                };
+                let texts = cast_with_options(array, &DataType::Utf8, &strict)?;
+                Box::new(BytesEncoder(
+                    cast(&texts, &DataType::Binary)?.as_binary().clone(),
+                ))
             }
             _ => return Ok(None),
         };

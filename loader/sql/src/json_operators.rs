@@ -2,12 +2,12 @@
 //! the two a topic's field becomes.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
+use datafusion::common::{DFSchema, plan_err};
 use datafusion::error::Result as EngineResult;
 use datafusion::functions::core::get_field;
 use datafusion::functions_nested::expr_fn::array_element;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
-use datafusion::logical_expr::{ExprSchemable as _, cast, lit, when};
+use datafusion::logical_expr::{Expr, ExprSchemable as _, cast, lit, when};
 use datafusion::sql::sqlparser::ast::BinaryOperator::{Arrow, LongArrow};
 
 #[derive(Debug)]
@@ -24,6 +24,14 @@ impl ExprPlanner for NestedValuePlanner {
         }
         let (parent, key) = (path.left.clone(), path.right.clone());
         let value = match parent.get_type(schema)? {
+            DataType::Struct(fields)
+                if let Some(name) = text_of(&key)
+                    && fields.find(name).is_none() =>
+            {
+                return plan_err!(
+                    "{parent} has no field `{name}`; `_rest` has the fields without a column, under their paths"
+                );
+            }
             DataType::Struct(_) | DataType::Map(..) => get_field().call(vec![parent, key]),
             DataType::List(_) => {
                 // JSON counts from 0 and SQL from 1; both count from the end with negative numbers.
@@ -40,4 +48,8 @@ impl ExprPlanner for NestedValuePlanner {
             _ => value,
         }))
     }
+}
+
+fn text_of(key: &Expr) -> Option<&str> {
+    key.as_literal()?.try_as_str()?
 }

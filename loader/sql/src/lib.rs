@@ -8,7 +8,7 @@
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
 //! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `spill`, `statement`, `table`, `catalog`,
-//! `json_operators`, `context`, `answer`, `stream`, `engine`.
+//! `pitfalls`, `json_operators`, `overflow`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -23,6 +23,8 @@ mod error;
 pub mod json;
 mod json_operators;
 mod observer;
+mod overflow;
+mod pitfalls;
 mod settings;
 mod spill;
 mod statement;

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     self, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Select,
-    SelectItem, VisitMut as _, VisitorMut,
+    SelectFlavor, SelectItem, SetExpr, VisitMut as _, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -29,11 +29,14 @@ const MAX_RELATIONS: usize = 200;
 #[derive(Debug, Clone)]
 pub(crate) enum Statement {
     ShowTables,
+    ShowFunctions,
     /// A query, `explain` or `describe`.
     Planned {
         syntax: Box<ast::Statement>,
-        /// True if it names a bound of the window.
-        names_window: bool,
+        /// True if its result has a bound of the window.
+        selects_window: bool,
+        /// The text of each expression without a name in the result, by its position. Empty if there is a `*`.
+        titles: Vec<Option<String>>,
     },
 }
 
@@ -64,7 +67,7 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
         .with_recursion_limit(MAX_NESTING)
         .with_tokens_with_locations(group_json_paths(tokens));
     let mut statements = parser.parse_statements().map_err(invalid)?;
-    let (Some(mut syntax), true) = (statements.pop(), statements.is_empty()) else {
+    let (Some(syntax), true) = (statements.pop(), statements.is_empty()) else {
         return Err(Error::refused(
             "expected exactly one statement",
             "give one, such as \"select * from TOPIC limit 10\", or pipe several into `logferry sql`",
@@ -72,6 +75,7 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
     };
     match syntax {
         ast::Statement::ShowTables { .. } => return Ok(Statement::ShowTables),
+        ast::Statement::ShowFunctions { filter: None } => return Ok(Statement::ShowFunctions),
         ast::Statement::Query(_)
         | ast::Statement::Explain { .. }
         | ast::Statement::ExplainTable { .. } => {}
@@ -79,22 +83,77 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
     }
     let mut rewriter = NameRewriter {
         has_windows,
-        names_window: false,
         depth: 0,
     };
-    match syntax.visit(&mut rewriter) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok(Statement::Planned {
-            syntax: Box::new(syntax),
-            names_window: rewriter.names_window,
-        }),
+    let mut rewritten = syntax.clone();
+    if let ControlFlow::Break(error) = rewritten.visit(&mut rewriter) {
+        return Err(error);
+    }
+    let items = result_items(&syntax);
+    if items.is_some_and(<[_]>::is_empty) {
+        return Err(Error::refused(
+            "the statement selects no column",
+            "`select * from …` selects all",
+        ));
+    }
+    let items = items.unwrap_or_default();
+    let titles = items
+        .iter()
+        .map(title)
+        .collect::<Option<_>>()
+        .unwrap_or_default();
+    let mut selects_window = false;
+    for item in items {
+        let _: ControlFlow<()> = ast::visit_expressions(item, |part| {
+            selects_window |= rewriter.window_bound(part).is_some();
+            ControlFlow::Continue(())
+        });
+    }
+    Ok(Statement::Planned {
+        syntax: Box::new(rewritten),
+        selects_window,
+        titles,
+    })
+}
+
+/// Returns the list after the `select` that names the columns of a query's result.
+fn result_items(syntax: &ast::Statement) -> Option<&[SelectItem]> {
+    let ast::Statement::Query(query) = syntax else {
+        return None;
+    };
+    let mut body = &*query.body;
+    loop {
+        body = match body {
+            SetExpr::Select(select) if select.flavor == SelectFlavor::Standard => {
+                return Some(&select.projection);
+            }
+            SetExpr::SetOperation { left, .. } => left,
+            SetExpr::Query(query) => &query.body,
+            _ => return None,
+        };
+    }
+}
+
+/// Returns the text of an item that has no name, and `None` for one that may stand for several columns.
+#[expect(clippy::option_option, reason = "the caller collects the outer one")]
+fn title(item: &SelectItem) -> Option<Option<String>> {
+    match item {
+        SelectItem::ExprWithAlias { .. } | SelectItem::UnnamedExpr(Expr::Identifier(_)) => {
+            Some(None)
+        }
+        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(path)) => {
+            Some(path.last().map(|name| name.value.clone()))
+        }
+        SelectItem::UnnamedExpr(Expr::Nested(inner)) => Some(Some(inner.to_string())),
+        SelectItem::UnnamedExpr(expression) => Some(Some(expression.to_string())),
+        _ => None,
     }
 }
 
 /// Returns the refusal of a statement that is no query.
 pub(crate) fn writes() -> Error {
     Error::refused(
-        "only `select`, `explain`, `describe` and `show tables` are allowed: a statement changes nothing",
+        "only `select`, `explain`, `describe`, `show tables` and `show functions` are allowed: a statement changes nothing",
         "to keep a result, use --output parquet > FILE, or --into TOPIC",
     )
 }
@@ -176,7 +235,6 @@ fn group_json_paths(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
 /// Joins the parts of table names, replaces the window's bounds, and limits the depth of expressions.
 struct NameRewriter {
     has_windows: bool,
-    names_window: bool,
     depth: usize,
 }
 
@@ -223,7 +281,6 @@ impl VisitorMut for NameRewriter {
             return ControlFlow::Break(too_complex(MAX_EXPRESSION_DEPTH, "operators in one chain"));
         }
         if let Some(bound) = self.window_bound(expression) {
-            self.names_window = true;
             *expression = call(bound);
         }
         ControlFlow::Continue(())
@@ -259,7 +316,7 @@ mod tests {
     fn rewritten(text: &str) -> String {
         match parse(text, true).unwrap() {
             Statement::Planned { syntax, .. } => syntax.to_string(),
-            Statement::ShowTables => panic!("not planned"),
+            _ => panic!("not planned"),
         }
     }
 

@@ -27,6 +27,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use futures::stream::BoxStream;
 use loader_pipeline::error::Exit;
 use loader_pipeline::tail::Tail;
+use loader_rows::columns::ColumnType;
 
 pub(crate) use self::archive::Archive;
 use self::keys::DirectoryKeys;
@@ -87,6 +88,29 @@ impl Table {
             keys: Arc::new(keys),
             omissions: Arc::clone(omissions),
         })
+    }
+
+    /// Returns true for the table of a compacted topic.
+    pub(crate) async fn is_compacted(&self) -> Result<bool, Error> {
+        let (Some(log), Ok(topic)) = (&self.log, self.name.parse()) else {
+            return Ok(false);
+        };
+        let policy = log
+            .tail
+            .client()
+            .topic_config(&topic, "cleanup.policy")
+            .await?;
+        Ok(policy.is_some_and(|policy| policy.contains("compact")))
+    }
+
+    /// The names of the columns of the type `json`.
+    pub(crate) fn json_columns(&self) -> impl Iterator<Item = &str> {
+        let planned = self.log.as_ref().map(|log| &log.tail.plan().schema);
+        let schema = planned.or_else(|| Some(&self.archive.as_ref()?.newest.as_ref()?.schema));
+        let columns = schema.into_iter().flat_map(|schema| &schema.columns);
+        columns
+            .filter(|column| column.column_type == ColumnType::Json)
+            .map(|column| column.name.as_str())
     }
 }
 

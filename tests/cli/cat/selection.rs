@@ -172,3 +172,14 @@ fn topics_are_named_or_matched_and_read_once() {
         &["reads one topic, not 2", "leave --zookeeper out"],
     );
 }
+
+#[test]
+fn a_follower_finds_an_added_partition() {
+    let broker = Broker::with_topic(&[]);
+    ends(&broker.produce("1\n", ""), 0, &[]);
+    let mut follower = Running::start(&broker, "cat t --follow --count 2");
+    assert_eq!(follower.read(1), "1");
+    broker.ok(&["topics", "grow", "t", "--partitions", "2"]);
+    ends(&broker.produce("2\n", "--partition 1"), 0, &[]);
+    assert_eq!(follower.end(0, &[]), "2");
+}

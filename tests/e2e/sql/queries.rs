@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{fails, printed, rows, sql};
-use crate::harness::{Job, OurBroker, assert_has, events, spawn, wait};
+use crate::harness::{Job, OurBroker, assert_has, assert_success, events, produce, spawn, wait};
 
 #[test]
 fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
@@ -71,6 +71,10 @@ fn bad_statements_name_their_cause() {
     broker.create_topic("logs.page-views", 1, &[]);
     let nested = format!("select {}1{}", "(".repeat(10_000), ")".repeat(10_000));
     let chained = format!("select {}1", "1+".repeat(10_000));
+    assert_has(
+        &printed(sql(&broker.address, &[], "show functions")).0,
+        "to_char",
+    );
     for (statement, hint) in [
         ("select userid from t", "did you mean userId?"),
         (
@@ -82,6 +86,8 @@ fn bad_statements_name_their_cause() {
         ("copy t to 'out.csv'", "changes nothing"),
         ("select * into u from t", "changes nothing"),
         ("insert into t values (1)", "changes nothing"),
+        ("select from t", "no column"),
+        ("select md5('')", "show functions"),
         (&nested, "too complex"),
         (&chained, "too complex"),
     ] {
@@ -120,6 +126,49 @@ fn arrows_reach_into_structs_and_lists() {
         rows(sql(&broker.address, &[], statement)),
         json!([[7, "7", "a", "c"]])
     );
+}
+
+#[test]
+fn numbers_and_times_that_do_not_fit_fail_the_statement() {
+    let broker = OurBroker::holding(&[r#"{"n":9223372036854775807}"#, r#"{"n":1}"#, r#"{"n":-2}"#]);
+    let ask = |statement| sql(&broker.address, &[], statement);
+    assert_eq!(
+        printed(ask("select sum(n), min(n) * 2 from t")).0,
+        "{\"sum(n)\":9223372036854775806,\"min(n) * 2\":-4}\n"
+    );
+    for statement in [
+        "select sum(n) from t where n > 0",
+        "select sum(n) over (order by _offset) from t",
+        "select n + 1 from t",
+        "select to_timestamp_seconds(n) from t",
+    ] {
+        fails(ask(statement), 65, &[]);
+    }
+}
+
+#[test]
+fn a_comparison_with_json_text_and_a_join_with_old_values_get_advice_that_works() {
+    let broker = OurBroker::holding(&[r#"{"id":1,"u":"bob"}"#, r#"{"id":2,"u":7}"#]);
+    broker.create_topic("plans", 1, &["cleanup.policy=compact"]);
+    let plans = [r#"{"id":1,"plan":"old"}"#, r#"{"id":1,"plan":"new"}"#].map(str::to_owned);
+    assert_success(&produce(
+        &broker.address,
+        "plans",
+        &["--format", "json", "--key", "id"],
+        &plans,
+    ));
+    let ask = |statement: &str| printed(sql(&broker.address, &[], statement));
+    let (_, warnings) = ask("select plan from t join plans using (id) where u = 'bob'");
+    let (newest, text) = (
+        "(select distinct on (_key) * from plans order by _key, _offset desc)",
+        "json_as_text(u)",
+    );
+    assert_has(&warnings, newest);
+    assert_has(&warnings, text);
+    let advised = ask(&format!(
+        "select plan from t join {newest} using (id) where {text} = 'bob'"
+    ));
+    assert_eq!(advised, ("{\"plan\":\"new\"}\n".to_owned(), String::new()));
 }
 
 #[test]

@@ -108,4 +108,39 @@ fn results_and_late_rows_are_written_once_across_a_kill() {
     printed(into(&["--once"]));
     assert_eq!(all("select n from out"), json!([[2], [1]]));
     assert_eq!(all("select s from late"), json!([[63], [64]]));
+
+    assert_success(&broker.topics(&["delete", "out"]));
+    broker.create_topic("out", 1, &[]);
+    fails(into(&["--once"]), 66, &["recreated", "--name"]);
+    printed(into(&["--once", "--name", "again"]));
+    assert_eq!(all("select n from out"), json!([[4], [1]]));
+}
+
+#[test]
+fn a_first_window_is_whole_and_has_its_bounds() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &["retention.ms=-1"]);
+    // The first record was stamped an hour before its event.
+    let records = [(-3_600, 1), (20, 20)].map(|(stamp, event): (i64, i64)| {
+        json!({"stamp": (1_000_000_020 + stamp) * 1_000, "s": 1_000_000_020 + event}).to_string()
+    });
+    assert_success(&produce(
+        &broker.address,
+        "t",
+        &["--format", "json", "--timestamp", "stamp"],
+        &records,
+    ));
+    let ask = |options: &[&str]| {
+        let options = [&["--window", "1m", "--once"], options].concat();
+        sql(
+            &broker.address,
+            &options,
+            "select count(*) from t where window_end < now() group by window_start",
+        )
+    };
+    assert_eq!(
+        rows(ask(&["--time", "s:s", "--from", "2001-09-09T01:47:00Z"])),
+        json!([["2001-09-09T01:47:00Z", "2001-09-09T01:48:00Z", 2]])
+    );
+    assert_has(&printed(ask(&["--time", "s"])).1, "--time s:s");
 }

@@ -32,6 +32,9 @@ pub(super) struct Checkpoint {
     pub(super) schedule: Option<Schedule>,
     /// The late rows since the first start.
     pub(super) late_rows: u64,
+    /// The id of the topic that has the results so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) output_topic_id: Option<String>,
     pub(super) partitions: Vec<PartitionCheckpoint>,
 }
 
@@ -158,6 +161,14 @@ impl CheckpointStore {
                 return Err(Error::refused(format!("{about} is for {conflict}"), remedy));
             }
             if key == self.key {
+                if stored.output_topic_id.is_some()
+                    && stored.output_topic_id != wanted.output_topic_id
+                {
+                    let problem = format!(
+                        "the topic for the results was recreated, and lacks the rows before {about}"
+                    );
+                    return Err(Error::new(Exit::OffsetsGone, problem, START_OVER));
+                }
                 own = Some(stored);
             }
         }

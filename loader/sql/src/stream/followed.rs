@@ -6,7 +6,6 @@ use std::time::Duration;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::logical_expr::LogicalPlan;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
@@ -15,15 +14,15 @@ use super::inputs::{CurrentWindow, InputTable};
 use super::lookup::Lookup;
 use super::schedule::Schedule;
 use super::shape;
-use super::source::{self, Source, is_compacted};
+use super::source::{self, Source};
 use crate::answer::Answer;
 use crate::catalog::Catalog;
-use crate::context::{Context, for_output};
+use crate::context::{Context, PreparedPlan, for_output};
 use crate::error::Error;
-use crate::now_ms;
 use crate::settings::{FollowSettings, Start};
 use crate::statement::{self, Statement};
 use crate::table::{Batches, Table};
+use crate::{now_ms, pitfalls};
 
 /// The interval at which the ends of the logs are listed once there is nothing to read.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,8 +44,7 @@ pub(crate) struct FollowedStatement {
     text: String,
     pub(super) settings: FollowSettings,
     pub(super) catalog: Catalog,
-    context: Context,
-    plan: LogicalPlan,
+    plan: PreparedPlan,
     /// The rows that a `limit` without windows allows.
     pub(super) limit: Option<usize>,
     /// The first table, then the other streams.
@@ -77,7 +75,8 @@ impl FollowedStatement {
         let schedule = settings.window.as_ref().map(Schedule::new).transpose()?;
         let Statement::Planned {
             syntax,
-            names_window,
+            selects_window,
+            titles,
         } = statement::parse(text, schedule.is_some())?
         else {
             return Err(shape::no_stream());
@@ -95,6 +94,7 @@ impl FollowedStatement {
             tables.push((table, input));
         }
         let plan = context.plan(&syntax).await?;
+        pitfalls::warn_of_json_comparisons(&plan, tables.iter().map(|(table, _)| table))?;
         let first = shape::first_table(&plan).ok_or_else(shape::no_stream)?;
         tables.sort_by_key(|(table, _)| table.name != first);
         let used = shape::used_columns(&plan)?;
@@ -108,7 +108,7 @@ impl FollowedStatement {
             let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
             if table.name == first {
                 sources.push(Source::open(&table, columns, input, settings, 0).await?);
-            } else if table.archive.is_some() || is_compacted(&table).await? {
+            } else if table.archive.is_some() || table.is_compacted().await? {
                 lookups.push(Lookup::new(table, columns, input));
             } else {
                 let margin_ms = schedule.as_ref().map_or(0, Schedule::within_ms);
@@ -123,14 +123,14 @@ impl FollowedStatement {
             source::check_partitioned_alike(&sources)?;
         }
         let (plan, limit) = shape::check(plan, &streams, settings.window.as_ref())?;
+        let leading = if selects_window { Vec::new() } else { bounds };
         let pool = &context.session.runtime_env().memory_pool;
         Ok(Self {
             text: text.trim().to_owned(),
             settings: settings.clone(),
-            plan: for_output(plan, if names_window { Vec::new() } else { bounds })?,
+            plan: context.prepare(for_output(plan, leading, &titles)?)?,
             memory: MemoryConsumer::new("windows and lookup tables").register(pool),
             catalog,
-            context,
             limit,
             sources,
             lookups,
@@ -145,7 +145,7 @@ impl FollowedStatement {
     }
 
     fn schema(&self) -> SchemaRef {
-        Arc::clone(self.plan.schema().inner())
+        Arc::clone(self.plan.plan.schema().inner())
     }
 
     /// Runs the statement from the start in its settings.
@@ -185,7 +185,12 @@ impl FollowedStatement {
         }
         for source in &mut self.sources {
             let start = match &mut self.schedule {
-                Some(schedule) => schedule.begin(self.settings.start, source.margin_ms, now_ms()),
+                Some(schedule) => schedule.begin(
+                    self.settings.start,
+                    source.margin_ms,
+                    source.has_time_column(),
+                    now_ms(),
+                ),
                 None => self.settings.start,
             };
             source.reader.poll(start).await?;
@@ -201,6 +206,7 @@ impl FollowedStatement {
             selected_partitions: self.settings.partitions.clone(),
             schedule: self.schedule.clone(),
             late_rows: self.late_rows,
+            output_topic_id: None,
             partitions: self.sources.iter().flat_map(Source::positions).collect(),
         }
     }
@@ -302,7 +308,7 @@ impl FollowedStatement {
     }
 
     async fn execute(&mut self) -> Result<Batches, Error> {
-        Ok(self.context.execute(&self.plan).await?.err_into().boxed())
+        Ok(self.plan.execute().await?.err_into().boxed())
     }
 
     fn count_open_rows(&self) {

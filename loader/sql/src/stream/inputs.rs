@@ -84,7 +84,8 @@ impl CurrentWindow {
         *self.0.lock() = [window.start, window.end];
     }
 
-    /// Defines the functions that return the bounds, and returns a named call of each.
+    /// Defines the functions that return the bounds, and returns a named call of each. They are volatile, so that the
+    /// optimiser keeps the calls.
     pub(super) fn register(&self, context: &Context) -> Vec<Expr> {
         let zone = || Some(Arc::from("UTC"));
         let define = |(index, name): (usize, &str)| {
@@ -101,7 +102,7 @@ impl CurrentWindow {
                 name,
                 Vec::new(),
                 result,
-                Volatility::Stable,
+                Volatility::Volatile,
                 Arc::new(bound),
             );
             context.session.register_udf(function.clone());

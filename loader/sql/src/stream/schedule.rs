@@ -92,7 +92,13 @@ impl Schedule {
     }
 
     /// Makes the first whole window after `start` the first one, and returns the start for a stream's records.
-    pub(super) fn begin(&mut self, start: Start, margin_ms: i64, now_ms: i64) -> Start {
+    pub(super) fn begin(
+        &mut self,
+        start: Start,
+        margin_ms: i64,
+        has_time_column: bool,
+        now_ms: i64,
+    ) -> Start {
         let time = match start {
             Start::Earliest => return start,
             Start::Latest => now_ms,
@@ -100,8 +106,13 @@ impl Schedule {
         };
         let next_start = self.pane_of(time + self.hop_ms - 1);
         let first = *self.first_start_ms.get_or_insert(next_start);
-        // A producer's clock may be behind by the grace.
-        let records_from = jiff::Timestamp::from_millisecond(first - margin_ms - self.grace_ms);
+        // The log is searched by record timestamps. A producer's clock may be behind by the grace, and a column's time
+        // may be as far ahead of the timestamp as of the clock.
+        let lead_ms = match start {
+            Start::Time(_) if has_time_column => self.grace_ms.max(self.max_future_ms),
+            _ => self.grace_ms,
+        };
+        let records_from = jiff::Timestamp::from_millisecond(first - margin_ms - lead_ms);
         records_from.map_or(Start::Earliest, Start::Time)
     }
 

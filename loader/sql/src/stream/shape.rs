@@ -142,7 +142,7 @@ fn check_row_by_row(node: &LogicalPlan, streams: &[&str]) -> Result<(), Error> {
         LogicalPlan::Join(join) if reads(&join.left, streams) && reads(&join.right, streams) => {
             return Err(Error::refused(
                 "a join of two endless streams needs a bound in time",
-                "add --window 1m --within 5m, or join a job or a compacted topic instead",
+                "add --window 1m --within 5m, or put the stream first and join a job or a compacted topic to it",
             ));
         }
         _ if repeats_rows(node, streams) => return Err(repetition()),

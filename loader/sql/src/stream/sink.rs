@@ -59,6 +59,7 @@ pub(crate) async fn write_into(
 
 struct Sink<'a> {
     destination: &'a Destination,
+    output_topic_id: Option<String>,
     store: CheckpointStore,
     transaction: Transaction,
     /// The time of the last commit.
@@ -83,7 +84,12 @@ impl<'a> Sink<'a> {
         }
         let store =
             CheckpointStore::open(&client, destination, &statement.settings.partitions).await?;
-        let wanted = statement.checkpoint();
+        let output_topic_id = client
+            .topic_id(&destination.topic)
+            .await?
+            .map(|id| id.to_string());
+        let mut wanted = statement.checkpoint();
+        wanted.output_topic_id.clone_from(&output_topic_id);
         // An instance that cannot continue must not fence the one that is running.
         store.load(&wanted, IsolationLevel::ReadCommitted).await?;
         let id = format!("logferry-sql/{}/{}", destination.topic, store.key);
@@ -112,6 +118,7 @@ impl<'a> Sink<'a> {
             })?;
         Ok(Self {
             destination,
+            output_topic_id,
             store,
             transaction,
             committed_at: Instant::now(),
@@ -194,8 +201,9 @@ impl<'a> Sink<'a> {
     }
 
     async fn commit(&mut self, statement: &mut FollowedStatement) -> Result<(), Error> {
-        self.send(self.store.record(&statement.checkpoint())?)
-            .await?;
+        let mut checkpoint = statement.checkpoint();
+        checkpoint.output_topic_id.clone_from(&self.output_topic_id);
+        self.send(self.store.record(&checkpoint)?).await?;
         let committed = self.transaction.commit_and_continue().await;
         committed.map_err(|error| write_failed(self.destination, error))?;
         (self.committed_at, self.pending_since) = (Instant::now(), None);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::execution::memory_pool::MemoryReservation;
-use loader_rows::partitioner::EventTimeSource;
+use loader_rows::partitioner::{EventTimeSource, TimeUnit};
 use loader_rows::quantity::Period;
 use loader_rows::transform::TransformSettings;
 
@@ -22,6 +22,9 @@ use crate::table::{Log, LogRows, Table};
 
 /// Replaces a job's window of event times, which moves with the clock, so that a restart gets the same rows.
 const ANY_TIME: Period = Period::from_ms(10_000 * 365 * 86_400_000);
+
+/// The seconds since 1970 of the years 1973 to 2286.
+const LIKE_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
 
 pub(super) struct Source {
     table: Table,
@@ -128,6 +131,10 @@ impl Source {
         }
     }
 
+    pub(super) fn has_time_column(&self) -> bool {
+        self.event_time != [EventTimeSource::RecordTimestamp]
+    }
+
     /// Makes late rows whole.
     pub(super) fn read_all_columns(&mut self) {
         self.decoded = Arc::clone(&self.table.schema);
@@ -192,6 +199,20 @@ impl Source {
                         partition.topic, partition.number
                     )
                 });
+        }
+        if let Some(EventTimeSource::Column {
+            column,
+            unit: TimeUnit::Milliseconds,
+        }) = self.event_time.first()
+            && classes
+                .held
+                .first()
+                .is_some_and(|(_, time)| LIKE_SECONDS.contains(time))
+        {
+            let (kind, count) = ("rows whose times fall into 1970", classes.held.len() as u64);
+            self.table.omissions.add(&self.table.name, kind, count, || {
+                format!("if they are seconds, give --time {column}:s")
+            });
         }
         let used = self
             .used
@@ -303,17 +324,4 @@ fn event_time(
                 .caused_by(problems),
         ),
     }
-}
-
-/// Returns true for the table of a compacted topic.
-pub(super) async fn is_compacted(table: &Table) -> Result<bool, Error> {
-    let (Some(log), Ok(topic)) = (&table.log, table.name.parse()) else {
-        return Ok(false);
-    };
-    let policy = log
-        .tail
-        .client()
-        .topic_config(&topic, "cleanup.policy")
-        .await?;
-    Ok(policy.is_some_and(|policy| policy.contains("compact")))
 }

@@ -16,7 +16,7 @@ use futures::stream::BoxStream;
 use loader_dataset::plan::{Isolation, PlannedPartition, TaskRange};
 use loader_pipeline::job::clients::isolation;
 use loader_pipeline::tail::{Tail, TailRows};
-use loader_rows::columns::{HEADERS, KEY, OFFSET, PARTITION, TIMESTAMP, TOPIC};
+use loader_rows::columns::{COORDINATES, HEADERS, KEY, OFFSET, PARTITION, TIMESTAMP, TOPIC};
 use loader_rows::transform::{BadRecordPolicy, OrderedRows, TombstonePolicy, TransformSettings};
 use loader_rows::untaken::{Kind, Untaken};
 
@@ -207,6 +207,7 @@ impl Log {
         }
         let is_wanted = |name| wanted.index_of(name).is_ok();
         schema.key &= is_wanted(KEY) || policy.tombstones == TombstonePolicy::Write;
+        schema.coordinates &= schema.key || COORDINATES.into_iter().any(is_wanted);
         schema.headers &= is_wanted(HEADERS);
         schema.file_order.clear();
         settings

@@ -1,0 +1,119 @@
+//! Makes an integer that overflows an error. `DataFusion` lets it wrap around.
+
+use std::sync::Arc;
+
+use datafusion::arrow::compute::kernels::numeric;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::error::Result as EngineResult;
+use datafusion::logical_expr::expr::WindowFunctionDefinition;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Projection, Volatility, cast, create_udf,
+};
+use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
+
+/// Holds any 64-bit integer. A sum gets ten more digits, and 128 bits in any case.
+const WIDE: DataType = DataType::Decimal128(20, 0);
+
+/// Plans `+`, `-` and `*` of signed integers as checked operations on 64 bits.
+#[derive(Debug)]
+pub(crate) struct CheckedArithmeticPlanner;
+
+impl ExprPlanner for CheckedArithmeticPlanner {
+    fn plan_binary_op(
+        &self,
+        raw: RawBinaryExpr,
+        schema: &DFSchema,
+    ) -> EngineResult<PlannerResult<RawBinaryExpr>> {
+        let (name, kernel): (_, fn(&_, &_) -> _) = match raw.op {
+            Plus => ("checked_add", numeric::add),
+            Minus => ("checked_subtract", numeric::sub),
+            Multiply => ("checked_multiply", numeric::mul),
+            _ => return Ok(PlannerResult::Original(raw)),
+        };
+        let is_integer = |value: &Expr| {
+            value
+                .get_type(schema)
+                .is_ok_and(|found| found.is_signed_integer())
+        };
+        if !is_integer(&raw.left) || !is_integer(&raw.right) {
+            return Ok(PlannerResult::Original(raw));
+        }
+        let compute =
+            move |values: &[ColumnarValue]| match &*ColumnarValue::values_to_arrays(values)? {
+                [left, right] => Ok(ColumnarValue::Array(kernel(left, right)?)),
+                _ => datafusion::common::internal_err!("{name} takes two values"),
+            };
+        let types = vec![DataType::Int64; 2];
+        let function = create_udf(
+            name,
+            types,
+            DataType::Int64,
+            Volatility::Immutable,
+            Arc::new(compute),
+        );
+        Ok(PlannerResult::Planned(
+            function.call(vec![raw.left, raw.right]),
+        ))
+    }
+}
+
+/// Computes each `sum` of integers with 128 bits, and casts the result back, which fails if it does not fit.
+pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> {
+    let checked = plan.transform_up_with_subqueries(|node| {
+        let input = match &node {
+            LogicalPlan::Aggregate(aggregate) => Arc::clone(aggregate.input.schema()),
+            LogicalPlan::Window(window) => Arc::clone(window.input.schema()),
+            _ => return Ok(Transformed::no(node)),
+        };
+        let (wanted, names) = (Arc::clone(node.schema()), NamePreserver::new(&node));
+        let widened = node.map_expressions(|expression| {
+            let name = names.save(&expression);
+            let widened = expression.transform_up(|part| Ok(widen_sum(part, &input)))?;
+            Ok(widened.update_data(|expression| name.restore(expression)))
+        })?;
+        if !widened.transformed {
+            return Ok(widened);
+        }
+        let node = widened.data.recompute_schema()?;
+        let columns = wanted.iter().map(|(table, field)| {
+            let value = Expr::from((table, field)).cast_to(field.data_type(), node.schema())?;
+            Ok(match value {
+                Expr::Cast(_) => value.alias(field.name()),
+                column => column,
+            })
+        });
+        let columns = columns.collect::<EngineResult<_>>()?;
+        Ok(Transformed::yes(LogicalPlan::Projection(
+            Projection::try_new(columns, Arc::new(node))?,
+        )))
+    })?;
+    Ok(checked.data)
+}
+
+fn widen_sum(mut expression: Expr, input: &DFSchema) -> Transformed<Expr> {
+    let argument = match &mut expression {
+        Expr::AggregateFunction(call) if call.func.name() == "sum" => call.params.args.first_mut(),
+        Expr::WindowFunction(call) => match &call.fun {
+            WindowFunctionDefinition::AggregateUDF(function) if function.name() == "sum" => {
+                call.params.args.first_mut()
+            }
+            _ => None,
+        },
+        _ => None,
+    };
+    match argument.filter(|value| {
+        value
+            .get_type(input)
+            .is_ok_and(|found| found == DataType::Int64)
+    }) {
+        Some(value) => {
+            *value = cast(value.clone(), WIDE);
+            Transformed::yes(expression)
+        }
+        None => Transformed::no(expression),
+    }
+}
