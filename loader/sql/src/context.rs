@@ -59,7 +59,7 @@ impl Context {
             .with_default_features()
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
-        state.register_expr_planner(Arc::new(CheckedArithmeticPlanner))?;
+        state.register_expr_planner(Arc::new(CheckedArithmeticPlanner::new()))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),
@@ -107,23 +107,23 @@ impl Context {
                 matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
             )
         };
-        let mut reads_clock = false;
+        let mut has_stable_call = false;
         plan.apply_with_subqueries(|node| {
             node.apply_expressions(|expression| {
-                reads_clock |= expression.exists(is_stable)?;
+                has_stable_call |= expression.exists(is_stable)?;
                 Ok(TreeNodeRecursion::Continue)
             })
         })?;
         let state = self.session.state();
         Ok(PreparedPlan {
-            plan: if reads_clock {
+            plan: if has_stable_call {
                 plan
             } else {
                 state.optimize(&plan)?
             },
             task: state.task_ctx(),
             session: self.session.clone(),
-            optimized_in: (!reads_clock).then_some(state),
+            optimized_in: (!has_stable_call).then_some(state),
         })
     }
 
@@ -151,7 +151,7 @@ pub(crate) struct PreparedPlan {
     pub(crate) plan: LogicalPlan,
     session: SessionContext,
     task: Arc<TaskContext>,
-    /// `None` if the plan calls a function such as `now()`, which the optimiser replaces by its present value.
+    /// `None` if the plan calls a function such as `now()` or `window_start()`, which the optimiser replaces by its present value.
     optimized_in: Option<SessionState>,
 }
 
@@ -175,13 +175,9 @@ impl PreparedPlan {
     }
 }
 
-/// Makes a result fit for any output: `leading` columns come first, expressions have their `titles`, names are
-/// unique, sums are checked, and `->` gives JSON text.
-pub(crate) fn for_output(
-    plan: LogicalPlan,
-    leading: Vec<Expr>,
-    titles: &[Option<String>],
-) -> Result<LogicalPlan, Error> {
+/// Makes a result fit for any output: `leading` columns come first, names are short and unique,
+/// sums are checked, and `->` gives JSON text.
+pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<LogicalPlan, Error> {
     let plan = with_checked_sums(plan)?;
     if matches!(
         plan,
@@ -190,18 +186,21 @@ pub(crate) fn for_output(
         return Ok(plan);
     }
     let schema = Arc::clone(plan.schema());
-    let mut names: Vec<&String> = schema.fields().iter().map(|field| field.name()).collect();
-    // `unnest` can turn one expression into several columns.
-    if titles.len() == names.len() {
-        for (name, title) in names.iter_mut().zip(titles) {
-            *name = title.as_ref().unwrap_or(name);
-        }
-    }
-    let taken: HashSet<&String> = names.iter().copied().collect();
+    let names: Vec<String> = schema
+        .fields()
+        .iter()
+        .map(|field| short_name(field.name()).to_owned())
+        .collect();
+    let taken: HashSet<&String> = names.iter().collect();
     let mut columns = leading;
     columns.retain(|column| !taken.contains(&column.name_for_alias().unwrap_or_default()));
     let mut used = HashSet::new();
-    for ((column, field), wanted) in schema.columns().into_iter().zip(schema.fields()).zip(names) {
+    for ((column, field), wanted) in schema
+        .columns()
+        .into_iter()
+        .zip(schema.fields())
+        .zip(&names)
+    {
         let (mut name, mut number) = (wanted.clone(), 1);
         while (number > 1 && taken.contains(&name)) || !used.insert(name.clone()) {
             number += 1;
@@ -214,4 +213,20 @@ pub(crate) fn for_output(
         columns.push(value.alias(name));
     }
     Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
+}
+
+/// Returns `country` for `views.geo[country]`, which is `DataFusion`'s name of a struct's field.
+fn short_name(name: &str) -> &str {
+    match name
+        .strip_suffix(']')
+        .and_then(|path| path.rsplit_once('['))
+    {
+        Some((parent, field))
+            if parent.contains('.')
+                && field.starts_with(|c: char| c.is_alphabetic() || c == '_') =>
+        {
+            field
+        }
+        _ => name,
+    }
 }

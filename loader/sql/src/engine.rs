@@ -88,10 +88,10 @@ impl Engine {
     async fn attempt(&self, statement: &Statement, saves_memory: bool) -> Result<Answer, Error> {
         let catalog = Catalog::new(&self.settings);
         let context = Context::new(&self.runtime, self.threads(), saves_memory)?;
-        let (syntax, titles) = match statement {
+        let syntax = match statement {
             Statement::ShowTables => return listing(catalog.tables().await?, &catalog),
             Statement::ShowFunctions => return listing(context.functions(), &catalog),
-            Statement::Planned { syntax, titles, .. } => (syntax, titles),
+            Statement::Planned { syntax, .. } => syntax,
         };
         let mut tables = Vec::new();
         for name in context.table_names(syntax)? {
@@ -105,7 +105,7 @@ impl Engine {
             pitfalls::warn_of_compacted_topics(&tables).await;
         }
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
-        let prepared = context.prepare(for_output(plan, Vec::new(), titles)?)?;
+        let prepared = context.prepare(for_output(plan, Vec::new())?)?;
         let mut batches = prepared.execute().await?;
         if is_explained {
             return explain(&batches.try_collect::<Vec<_>>().await?, &catalog);

@@ -44,7 +44,7 @@ impl ExprPlanner for NestedValuePlanner {
             _ => return Ok(PlannerResult::Original(path)),
         };
         Ok(PlannerResult::Planned(match path.op {
-            LongArrow => cast(value, DataType::Utf8),
+            LongArrow if !value.get_type(schema)?.is_nested() => cast(value, DataType::Utf8),
             _ => value,
         }))
     }

@@ -2,25 +2,66 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::{ArrayRef, Datum};
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
+use datafusion::arrow::error::ArrowError;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::{DFSchema, internal_err};
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::expr::WindowFunctionDefinition;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Projection, Volatility, cast, create_udf,
+    Aggregate, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Projection, ScalarUDF,
+    Volatility, cast, create_udf,
 };
-use datafusion::sql::sqlparser::ast::BinaryOperator::{Minus, Multiply, Plus};
+use datafusion::sql::sqlparser::ast::BinaryOperator;
 
 /// Holds any 64-bit integer. A sum gets ten more digits, and 128 bits in any case.
 const WIDE: DataType = DataType::Decimal128(20, 0);
 
 /// Plans `+`, `-` and `*` of signed integers as checked operations on 64 bits.
 #[derive(Debug)]
-pub(crate) struct CheckedArithmeticPlanner;
+pub(crate) struct CheckedArithmeticPlanner {
+    /// Two calls are equal only if they share their function, as `group by` needs them to.
+    functions: [(BinaryOperator, ScalarUDF); 3],
+}
+
+impl CheckedArithmeticPlanner {
+    pub(crate) fn new() -> Self {
+        let function =
+            |name: &'static str,
+             kernel: fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError>| {
+                let compute = move |values: &[ColumnarValue]| {
+                    match &*ColumnarValue::values_to_arrays(values)? {
+                        [left, right] => Ok(ColumnarValue::Array(kernel(left, right)?)),
+                        _ => internal_err!("{name} takes two values"),
+                    }
+                };
+                let types = vec![DataType::Int64; 2];
+                create_udf(
+                    name,
+                    types,
+                    DataType::Int64,
+                    Volatility::Immutable,
+                    Arc::new(compute),
+                )
+            };
+        let functions = [
+            (BinaryOperator::Plus, function("checked_add", numeric::add)),
+            (
+                BinaryOperator::Minus,
+                function("checked_subtract", numeric::sub),
+            ),
+            (
+                BinaryOperator::Multiply,
+                function("checked_multiply", numeric::mul),
+            ),
+        ];
+        Self { functions }
+    }
+}
 
 impl ExprPlanner for CheckedArithmeticPlanner {
     fn plan_binary_op(
@@ -28,36 +69,23 @@ impl ExprPlanner for CheckedArithmeticPlanner {
         raw: RawBinaryExpr,
         schema: &DFSchema,
     ) -> EngineResult<PlannerResult<RawBinaryExpr>> {
-        let (name, kernel): (_, fn(&_, &_) -> _) = match raw.op {
-            Plus => ("checked_add", numeric::add),
-            Minus => ("checked_subtract", numeric::sub),
-            Multiply => ("checked_multiply", numeric::mul),
-            _ => return Ok(PlannerResult::Original(raw)),
-        };
         let is_integer = |value: &Expr| {
             value
                 .get_type(schema)
                 .is_ok_and(|found| found.is_signed_integer())
         };
-        if !is_integer(&raw.left) || !is_integer(&raw.right) {
-            return Ok(PlannerResult::Original(raw));
-        }
-        let compute =
-            move |values: &[ColumnarValue]| match &*ColumnarValue::values_to_arrays(values)? {
-                [left, right] => Ok(ColumnarValue::Array(kernel(left, right)?)),
-                _ => datafusion::common::internal_err!("{name} takes two values"),
-            };
-        let types = vec![DataType::Int64; 2];
-        let function = create_udf(
-            name,
-            types,
-            DataType::Int64,
-            Volatility::Immutable,
-            Arc::new(compute),
-        );
-        Ok(PlannerResult::Planned(
-            function.call(vec![raw.left, raw.right]),
-        ))
+        Ok(
+            match self
+                .functions
+                .iter()
+                .find(|(operator, _)| *operator == raw.op)
+            {
+                Some((_, function)) if is_integer(&raw.left) && is_integer(&raw.right) => {
+                    PlannerResult::Planned(function.call(vec![raw.left, raw.right]))
+                }
+                _ => PlannerResult::Original(raw),
+            },
+        )
     }
 }
 
@@ -79,7 +107,11 @@ pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> 
             return Ok(widened);
         }
         let node = widened.data.recompute_schema()?;
-        let columns = wanted.iter().map(|(table, field)| {
+        // A later step removes the column that tells grouping sets apart.
+        let columns = wanted
+            .iter()
+            .filter(|(_, field)| field.name() != Aggregate::INTERNAL_GROUPING_ID);
+        let columns = columns.map(|(table, field)| {
             let value = Expr::from((table, field)).cast_to(field.data_type(), node.schema())?;
             Ok(match value {
                 Expr::Cast(_) => value.alias(field.name()),
@@ -97,7 +129,8 @@ pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> 
 fn widen_sum(mut expression: Expr, input: &DFSchema) -> Transformed<Expr> {
     let argument = match &mut expression {
         Expr::AggregateFunction(call) if call.func.name() == "sum" => call.params.args.first_mut(),
-        Expr::WindowFunction(call) => match &call.fun {
+        // A sliding `sum(distinct …)` exists only for 64 bits.
+        Expr::WindowFunction(call) if !call.params.distinct => match &call.fun {
             WindowFunctionDefinition::AggregateUDF(function) if function.name() == "sum" => {
                 call.params.args.first_mut()
             }

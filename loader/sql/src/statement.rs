@@ -1,10 +1,11 @@
 //! Parses a statement, and refuses those that write or that are too complex to plan.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName, Select,
-    SelectFlavor, SelectItem, SetExpr, VisitMut as _, VisitorMut,
+    self, Distinct, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
+    OrderByKind, Select, SelectFlavor, SelectItem, SetExpr, VisitMut as _, VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -35,8 +36,6 @@ pub(crate) enum Statement {
         syntax: Box<ast::Statement>,
         /// True if its result has a bound of the window.
         selects_window: bool,
-        /// The text of each expression without a name in the result, by its position. Empty if there is a `*`.
-        titles: Vec<Option<String>>,
     },
 }
 
@@ -67,7 +66,7 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
         .with_recursion_limit(MAX_NESTING)
         .with_tokens_with_locations(group_json_paths(tokens));
     let mut statements = parser.parse_statements().map_err(invalid)?;
-    let (Some(syntax), true) = (statements.pop(), statements.is_empty()) else {
+    let (Some(mut syntax), true) = (statements.pop(), statements.is_empty()) else {
         return Err(Error::refused(
             "expected exactly one statement",
             "give one, such as \"select * from TOPIC limit 10\", or pipe several into `logferry sql`",
@@ -85,10 +84,6 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
         has_windows,
         depth: 0,
     };
-    let mut rewritten = syntax.clone();
-    if let ControlFlow::Break(error) = rewritten.visit(&mut rewriter) {
-        return Err(error);
-    }
     let items = result_items(&syntax);
     if items.is_some_and(<[_]>::is_empty) {
         return Err(Error::refused(
@@ -96,24 +91,17 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
             "`select * from …` selects all",
         ));
     }
-    let items = items.unwrap_or_default();
-    let titles = items
+    let selects_window = items
+        .unwrap_or_default()
         .iter()
-        .map(title)
-        .collect::<Option<_>>()
-        .unwrap_or_default();
-    let mut selects_window = false;
-    for item in items {
-        let _: ControlFlow<()> = ast::visit_expressions(item, |part| {
-            selects_window |= rewriter.window_bound(part).is_some();
-            ControlFlow::Continue(())
-        });
+        .any(|item| rewriter.shows_window(item));
+    match syntax.visit(&mut rewriter) {
+        ControlFlow::Break(error) => Err(error),
+        ControlFlow::Continue(()) => Ok(Statement::Planned {
+            syntax: Box::new(syntax),
+            selects_window,
+        }),
     }
-    Ok(Statement::Planned {
-        syntax: Box::new(rewritten),
-        selects_window,
-        titles,
-    })
 }
 
 /// Returns the list after the `select` that names the columns of a query's result.
@@ -131,22 +119,6 @@ fn result_items(syntax: &ast::Statement) -> Option<&[SelectItem]> {
             SetExpr::Query(query) => &query.body,
             _ => return None,
         };
-    }
-}
-
-/// Returns the text of an item that has no name, and `None` for one that may stand for several columns.
-#[expect(clippy::option_option, reason = "the caller collects the outer one")]
-fn title(item: &SelectItem) -> Option<Option<String>> {
-    match item {
-        SelectItem::ExprWithAlias { .. } | SelectItem::UnnamedExpr(Expr::Identifier(_)) => {
-            Some(None)
-        }
-        SelectItem::UnnamedExpr(Expr::CompoundIdentifier(path)) => {
-            Some(path.last().map(|name| name.value.clone()))
-        }
-        SelectItem::UnnamedExpr(Expr::Nested(inner)) => Some(Some(inner.to_string())),
-        SelectItem::UnnamedExpr(expression) => Some(Some(expression.to_string())),
-        _ => None,
     }
 }
 
@@ -232,7 +204,8 @@ fn group_json_paths(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     grouped
 }
 
-/// Joins the parts of table names, replaces the window's bounds, and limits the depth of expressions.
+/// Joins the parts of table names, names expressions by their text, replaces the window's bounds,
+/// and limits the depth of expressions.
 struct NameRewriter {
     has_windows: bool,
     depth: usize,
@@ -247,6 +220,34 @@ impl NameRewriter {
         let mut bounds = WINDOW_BOUNDS.into_iter();
         let bound = bounds.find(|bound| name.value.eq_ignore_ascii_case(bound))?;
         (self.has_windows && name.quote_style.is_none()).then(|| Ident::new(bound))
+    }
+
+    /// Returns true if an item of a `select` depends on a bound of the window, and on no column.
+    fn shows_window(&self, item: &SelectItem) -> bool {
+        let mut has_bound = false;
+        let column = ast::visit_expressions(item, |part| match part {
+            _ if self.window_bound(part).is_some() => {
+                has_bound = true;
+                ControlFlow::Continue(())
+            }
+            Expr::Identifier(_)
+            | Expr::CompoundIdentifier(_)
+            | Expr::Function(Function { over: Some(_), .. }) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        });
+        has_bound && column.is_continue()
+    }
+
+    /// Returns the name for an expression that has none of its own.
+    fn title(&self, expression: &Expr) -> Option<String> {
+        match expression {
+            _ if let Some(bound) = self.window_bound(expression) => Some(bound.value),
+            Expr::Identifier(_) | Expr::CompoundIdentifier(_) => None,
+            // It may stand for several columns.
+            Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("unnest") => None,
+            Expr::Nested(inner) => Some(inner.to_string()),
+            _ => Some(expression.to_string()),
+        }
     }
 }
 
@@ -263,12 +264,36 @@ impl VisitorMut for NameRewriter {
         ControlFlow::Continue(())
     }
 
+    /// After `select distinct`, the planner finds an expression of `order by` only under the name that it gets below.
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
+        if let (SetExpr::Select(select), Some(order)) = (&*query.body, &mut query.order_by)
+            && let (Some(Distinct::Distinct), OrderByKind::Expressions(keys)) =
+                (&select.distinct, &mut order.kind)
+        {
+            for key in keys
+                .iter_mut()
+                .filter(|key| !matches!(key.expr, Expr::Value(_)))
+            {
+                let is_key = |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(expr) if *expr == key.expr);
+                if let Some(title) = self
+                    .title(&key.expr)
+                    .filter(|_| select.projection.iter().any(is_key))
+                {
+                    key.expr = Expr::Identifier(Ident::with_quote('"', title));
+                }
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        let mut titles = HashSet::new();
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(expr) = item
-                && let Some(alias) = self.window_bound(expr)
+                && let Some(title) = self.title(expr)
+                && titles.insert(title.clone())
             {
-                let expr = expr.clone();
+                let (expr, alias) = (expr.clone(), Ident::with_quote('"', title));
                 *item = SelectItem::ExprWithAlias { expr, alias };
             }
         }
@@ -323,8 +348,8 @@ mod tests {
     #[test]
     fn a_json_path_binds_more_tightly_than_a_comparison() {
         assert_eq!(
-            rewritten("select 1 from a.b t where t._rest->'u'->>0 = 'x' and c->>'d' is null"),
-            "SELECT 1 FROM \"a.b\" t WHERE (t._rest -> 'u' ->> 0) = 'x' AND (c ->> 'd') IS NULL"
+            rewritten("select n from a.b t where t._rest->'u'->>0 = 'x' and c->>'d' is null"),
+            "SELECT n FROM \"a.b\" t WHERE (t._rest -> 'u' ->> 0) = 'x' AND (c ->> 'd') IS NULL"
         );
     }
 
@@ -332,7 +357,7 @@ mod tests {
     fn only_an_unquoted_bound_is_the_windows() {
         assert_eq!(
             rewritten("select Window_Start, \"window_end\" from t"),
-            "SELECT window_start() AS window_start, \"window_end\" FROM t"
+            "SELECT window_start() AS \"window_start\", \"window_end\" FROM t"
         );
     }
 

@@ -33,9 +33,9 @@ select case when arr_delay is null then 'none' when arr_delay > 15 then 'late' e
 select carrier, count(*) filter (where dep_delay > 60), sum(coalesce(air_time, 0)) from flights group by carrier;
 select dest, avg(distance * 60.0 / air_time) from flights group by dest having count(air_time) > 20;
 select origin, median(cast(dep_delay as double)), corr(dep_delay, arr_delay) from flights group by origin;
-select flight % 7, sum(abs(dep_delay)), bool_or(dep_delay > 300) from flights group by 1;
-select origin, carrier, count(*) from flights group by rollup (origin, carrier);
-select distinct carrier, origin from flights;
+select flight % 7 + 1, sum(abs(dep_delay) * 2), bool_or(dep_delay > 300) from flights group by flight % 7 + 1 having sum(abs(dep_delay) * 2) > 0;
+select origin, month - 1, grouping(origin), sum(distance) from flights group by rollup (origin, month - 1);
+select distinct carrier, day + 1, month, cast(month as text) from flights order by day + 1, carrier, month;
 select * from flights where month = 11 and day = 27;
 select dep_delay, carrier, flight from flights order by dep_delay desc nulls last, carrier, flight limit 25;
 select time_hour, carrier, flight from flights order by time_hour, carrier, flight limit 10 offset 1000;

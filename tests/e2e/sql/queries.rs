@@ -121,7 +121,7 @@ fn a_bad_record_is_counted_and_a_json_path_reaches_into_text() {
 #[test]
 fn arrows_reach_into_structs_and_lists() {
     let broker = OurBroker::holding(&[r#"{"s":{"n":7,"l":["a","b","c"]}}"#]);
-    let statement = "select s -> 'n', s ->> 'n' t, s -> 'l' ->> 0, s -> 'l' ->> 2 from t";
+    let statement = "select s -> 'n', s ->> 'n', s -> 'l' ->> 0, s -> 'l' ->> 2 from t";
     assert_eq!(
         rows(sql(&broker.address, &[], statement)),
         json!([[7, "7", "a", "c"]])

@@ -37,6 +37,11 @@ fn windows_tumble_hop_and_join() {
         rows(once(&["--hop", "30s"], counts)),
         json!([[30, 2], [60, 3], [90, 2], [120, 1]])
     );
+    let later = "select count(*) from t having to_unixtime(window_start) > 60";
+    assert_eq!(
+        rows(once(&[], later)),
+        json!([["1970-01-01T00:02:00Z", "1970-01-01T00:03:00Z", 1]])
+    );
     assert_has(
         &printed(once(&["--idle", "wait"], counts)).1,
         "windows wait for t-0",

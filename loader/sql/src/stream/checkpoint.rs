@@ -67,10 +67,11 @@ impl Checkpoint {
         };
         if self.selected_partitions != wanted.selected_partitions {
             Some("an overlapping set of partitions".to_owned())
-        } else if self.streams != wanted.streams {
-            Some(format!("the streams {}", self.streams.join(" and ")))
+        } else if !has_same_windows {
+            Some("another --window, --hop or --within".to_owned())
         } else {
-            (!has_same_windows).then(|| "another --window, --hop or --within".to_owned())
+            (self.streams != wanted.streams)
+                .then(|| format!("the streams {}", self.streams.join(" and ")))
         }
     }
 }

@@ -76,7 +76,6 @@ impl FollowedStatement {
         let Statement::Planned {
             syntax,
             selects_window,
-            titles,
         } = statement::parse(text, schedule.is_some())?
         else {
             return Err(shape::no_stream());
@@ -128,7 +127,7 @@ impl FollowedStatement {
         Ok(Self {
             text: text.trim().to_owned(),
             settings: settings.clone(),
-            plan: context.prepare(for_output(plan, leading, &titles)?)?,
+            plan: context.prepare(for_output(plan, leading)?)?,
             memory: MemoryConsumer::new("windows and lookup tables").register(pool),
             catalog,
             limit,

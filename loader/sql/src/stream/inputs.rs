@@ -84,8 +84,10 @@ impl CurrentWindow {
         *self.0.lock() = [window.start, window.end];
     }
 
-    /// Defines the functions that return the bounds, and returns a named call of each. They are volatile, so that the
-    /// optimiser keeps the calls.
+    /// Defines the functions that return the bounds, and returns a named call of each for the result.
+    ///
+    /// Those calls are volatile, so that one optimised plan serves all windows. The statement's own are not, because
+    /// the optimiser moves a volatile filter below an aggregate.
     pub(super) fn register(&self, context: &Context) -> Vec<Expr> {
         let zone = || Some(Arc::from("UTC"));
         let define = |(index, name): (usize, &str)| {
@@ -98,15 +100,17 @@ impl CurrentWindow {
                 )))
             };
             let result = DataType::Timestamp(TimeUnit::Millisecond, zone());
-            let function = create_udf(
-                name,
-                Vec::new(),
-                result,
-                Volatility::Volatile,
-                Arc::new(bound),
-            );
-            context.session.register_udf(function.clone());
-            function.call(Vec::new()).alias(name)
+            let function = |volatility| {
+                create_udf(
+                    name,
+                    Vec::new(),
+                    result.clone(),
+                    volatility,
+                    Arc::new(bound.clone()),
+                )
+            };
+            context.session.register_udf(function(Volatility::Stable));
+            function(Volatility::Volatile).call(Vec::new()).alias(name)
         };
         WINDOW_BOUNDS.into_iter().enumerate().map(define).collect()
     }

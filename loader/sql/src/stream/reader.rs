@@ -189,21 +189,8 @@ impl TopicReader {
             )
             .await?;
         let ends = self.list(topic, &all, OffsetSpec::Latest, level).await?;
-        let first = match start {
-            Start::Earliest => OffsetSpec::Earliest,
-            Start::Latest => OffsetSpec::Latest,
-            Start::Time(time) => OffsetSpec::Timestamp(time.as_millisecond().max(0)),
-        };
-        let oldest = self.list(topic, &new, OffsetSpec::Earliest, level).await?;
-        for (number, offset) in self.list(topic, &new, first, level).await? {
+        for (number, offset) in self.first_offsets(topic, &new, start).await? {
             let end = ends.get(&number).copied().unwrap_or(0);
-            if start != Start::Latest && offset > 0 && oldest.get(&number) == Some(&offset) {
-                let kind =
-                    "partitions whose older records are gone, and missing from the first results";
-                self.omissions.add(&self.table, kind, 1, || {
-                    format!("for example {topic}-{number}, which begins at offset {offset}")
-                });
-            }
             self.partitions.push(Partition {
                 topic: topic.clone(),
                 topic_id: topic_id.clone(),
@@ -249,6 +236,41 @@ impl TopicReader {
             partition.complete_until_ms = (follows_clock && end >= written).then_some(listed_at);
         }
         Ok(())
+    }
+
+    /// Returns the offset of `start` in each partition, or -1 beyond its end, and counts those that have lost records.
+    async fn first_offsets(
+        &mut self,
+        topic: &TopicName,
+        partitions: &[i32],
+        start: Start,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        let level = isolation(self.log.tail.plan().source.isolation);
+        let oldest = self
+            .list(topic, partitions, OffsetSpec::Earliest, level)
+            .await?;
+        let first = match start {
+            Start::Earliest => oldest.clone(),
+            Start::Latest => {
+                return self
+                    .list(topic, partitions, OffsetSpec::Latest, level)
+                    .await;
+            }
+            Start::Time(time) => {
+                let at = OffsetSpec::Timestamp(time.as_millisecond().max(0));
+                self.list(topic, partitions, at, level).await?
+            }
+        };
+        for (number, offset) in &first {
+            if *offset > 0 && oldest.get(number) == Some(offset) {
+                let kind =
+                    "partitions whose older records are gone, and missing from the first results";
+                self.omissions.add(&self.table, kind, 1, || {
+                    format!("for example {topic}-{number}, which begins at offset {offset}")
+                });
+            }
+        }
+        Ok(first)
     }
 
     async fn list(

@@ -200,20 +200,7 @@ impl Source {
                     )
                 });
         }
-        if let Some(EventTimeSource::Column {
-            column,
-            unit: TimeUnit::Milliseconds,
-        }) = self.event_time.first()
-            && classes
-                .held
-                .first()
-                .is_some_and(|(_, time)| LIKE_SECONDS.contains(time))
-        {
-            let (kind, count) = ("rows whose times fall into 1970", classes.held.len() as u64);
-            self.table.omissions.add(&self.table.name, kind, count, || {
-                format!("if they are seconds, give --time {column}:s")
-            });
-        }
+        self.count_times_like_seconds(&classes.held);
         let used = self
             .used
             .fields()
@@ -240,6 +227,22 @@ impl Source {
         Ok((!late.is_empty())
             .then(|| select(&read.rows, classes.late.into_iter()))
             .transpose()?)
+    }
+
+    fn count_times_like_seconds(&self, held: &[(u32, i64)]) {
+        if let Some(EventTimeSource::Column {
+            column,
+            unit: TimeUnit::Milliseconds,
+        }) = self.event_time.first()
+            && held
+                .first()
+                .is_some_and(|(_, time)| LIKE_SECONDS.contains(time))
+        {
+            let (kind, count) = ("rows whose times fall into 1970", held.len() as u64);
+            self.table.omissions.add(&self.table.name, kind, count, || {
+                format!("if they are seconds, give --time {column}:s")
+            });
+        }
     }
 
     /// Gives the statement this stream's rows for a window.
