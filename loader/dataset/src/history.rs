@@ -3,7 +3,7 @@
 mod rejects;
 
 use futures::future::{BoxFuture, ready};
-use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
 pub use self::rejects::{Rejected, fold_rejected};
@@ -11,12 +11,13 @@ use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
 use crate::commit::latest::{checked_run_numbers, read_manifest};
 use crate::commit::prune::count_pruned;
+use crate::envelope;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 
 /// The manifests that [`Runs::published`] reads at once.
-const MAX_CONCURRENT_READS: usize = 16;
+const MAX_CONCURRENT_READS: usize = 32;
 
 /// The fate of a run's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -39,6 +40,28 @@ pub struct Runs<'a> {
     pruned: usize,
     /// The oldest target of the rewinds read so far. All runs after it were taken back.
     rewound_to: Option<RunNumber>,
+}
+
+/// Reads the files together, and decodes each when it is asked for.
+async fn read_manifests(
+    location: &DatasetLocation,
+    numbers: Vec<RunNumber>,
+) -> impl Stream<Item = Result<Manifest, Error>> {
+    let paths: Vec<_> = numbers
+        .iter()
+        .map(|number| location.layout.manifest(*number))
+        .collect();
+    let contents = location.store.read_each(&paths).await;
+    stream::iter(numbers.into_iter().zip(contents)).then(move |(number, content)| async move {
+        match content
+            .ok()
+            .and_then(|bytes| envelope::decode::<Manifest>(&bytes).ok())
+        {
+            Some(manifest) if manifest.number == number => Ok(manifest),
+            // This read retries, and names the fault.
+            _ => Box::pin(read_manifest(location, number)).await,
+        }
+    })
 }
 
 impl<'a> Runs<'a> {
@@ -112,14 +135,15 @@ impl<'a> Runs<'a> {
         self.pruned
     }
 
-    /// Returns the unread runs that readers see, newest first. It reads a few manifests ahead.
+    /// Returns the unread runs that readers see, newest first. It reads several manifests at a time.
     #[must_use]
     pub fn published(mut self) -> BoxStream<'a, Result<Manifest, Error>> {
         let location = self.location;
         let unpruned = std::mem::take(&mut self.left).into_iter().skip(self.pruned);
         stream::iter(unpruned.rev())
-            .map(move |number| read_manifest(location, number))
-            .buffered(MAX_CONCURRENT_READS)
+            .chunks(MAX_CONCURRENT_READS)
+            .then(move |numbers| read_manifests(location, numbers))
+            .flatten()
             .try_filter(move |manifest| ready(self.pass(manifest, false) == RunState::Published))
             .boxed()
     }

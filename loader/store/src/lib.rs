@@ -183,6 +183,11 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// [`Error::NotFound`], [`Error::IsADirectory`].
     async fn read(&self, file: &StorePath) -> Result<Bytes>;
 
+    /// Reads several small files, and returns the result of [`Store::read`] for each.
+    async fn read_each(&self, files: &[StorePath]) -> Vec<Result<Bytes>> {
+        futures::future::join_all(files.iter().map(|file| self.read(file))).await
+    }
+
     /// Reads the bytes `[range.start, range.end)` of a file. The result is shorter, or empty, if the file
     /// ends earlier. An inverted range is empty. Memory: the size of the result.
     ///

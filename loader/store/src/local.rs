@@ -489,6 +489,16 @@ impl Store for LocalStore {
         self.read_range(file, 0..u64::MAX).await
     }
 
+    /// Passing a call to another thread costs more than reading a small file, so all share one call.
+    async fn read_each(&self, files: &[StorePath]) -> Vec<Result<Bytes>> {
+        let own = files.to_vec();
+        let all = move || own.iter().map(|file| read(file, 0..u64::MAX)).collect();
+        match tokio::task::spawn_blocking(all).await {
+            Ok(contents) => contents,
+            Err(_) => futures::future::join_all(files.iter().map(|file| self.read(file))).await,
+        }
+    }
+
     async fn read_range(&self, file: &StorePath, range: Range<u64>) -> Result<Bytes> {
         let own = file.clone();
         blocking(Operation::Read, file, move || read(&own, range)).await

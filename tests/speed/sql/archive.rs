@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::Workload;
 use crate::cost::output;
+use crate::peers::logferry;
 
 const EVENTS_PER_RUN: u64 = 100;
 const HOUR_MS: u64 = 3_600_000;
@@ -35,10 +36,22 @@ pub(super) fn one_hour(workload: &Workload, runs: u64) -> Result<()> {
     );
     fs::write(directory.join("year.toml"), job)?;
     workload.broker.create_topic("year", 1)?;
-    output(&mut workload.shell(&format!(
-        "logferry produce year --file year.json
-        for run in $(seq {runs}); do logferry load year.toml --create >/dev/null 2>load.log; done"
-    )))?;
+    // A load lists all runs, so the older ones wait elsewhere until the last is there.
+    let mut load = logferry();
+    load.args(["load", "year.toml", "--create"])
+        .current_dir(directory);
+    output(&mut workload.shell("mkdir older; logferry produce year --file year.json"))?;
+    for run in 1..=runs {
+        output(&mut load)?;
+        if run > 1 {
+            let name = format!("run={:06}", run - 1);
+            fs::rename(
+                directory.join("dataset").join(&name),
+                directory.join("older").join(name),
+            )?;
+        }
+    }
+    output(&mut workload.shell("mv older/* dataset"))?;
 
     let middle = jiff::Timestamp::from_millisecond(i64::try_from(FIRST_MS + runs / 2 * HOUR_MS)?)?;
     let (day, hour) = (middle.strftime("%Y-%m-%d"), middle.strftime("%H"));
