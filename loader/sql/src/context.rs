@@ -151,7 +151,8 @@ pub(crate) struct PreparedPlan {
     pub(crate) plan: LogicalPlan,
     session: SessionContext,
     task: Arc<TaskContext>,
-    /// `None` if the plan calls a function such as `now()` or `window_start()`, which the optimiser replaces by its present value.
+    /// `None` if the plan calls a function such as `now()` or `window_start()`, which the optimiser replaces by
+    /// its present value.
     optimized_in: Option<SessionState>,
 }
 

@@ -1,4 +1,4 @@
-//! Makes an integer that overflows an error. `DataFusion` lets it wrap around.
+//! Turns the overflow of an integer into an error, where `DataFusion` would wrap around.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-/// Holds any 64-bit integer. A sum gets ten more digits, and 128 bits in any case.
+/// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
 
 /// Plans `+`, `-` and `*` of signed integers as checked operations on 64 bits.
