@@ -1,8 +1,11 @@
 //! The background tasks of one client: spawned in one place, stopped when the client is dropped.
 
+use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+
+use crate::error::{Error, Result};
 
 /// Spawns tasks on the runtime in which the client was created.
 #[derive(Debug, Clone)]
@@ -41,6 +44,16 @@ impl TaskSpawner {
     /// Spawns a task that ends by itself once its token is cancelled.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.tracker.spawn_on(task, &self.handle));
+    }
+
+    /// Spawns requests that go on whether or not their result is polled, until it is dropped or the client closes.
+    pub(crate) fn spawn_requests<T: Send + 'static>(
+        &self,
+        requests: impl Future<Output = Result<T>> + Send + 'static,
+    ) -> BoxFuture<'static, Result<T>> {
+        let task = self.stop.clone().run_until_cancelled_owned(requests);
+        let task = AbortOnDropHandle::new(self.tracker.spawn_on(task, &self.handle));
+        Box::pin(async { task.await.ok().flatten().unwrap_or(Err(Error::Closed)) })
     }
 
     /// Runs blocking work off the runtime's threads. Returns `None` if it panics or the runtime shuts down.

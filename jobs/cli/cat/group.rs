@@ -8,6 +8,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::zookeeper::{Ensemble, consumer as zookeeper};
 use clap::Args;
 use loader_pipeline::error::Exit;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::printer::Printer;
@@ -16,6 +17,7 @@ use crate::cli::Brokers;
 use crate::failure::Failure;
 
 const ACCEPT_GAP: &str = "--accept-gap continues at the oldest record";
+const CLOSE_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(5);
 
 /// The arguments that make `cat` a member of a group.
 #[derive(Debug, Args)]
@@ -154,9 +156,12 @@ pub(super) async fn print(
     let printed = stop
         .run_until_cancelled(print_share(&mut member, printer))
         .await;
-    let closed = member.close().await;
-    printed.transpose()?;
-    closed
+    if let Some(Err(failure)) = printed {
+        // The first failure is the one to report, and a broker that is down must not delay that a second time.
+        drop(timeout(CLOSE_TIMEOUT_AFTER_FAILURE, member.close()).await);
+        return Err(failure);
+    }
+    member.close().await
 }
 
 async fn print_share(member: &mut Member, printer: &mut Printer) -> Result<(), Failure> {

@@ -47,11 +47,17 @@ const WARN_EVERY: Duration = Duration::from_secs(15);
 /// The first version of `LeaveGroup` that names several members.
 const LEAVE_SEVERAL: i16 = 3;
 
+/// The identity that the coordinator checks in a commit.
+#[derive(Debug, Clone)]
+pub(super) struct MemberInGeneration {
+    pub(super) member_id: ByteString,
+    pub(super) generation: i32,
+}
+
 /// A member's share of one generation of its group. Dropping it makes the member join again.
 #[derive(Debug)]
 pub(super) struct Generation {
-    pub(super) id: i32,
-    pub(super) member_id: ByteString,
+    pub(super) member: MemberInGeneration,
     pub(super) partitions: BTreeMap<TopicName, Vec<i32>>,
     /// Cancelled when the consumer must give the partitions up.
     pub(super) revoked: CancellationToken,
@@ -156,8 +162,10 @@ impl Member {
             // A task that ends sends no more heartbeats, so the consumer must stop reading.
             let _revoke = revoked.clone().drop_guard();
             let generation = Generation {
-                id: self.generation,
-                member_id: self.id.clone(),
+                member: MemberInGeneration {
+                    member_id: self.id.clone(),
+                    generation: self.generation,
+                },
                 partitions,
                 revoked: revoked.clone(),
                 _release: released.clone().drop_guard(),

@@ -15,25 +15,25 @@
 mod assignor;
 mod config;
 mod membership;
+mod subscription;
 mod takeover;
 
-use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
-use broker_protocol::ids::{TopicId, TopicName};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 pub use self::config::ConsumerConfig;
-use self::membership::{Generation, Membership, ends_generation};
+use self::membership::{Generation, Membership};
+use self::subscription::{Offsets, Subscription};
+use self::takeover::Ranges;
+use crate::assignment::Assignment;
 pub use crate::assignment::Batch;
-use crate::assignment::{Assignment, TopicPartition};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::group::CommittedOffset;
 pub use crate::position::Position;
-use crate::position::look_up;
 
 /// One member of a group. The group gets each committed record at least once.
 ///
@@ -53,18 +53,19 @@ use crate::position::look_up;
 /// # }
 /// ```
 pub struct Consumer {
-    client: Client,
-    config: ConsumerConfig,
-    /// The offset of [`ConsumerConfig::start`] in each partition when the consumer was opened.
-    starts: BTreeMap<TopicPartition, i64>,
-    /// The ids that the topics had then.
-    topic_ids: BTreeMap<TopicName, Option<TopicId>>,
-    /// True if the last commit timed out.
-    has_timed_out: bool,
+    subscription: Arc<Subscription>,
     membership: Membership,
     generation: Option<Generation>,
     assignment: Assignment,
+    /// The requests in flight. They outlive a cancelled call, so a caller with a short timeout still makes progress.
+    pending: Option<BoxFuture<'static, Result<Completed>>>,
     commit_at: Instant,
+}
+
+/// The result of [`Consumer::pending`].
+enum Completed {
+    Commit(Offsets),
+    Takeover(Ranges),
 }
 
 impl Consumer {
@@ -74,25 +75,13 @@ impl Consumer {
     /// The settings are invalid, or a topic does not exist.
     pub fn open(client: &Client, config: ConsumerConfig) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
-            config.validate()?;
-            let (mut starts, mut topic_ids) = (BTreeMap::new(), BTreeMap::new());
-            for topic in &config.topics {
-                let metadata = client.current_topic(topic).await?;
-                let partitions: Vec<_> = metadata.partitions.iter().map(|p| p.partition).collect();
-                for (partition, start) in look_up(client, topic, &partitions, config.start).await? {
-                    starts.insert((topic.clone(), partition), start);
-                }
-                topic_ids.insert(topic.clone(), metadata.topic_id);
-            }
+            let subscription = Subscription::open(client, config).await?;
             Ok(Self {
-                membership: Membership::start(client, &config),
-                client: client.clone(),
-                config,
-                starts,
-                topic_ids,
-                has_timed_out: false,
+                membership: Membership::start(client, &subscription.config),
+                subscription: Arc::new(subscription),
                 generation: None,
                 assignment: Assignment::default(),
+                pending: None,
                 commit_at: Instant::now(),
             })
         })
@@ -114,6 +103,7 @@ impl Consumer {
                 continue;
             };
             if generation.revoked.is_cancelled()
+                || self.pending.is_some()
                 || self.assignment.is_halted()
                 || Instant::now() >= self.commit_at
             {
@@ -130,7 +120,7 @@ impl Consumer {
             if let Some(batch) = self.assignment.take_batch() {
                 return Ok(Some(batch));
             }
-            if self.config.end.is_some() && self.assignment.is_at_end() {
+            if self.subscription.config.end.is_some() && self.assignment.is_at_end() {
                 self.commit().await?;
                 return Ok(None);
             }
@@ -163,26 +153,34 @@ impl Consumer {
     /// # Errors
     /// [`Error::PartitionsLost`], after which the consumer joins again; [`Error::Kafka`]; [`Error::Timeout`].
     pub async fn commit(&mut self) -> Result<()> {
+        self.finish_pending().await?;
         let offsets = self.assignment.uncommitted();
-        let stored = self.store(&offsets).await;
-        self.has_timed_out = matches!(stored, Err(Error::Timeout { .. }));
-        stored?;
-        for (partition, offset) in &offsets {
-            self.assignment.set_committed(partition, *offset);
+        if let Some(generation) = self.generation.as_ref().filter(|_| !offsets.is_empty()) {
+            let (subscription, member) =
+                (Arc::clone(&self.subscription), generation.member.clone());
+            self.pending = Some(
+                self.subscription
+                    .client
+                    .inner
+                    .tasks
+                    .spawn_requests(async move {
+                        subscription.commit(&member, &offsets).await?;
+                        Ok(Completed::Commit(offsets))
+                    }),
+            );
         }
-        Ok(())
+        self.finish_pending().await
     }
 
-    /// Commits, unless the last commit timed out, and leaves the group, whose other members take over at once.
+    /// Commits and leaves the group, whose other members take over at once.
     ///
     /// # Errors
     /// As [`commit`](Self::commit). The consumer leaves in any case.
     pub async fn close(mut self) -> Result<()> {
         self.assignment.halt();
-        let committed = match self.has_timed_out {
-            true => Ok(()),
-            false => self.commit().await,
-        };
+        // The last commit repeats a pending one, and a takeover is of no use.
+        self.pending = None;
+        let committed = self.commit().await;
         self.leave().await;
         committed
     }
@@ -196,7 +194,7 @@ impl Consumer {
     fn commit_and_rebalance(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.commit().await?;
-            self.commit_at = Instant::now() + self.config.commit_interval;
+            self.commit_at = Instant::now() + self.subscription.config.commit_interval;
             let Some(generation) = &self.generation else {
                 return Ok(());
             };
@@ -204,55 +202,39 @@ impl Consumer {
                 self.release();
             } else if self.assignment.is_halted() {
                 self.assignment.clear();
-                let takeover = takeover::plan(
-                    &self.client,
-                    &self.config,
-                    &self.starts,
-                    &generation.partitions,
-                )
-                .await?;
-                // The commit fixes the start of a new group for all later owners.
-                self.store(&takeover.new_starts).await?;
-                self.assignment.begin(&self.client, takeover.ranges);
+                let (subscription, member) =
+                    (Arc::clone(&self.subscription), generation.member.clone());
+                let partitions = generation.partitions.clone();
+                self.pending = Some(self.subscription.client.inner.tasks.spawn_requests(
+                    async move {
+                        let ranges = takeover::run(&subscription, &member, &partitions).await?;
+                        Ok(Completed::Takeover(ranges))
+                    },
+                ));
             }
-            Ok(())
+            self.finish_pending().await
         })
     }
 
-    /// Commits offsets in the current generation, and releases it if the coordinator has ended it.
-    async fn store(&mut self, offsets: &[(TopicPartition, i64)]) -> Result<()> {
-        let Some(generation) = self.generation.as_ref().filter(|_| !offsets.is_empty()) else {
+    /// Waits for the requests in flight, and applies their result. Cancel safe.
+    async fn finish_pending(&mut self) -> Result<()> {
+        let Some(pending) = &mut self.pending else {
             return Ok(());
         };
-        let mut topics: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-        for ((topic, partition), offset) in offsets {
-            topics
-                .entry(topic)
-                .or_default()
-                .insert(*partition, CommittedOffset::at(*offset));
+        let completed = pending.await;
+        self.pending = None;
+        if matches!(completed, Err(Error::PartitionsLost { .. })) {
+            self.release();
         }
-        for topic in topics.keys().copied() {
-            // Batches of a deleted topic may still be buffered, and their offsets mean nothing in its successor.
-            let current = self.client.current_topic(topic).await?.topic_id;
-            if self.topic_ids.get(topic).is_some_and(|id| *id != current) {
-                let topic = topic.clone();
-                return Err(Error::TopicReplaced { topic });
+        match completed? {
+            Completed::Commit(offsets) => {
+                for (partition, offset) in &offsets {
+                    self.assignment.set_committed(partition, *offset);
+                }
             }
+            Completed::Takeover(ranges) => self.assignment.begin(&self.subscription.client, ranges),
         }
-        let topics: Vec<_> = topics.iter().map(|(topic, of)| (*topic, of)).collect();
-        let member = Some((&generation.member_id, generation.id));
-        match self
-            .client
-            .commit_as(&self.config.group, member, &topics)
-            .await
-        {
-            Err(Error::Kafka { code, .. }) if ends_generation(code) => {
-                self.release();
-                let group = self.config.group.clone();
-                Err(Error::PartitionsLost { group, code })
-            }
-            stored => stored,
-        }
+        Ok(())
     }
 
     /// Gives up all partitions, which lets the member join the next generation.
@@ -266,7 +248,7 @@ impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut consumer = f.debug_struct("Consumer");
         consumer
-            .field("group", &self.config.group)
+            .field("group", &self.subscription.config.group)
             .finish_non_exhaustive()
     }
 }

@@ -5,29 +5,31 @@ use std::ops::Range;
 
 use broker_protocol::ids::TopicName;
 
-use super::config::ConsumerConfig;
+use super::membership::MemberInGeneration;
+use super::subscription::Subscription;
 use crate::assignment::TopicPartition;
-use crate::client::Client;
 use crate::error::Result;
 use crate::offsets::IsolationLevel;
 use crate::position::{Position, look_up, within};
 
-#[derive(Debug, Default)]
-pub(super) struct Takeover {
-    /// The offsets to read.
-    pub(super) ranges: BTreeMap<TopicPartition, Range<i64>>,
-    /// The starts that are not the group's committed offsets.
-    pub(super) new_starts: Vec<(TopicPartition, i64)>,
-}
+/// The offsets to read in each partition.
+pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 
 /// Looks up the ranges of the assigned partitions. One without an offset or a start begins at its oldest record.
-pub(super) async fn plan(
-    client: &Client,
-    config: &ConsumerConfig,
-    starts: &BTreeMap<TopicPartition, i64>,
+///
+/// A start that is not the group's offset is committed, which fixes it for all later owners.
+pub(super) async fn run(
+    subscription: &Subscription,
+    member: &MemberInGeneration,
     assigned: &BTreeMap<TopicName, Vec<i32>>,
-) -> Result<Takeover> {
-    let mut takeover = Takeover::default();
+) -> Result<Ranges> {
+    let Subscription {
+        client,
+        config,
+        starts,
+        ..
+    } = subscription;
+    let (mut ranges, mut new_starts) = (Ranges::new(), Vec::new());
     for (topic, partitions) in assigned {
         let committed = client
             .committed_offsets(&config.group, topic, partitions)
@@ -59,15 +61,12 @@ pub(super) async fn plan(
                 ),
             };
             let end = ends.get(&partition).copied().unwrap_or(i64::MAX);
-            takeover
-                .ranges
-                .insert((topic.clone(), partition), start..end);
+            ranges.insert((topic.clone(), partition), start..end);
             if stored != Some(start) {
-                takeover
-                    .new_starts
-                    .push(((topic.clone(), partition), start));
+                new_starts.push(((topic.clone(), partition), start));
             }
         }
     }
-    Ok(takeover)
+    subscription.commit(member, &new_starts).await?;
+    Ok(ranges)
 }

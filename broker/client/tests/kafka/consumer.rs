@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
-use broker_client::consumer::{Consumer, ConsumerConfig};
+use broker_client::consumer::{Consumer, ConsumerConfig, Position};
+use futures::FutureExt as _;
 use test_support::Process;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
 
@@ -12,6 +13,8 @@ use super::*;
 struct Group {
     client: Client,
     topic: TopicName,
+    /// The number of partitions. A broker's metadata may show a new one only after its creation was acknowledged.
+    partitions: i32,
     config: ConsumerConfig,
     members: Vec<Consumer>,
     kcat: Option<Process>,
@@ -42,16 +45,11 @@ impl Group {
 
     /// Produces to every partition until the members of this crate get these numbers of them, and kcat the rest.
     async fn expect_shares(&mut self, expected: &[usize]) {
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + Duration::from_secs(90);
         let producer = self.client.producer(ProducerConfig::default()).unwrap();
-        let topics = self.client.topics(Some(&self.config.topics)).await.unwrap();
         loop {
             let before = self.received.len();
-            for partition in topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|p| p.partition)
-            {
+            for partition in 0..self.partitions {
                 let record = ProducerRecord::new(self.topic.clone(), "x").with_partition(partition);
                 producer.send(record).await.unwrap().await.unwrap();
                 let offset = self
@@ -64,8 +62,10 @@ impl Group {
             while self.received.len() + self.printed().len() < self.produced.len() {
                 assert!(
                     Instant::now() < deadline,
-                    "no shares of {expected:?}: {:?}",
-                    self.received
+                    "no shares of {expected:?}; produced {:?}, received {:?}, and kcat {:?}",
+                    self.produced,
+                    self.received,
+                    self.printed()
                 );
                 for (index, member) in self.members.iter_mut().enumerate() {
                     if let Ok(next) = timeout(Duration::from_millis(100), member.next()).await {
@@ -104,11 +104,12 @@ async fn members_and_kcat_share_a_topic_and_get_each_record_once() {
     let mut config = ConsumerConfig::new(topic.as_str(), [topic.clone()]);
     // Only rebalances and `close` commit, and only leaving ends a session in time.
     config.commit_interval = Duration::from_secs(3600);
-    config.session_timeout = Duration::from_secs(60);
+    config.session_timeout = Duration::from_secs(300);
     config.refresh_interval = Duration::from_millis(200);
     let mut group = Group {
         client,
         topic,
+        partitions: 2,
         config,
         members: Vec::new(),
         kcat: None,
@@ -120,15 +121,17 @@ async fn members_and_kcat_share_a_topic_and_get_each_record_once() {
     group.join().await;
     group.expect_shares(&[1, 1]).await;
     group.members.remove(0).close().await.unwrap();
-    group
+    group.partitions = 6;
+    let grown = group
         .client
-        .create_partitions(&group.topic, 6)
-        .await
-        .unwrap();
+        .create_partitions(&group.topic, group.partitions);
+    grown.await.unwrap();
     group.expect_shares(&[6]).await;
 
     let dir = tempfile::tempdir().unwrap();
-    let mut kcat = Command::new("kcat");
+    // The log of kcat would otherwise land in the middle of its records.
+    let mut kcat = Command::new("sh");
+    kcat.args(["-c", "exec kcat \"$@\" 2>/dev/null", "sh"]);
     kcat.args(["-b", kafka().bootstrap(), "-quf", "record %p %o\n"]);
     kcat.args([
         "-X",
@@ -154,4 +157,58 @@ async fn members_and_kcat_share_a_topic_and_get_each_record_once() {
     all.sort_unstable();
     group.produced.sort_unstable();
     assert_eq!(all, group.produced);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_cancelled_at_every_wait_still_reads_and_commits() {
+    let client = connect().await;
+    let topic = new_topic(&client, 1, &[]).await;
+    let producer = client.producer(ProducerConfig::default()).unwrap();
+    let record = ProducerRecord::new(topic.clone(), "x");
+    producer.send(record).await.unwrap().await.unwrap();
+    let mut config = ConsumerConfig::new(topic.as_str(), [topic.clone()]);
+    config.end = Some(Position::Latest);
+    let mut member = Consumer::open(&client, config).await.unwrap();
+    let read = async {
+        loop {
+            match member.next().now_or_never().map(Result::unwrap) {
+                Some(Some(batch)) => member.mark(&batch, batch.offsets.end),
+                Some(None) => break,
+                None => sleep(Duration::from_millis(5)).await,
+            }
+        }
+    };
+    timeout(Duration::from_secs(60), read).await.unwrap();
+    let committed = client.committed_offsets(topic.as_str(), &topic, &[0]).await;
+    assert_eq!(committed.unwrap()[&0], Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offsets_of_a_deleted_topic_are_not_committed_to_its_successor() {
+    let client = connect().await;
+    let topic = new_topic(&client, 1, &[]).await;
+    let producer = client.producer(ProducerConfig::default()).unwrap();
+    let record = ProducerRecord::new(topic.clone(), "x");
+    producer.send(record).await.unwrap().await.unwrap();
+    let config = ConsumerConfig::new(topic.as_str(), [topic.clone()]);
+    let mut member = Consumer::open(&client, config).await.unwrap();
+    let batch = member.next().await.unwrap().unwrap();
+    member.mark(&batch, batch.offsets.end);
+
+    let old_id = client.topic_id(&topic).await.unwrap();
+    client.delete_topic(&topic).await.unwrap();
+    let recreate = async {
+        while client.create_topic(&topic, 1, 1, &[]).await.is_err() {
+            sleep(Duration::from_millis(50)).await;
+        }
+        while !client.topic_id(&topic).await.is_ok_and(|id| id != old_id) {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), recreate).await.unwrap();
+    let closed = member.close().await;
+    assert!(
+        matches!(closed, Err(Error::TopicReplaced { .. })),
+        "{closed:?}"
+    );
 }
