@@ -132,6 +132,32 @@ struct EnvelopeIn<'a> {
     body: &'a RawValue,
 }
 
+impl EnvelopeIn<'_> {
+    /// Checks that this is the envelope of a `D` with this body.
+    fn check<D: Document>(self, body: &str) -> Result<&str, Damage> {
+        if self.format != D::FORMAT {
+            return Err(Damage::WrongFormat {
+                found: self.format,
+                expected: D::FORMAT,
+            });
+        }
+        if !(1..=D::VERSION).contains(&self.version) {
+            return Err(Damage::WrongVersion {
+                found: self.version,
+                expected: D::VERSION,
+            });
+        }
+        let computed = checksum(body.as_bytes());
+        if computed != self.checksum {
+            return Err(Damage::Checksum {
+                found: self.checksum,
+                computed,
+            });
+        }
+        Ok(body)
+    }
+}
+
 /// Computes a CRC-32C in the notation of documents and manifests.
 #[must_use]
 pub fn checksum(bytes: &[u8]) -> String {
@@ -209,27 +235,26 @@ fn opened<D: Document>(
 /// # Errors
 /// [`Damage`] describes the problem.
 pub fn decode<D: Document>(bytes: &[u8]) -> Result<D, Damage> {
+    serde_json::from_str(checked_body::<D>(bytes)?).map_err(Damage::Body)
+}
+
+/// Checks the envelope of a `D`, and returns the text of its body.
+pub(crate) fn checked_body<D: Document>(bytes: &[u8]) -> Result<&str, Damage> {
+    if let Some(body) = body_as_written::<D>(bytes) {
+        return Ok(body);
+    }
     let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes).map_err(Damage::NotADocument)?;
-    if envelope.format != D::FORMAT {
-        return Err(Damage::WrongFormat {
-            found: envelope.format,
-            expected: D::FORMAT,
-        });
-    }
-    if !(1..=D::VERSION).contains(&envelope.version) {
-        return Err(Damage::WrongVersion {
-            found: envelope.version,
-            expected: D::VERSION,
-        });
-    }
-    let computed = checksum(envelope.body.get().as_bytes());
-    if computed != envelope.checksum {
-        return Err(Damage::Checksum {
-            found: envelope.checksum,
-            computed,
-        });
-    }
-    serde_json::from_str(envelope.body.get()).map_err(Damage::Body)
+    let body = envelope.body.get();
+    envelope.check::<D>(body)
+}
+
+/// Returns the body of an intact file as [`encode`] lays it out. The checksum confirms the guess of where the body
+/// ends, which saves a pass through its JSON.
+fn body_as_written<D: Document>(bytes: &[u8]) -> Option<&str> {
+    let (fields, rest) = str::from_utf8(bytes).ok()?.split_once("\"body\":")?;
+    let without_body = format!("{fields}\"body\":0}}");
+    let envelope: EnvelopeIn<'_> = serde_json::from_str(&without_body).ok()?;
+    envelope.check::<D>(rest.strip_suffix("}\n")?).ok()
 }
 
 #[cfg(test)]
@@ -256,6 +281,17 @@ mod tests {
     fn sealed_documents_round_trip() {
         let bytes = encode(&Sample { end: 7 }).unwrap();
         assert_eq!(decode::<Sample>(&bytes).unwrap(), Sample { end: 7 });
+    }
+
+    #[test]
+    fn the_body_is_found_in_the_written_layout_and_in_another() {
+        let bytes = encode(&Sample { end: 7 }).unwrap();
+        let body = body_as_written::<Sample>(&bytes).unwrap();
+        let sum = checksum(body.as_bytes());
+        let other = format!(
+            r#"{{"body": {body}, "format": "logferry-sample", "version": 3, "checksum": "{sum}"}}"#
+        );
+        assert_eq!(checked_body::<Sample>(other.as_bytes()).unwrap(), body);
     }
 
     #[test]

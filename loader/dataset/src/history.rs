@@ -1,11 +1,13 @@
 //! `logferry history` and `logferry files`: the published runs, from their manifests.
 
+mod contents;
 mod rejects;
 
-use futures::future::{BoxFuture, ready};
-use futures::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
+use futures::future::BoxFuture;
 use serde::Serialize;
 
+use self::contents::ContentsDecoder;
+pub use self::contents::{FileContents, OffsetSpan, RunContents};
 pub use self::rejects::{Rejected, fold_rejected};
 use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
@@ -14,9 +16,9 @@ use crate::commit::prune::count_pruned;
 use crate::envelope;
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Rewound};
 
-/// The manifests that [`Runs::published`] reads at once.
+/// The manifests that [`Runs::visit_published`] reads at once.
 const MAX_CONCURRENT_READS: usize = 32;
 
 /// The fate of a run's data.
@@ -40,28 +42,6 @@ pub struct Runs<'a> {
     pruned: usize,
     /// The oldest target of the rewinds read so far. All runs after it were taken back.
     rewound_to: Option<RunNumber>,
-}
-
-/// Reads the files together, and decodes each when it is asked for.
-async fn read_manifests(
-    location: &DatasetLocation,
-    numbers: Vec<RunNumber>,
-) -> impl Stream<Item = Result<Manifest, Error>> {
-    let paths: Vec<_> = numbers
-        .iter()
-        .map(|number| location.layout.manifest(*number))
-        .collect();
-    let contents = location.store.read_each(&paths).await;
-    stream::iter(numbers.into_iter().zip(contents)).then(move |(number, content)| async move {
-        match content
-            .ok()
-            .and_then(|bytes| envelope::decode::<Manifest>(&bytes).ok())
-        {
-            Some(manifest) if manifest.number == number => Ok(manifest),
-            // This read retries, and names the fault.
-            _ => Box::pin(read_manifest(location, number)).await,
-        }
-    })
 }
 
 impl<'a> Runs<'a> {
@@ -124,7 +104,11 @@ impl<'a> Runs<'a> {
                 return Ok(None);
             };
             let manifest = read_manifest(self.location, number).await?;
-            let state = self.pass(&manifest, self.left.len() < self.pruned);
+            let state = self.pass(
+                number,
+                manifest.rewind.as_ref(),
+                self.left.len() < self.pruned,
+            );
             Ok(Some((manifest, state)))
         })
     }
@@ -135,29 +119,57 @@ impl<'a> Runs<'a> {
         self.pruned
     }
 
-    /// Returns the unread runs that readers see, newest first. It reads several manifests at a time.
-    #[must_use]
-    pub fn published(mut self) -> BoxStream<'a, Result<Manifest, Error>> {
+    /// Calls `visit` with each unread run that readers see, newest first. It reads several manifests at a time.
+    ///
+    /// # Errors
+    /// Fails if a manifest is invalid.
+    pub async fn visit_published(
+        mut self,
+        mut visit: impl FnMut(RunContents<'_>),
+    ) -> Result<(), Error> {
         let location = self.location;
-        let unpruned = std::mem::take(&mut self.left).into_iter().skip(self.pruned);
-        stream::iter(unpruned.rev())
-            .chunks(MAX_CONCURRENT_READS)
-            .then(move |numbers| read_manifests(location, numbers))
-            .flatten()
-            .try_filter(move |manifest| ready(self.pass(manifest, false) == RunState::Published))
-            .boxed()
+        let unpruned = self.left.split_off(self.pruned.min(self.left.len()));
+        let mut decoder = ContentsDecoder::default();
+        for numbers in unpruned.rchunks(MAX_CONCURRENT_READS) {
+            let paths: Vec<_> = numbers
+                .iter()
+                .map(|number| location.layout.manifest(*number))
+                .collect();
+            let files = location.store.read_each(&paths).await;
+            for ((number, path), file) in numbers.iter().copied().zip(paths).zip(files).rev() {
+                let mut take = |run: RunContents<'_>| {
+                    if self.pass(number, run.rewind.as_ref(), false) == RunState::Published {
+                        visit(run);
+                    }
+                };
+                match file.as_deref().map(|bytes| decoder.decode(bytes)) {
+                    Ok(Ok(run)) if run.number == number => take(run),
+                    _ => {
+                        // This read retries, and names the fault.
+                        let bytes =
+                            envelope::encode(&Box::pin(read_manifest(location, number)).await?)?;
+                        take(
+                            decoder
+                                .decode(&bytes)
+                                .map_err(|damage| Error::Damaged { path, damage })?,
+                        );
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the state of the next older run, and notes the runs that it takes back.
-    fn pass(&mut self, manifest: &Manifest, is_pruned: bool) -> RunState {
-        let state = if self.is_rewound(manifest.number) {
+    fn pass(&mut self, run: RunNumber, rewind: Option<&Rewound>, is_pruned: bool) -> RunState {
+        let state = if self.is_rewound(run) {
             RunState::Rewound
         } else if is_pruned {
             RunState::Pruned
         } else {
             RunState::Published
         };
-        if let Some(rewind) = &manifest.rewind {
+        if let Some(rewind) = rewind {
             self.rewound_to = Some(self.rewound_to.map_or(rewind.to, |to| to.min(rewind.to)));
         }
         state

@@ -1,15 +1,16 @@
 //! The published files of a dataset, as its manifests list them. No directory of a run is listed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::array::{Int32Array, StringArray};
+use datafusion::arrow::array::StringArray;
 use datafusion::arrow::datatypes::{DataType, Field, SchemaRef, TimeUnit as Resolution};
-use futures::TryStreamExt as _;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::history::Runs;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::history::{OffsetSpan, RunContents, Runs};
 use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
-use loader_dataset::manifest::{FileFormat, FileKind, FileRange, Manifest};
+use loader_dataset::manifest::{FileFormat, FileKind, Manifest, OffsetCounts};
 use loader_dataset::plan::Plan;
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
@@ -34,13 +35,13 @@ pub(crate) struct Archive {
     /// The newest run, which may be a rewind; `None` before the first load.
     pub(crate) newest: Option<Manifest>,
     /// Oldest run first.
-    files: Vec<Arc<DataFile>>,
+    files: Vec<DataFile>,
     /// The columns of the runs that have files, newest first and without repetitions.
     schemas: Vec<SchemaRef>,
 }
 
 /// One file of rows.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct DataFile {
     run: RunNumber,
     /// The path below the dataset.
@@ -49,11 +50,41 @@ pub(super) struct DataFile {
     pub(super) schema: SchemaRef,
     pub(super) rows: u64,
     pub(super) bytes: u64,
-    ranges: Vec<FileRange>,
+    coordinates: Option<Coordinates>,
     /// Bounds of the first source of event times, in milliseconds. Null and [`UNKNOWN_TIMES`] may lie outside.
     event_time_ms: Option<(i64, i64)>,
     /// True if that source is null or unknown in some rows of the run.
     has_unknown_times: bool,
+}
+
+/// The least and the greatest value of each coordinate in a file.
+#[derive(Debug, Clone)]
+struct Coordinates {
+    topic: (Arc<str>, Arc<str>),
+    partition: (i32, i32),
+    offset: (i64, i64),
+}
+
+impl Coordinates {
+    /// `topics` holds the names so far, which all files share.
+    fn of(spans: &[OffsetSpan<'_>], topics: &mut BTreeSet<Arc<str>>) -> Option<Self> {
+        let mut shared = |name: &str| {
+            topics.get(name).cloned().unwrap_or_else(|| {
+                let name = Arc::from(name);
+                topics.insert(Arc::clone(&name));
+                name
+            })
+        };
+        let names = spans.iter().map(|span| span.topic);
+        let partitions = spans.iter().map(|span| span.partition);
+        let first = spans.iter().map(|span| span.start).min()?;
+        let end = spans.iter().map(|span| span.end).max()?;
+        Some(Self {
+            topic: (shared(names.clone().min()?), shared(names.max()?)),
+            partition: (partitions.clone().min()?, partitions.max()?),
+            offset: (first, end.saturating_sub(1)),
+        })
+    }
 }
 
 impl Archive {
@@ -73,43 +104,43 @@ impl Archive {
             return Ok(archive);
         }
         let runs = Runs::of(&place).await?;
+        let pruned = runs.pruned() as u64;
+        let (mut newest, mut counts, mut gaps) = (None, OffsetCounts::default(), 0);
+        let mut columns: Option<(TableSchema, SchemaRef)> = None;
+        let mut topics = BTreeSet::new();
+        runs.visit_published(|run| {
+            newest.get_or_insert(run.number);
+            counts.add(&run.counts);
+            gaps += run.accepted_gaps as u64;
+            if run.counts.rows == 0 {
+                return;
+            }
+            columns.take_if(|(known, _)| known != run.schema);
+            let (_, schema) = columns.get_or_insert_with(|| {
+                let schema = run.schema.to_arrow();
+                archive.schemas.push(Arc::clone(&schema));
+                (run.schema.clone(), schema)
+            });
+            archive
+                .files
+                .extend(data_files(&run, schema, &mut topics).rev());
+        })
+        .await?;
+        archive.files.reverse();
+        if let Some(newest) = newest {
+            archive.newest = Some(read_manifest(&place, newest).await?);
+        }
         let history = || "`logferry history` lists the runs".to_owned();
+        let rejected = || "the files in `run=*/_rejected` have them with their reasons".to_owned();
+        omissions.add(table, "pruned runs, whose rows are gone", pruned, history);
         omissions.add(
             table,
-            "pruned runs, whose rows are gone",
-            runs.pruned() as u64,
-            history,
+            "records that loads rejected",
+            counts.rejected,
+            rejected,
         );
-        let mut manifests = runs.published();
-        let mut columns: Option<(TableSchema, SchemaRef)> = None;
-        while let Some(manifest) = manifests.try_next().await? {
-            let counts = manifest.counts();
-            let gaps = manifest.accepted_gaps.len() as u64;
-            let rejected =
-                || "the files in `run=*/_rejected` have them with their reasons".to_owned();
-            omissions.add(
-                table,
-                "records that loads rejected",
-                counts.rejected,
-                rejected,
-            );
-            omissions.add(table, "offsets that loads skipped", counts.skipped, history);
-            omissions.add(table, "gaps that loads accepted", gaps, history);
-            if archive.newest.is_none() {
-                archive.newest = Some(manifest.clone());
-            }
-            if counts.rows == 0 {
-                continue;
-            }
-            columns.take_if(|(known, _)| *known != manifest.schema);
-            let (_, schema) = columns.get_or_insert_with(|| {
-                let schema = manifest.schema.to_arrow();
-                archive.schemas.push(Arc::clone(&schema));
-                (manifest.schema.clone(), schema)
-            });
-            archive.files.extend(data_files(manifest, schema).rev());
-        }
-        archive.files.reverse();
+        omissions.add(table, "offsets that loads skipped", counts.skipped, history);
+        omissions.add(table, "gaps that loads accepted", gaps, history);
         Ok(archive)
     }
 
@@ -155,7 +186,7 @@ impl Archive {
         let verdicts = files.iter().zip(by_known.into_iter().zip(by_unknown));
         verdicts
             .filter(|(file, (known, unknown))| *known || (*unknown && file.has_unknown_times))
-            .map(|(file, _)| Arc::clone(file))
+            .map(|(file, _)| Arc::new(file.clone()))
             .collect()
     }
 
@@ -201,33 +232,28 @@ impl Archive {
 }
 
 fn data_files(
-    manifest: Manifest,
+    run: &RunContents<'_>,
     schema: &SchemaRef,
-) -> impl DoubleEndedIterator<Item = Arc<DataFile>> {
-    let has_unknown_times = manifest.event_time_from.first() != Some(&manifest.counts().rows);
+    topics: &mut BTreeSet<Arc<str>>,
+) -> impl DoubleEndedIterator<Item = DataFile> {
+    let has_unknown_times = run.event_time_from.first() != Some(&run.counts.rows);
     // Without a time in the path, a load also passes over times outside the grouping's window.
-    let is_bounded =
-        !has_unknown_times || manifest.grouping.keys.iter().any(|key| key.time.is_some());
-    let (run, format) = (manifest.number, manifest.file_format);
-    let files = manifest
-        .files
-        .into_iter()
-        .filter(|file| file.kind == FileKind::Data);
-    files.map(move |file| {
-        Arc::new(DataFile {
-            run,
-            path: format!("{}/{}", run.directory(), file.path),
-            format,
-            schema: Arc::clone(schema),
-            rows: file.rows,
-            bytes: file.bytes,
-            ranges: file.ranges,
-            event_time_ms: file
-                .min_event_time_ms
-                .zip(file.max_event_time_ms)
-                .filter(|_| is_bounded),
-            has_unknown_times,
-        })
+    let is_bounded = !has_unknown_times || run.grouping.keys.iter().any(|key| key.time.is_some());
+    let directory = run.number.directory();
+    let files = run.files.iter().filter(|file| file.kind == FileKind::Data);
+    files.map(move |file| DataFile {
+        run: run.number,
+        path: [&directory, "/", &file.path].concat(),
+        format: run.file_format,
+        schema: Arc::clone(schema),
+        rows: file.rows,
+        bytes: file.bytes,
+        coordinates: Coordinates::of(&file.ranges, topics),
+        event_time_ms: file
+            .min_event_time_ms
+            .zip(file.max_event_time_ms)
+            .filter(|_| is_bounded),
+        has_unknown_times,
     })
 }
 
@@ -265,25 +291,19 @@ fn ticks_of(field: &Field, grouping: &Grouping) -> Option<Ticks> {
     (field.name() == column).then_some(Ticks { per_second })
 }
 
-fn coordinate_bounds(field: &Field, files: &[Arc<DataFile>]) -> Option<Bounds> {
-    let ranges = || files.iter().map(|file| file.ranges.iter());
+fn coordinate_bounds(field: &Field, files: &[DataFile]) -> Option<Bounds> {
+    let coordinates = files.iter().map(|file| file.coordinates.as_ref());
     Some(match field.name().as_str() {
         TOPIC => {
-            let topics = || ranges().map(|ranges| ranges.map(|range| range.topic.as_str()));
-            let min: StringArray = topics().map(Iterator::min).collect();
-            let max: StringArray = topics().map(Iterator::max).collect();
+            let min: StringArray = coordinates.clone().map(|of| Some(&*of?.topic.0)).collect();
+            let max: StringArray = coordinates.map(|of| Some(&*of?.topic.1)).collect();
             Bounds::new(Arc::new(min), Arc::new(max))
         }
-        PARTITION => {
-            let partitions = || ranges().map(|ranges| ranges.map(|range| range.partition));
-            let min: Int32Array = partitions().map(Iterator::min).collect();
-            let max: Int32Array = partitions().map(Iterator::max).collect();
-            Bounds::new(Arc::new(min), Arc::new(max))
-        }
-        OFFSET => Bounds::of_numbers(ranges().map(|ranges| {
-            let first = ranges.clone().map(|range| range.start).min();
-            first.zip(ranges.map(|range| range.end.saturating_sub(1)).max())
+        PARTITION => Bounds::of_numbers(coordinates.map(|of| {
+            let (min, max) = of?.partition;
+            Some((min.into(), max.into()))
         })),
+        OFFSET => Bounds::of_numbers(coordinates.map(|of| Some(of?.offset))),
         _ => return None,
     })
 }

@@ -41,10 +41,9 @@ pub(super) fn values<'a>(
     paths: impl Iterator<Item = &'a str>,
 ) -> Result<ArrayRef, ArrowError> {
     let value = |path: &'a str| {
-        let mut segments = path
-            .split('/')
-            .filter_map(|segment| segment.split_once('='));
-        let (_, value) = segments.find(|(name, _)| name == key.name())?;
+        let mut segments = path.split('/');
+        let value =
+            segments.find_map(|segment| segment.strip_prefix(key.name())?.strip_prefix('='))?;
         (value != DEFAULT_PARTITION).then(|| percent_decode_str(value).decode_utf8_lossy())
     };
     let texts: ArrayRef = Arc::new(paths.map(value).collect::<StringArray>());
