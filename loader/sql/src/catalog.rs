@@ -20,6 +20,7 @@ use crate::error::{Error, Retry, nearest, quoted};
 use crate::now_ms;
 use crate::observer::Omissions;
 use crate::settings::Settings;
+use crate::statement;
 use crate::table::{Archive, Table};
 
 /// The number of times that a read starts, if a dataset changes under it.
@@ -97,6 +98,22 @@ impl Catalog {
 
     /// Opens a table as it is now.
     pub(crate) async fn open(&self, name: &str) -> Result<Table, Error> {
+        let Some(topic) = statement::argument_of_newest(name) else {
+            return self.open_whole(name).await;
+        };
+        let mut table = self.open_whole(topic).await?;
+        if table.archive.is_some() {
+            return Err(Error::refused(
+                format!("newest() takes a topic, and {topic} is a job"),
+                "use `select distinct on (COLUMN) * … order by COLUMN, _offset desc`, or leave out --job",
+            ));
+        }
+        table.name = name.to_owned();
+        table.is_newest_only = true;
+        Ok(table)
+    }
+
+    async fn open_whole(&self, name: &str) -> Result<Table, Error> {
         for session in self
             .jobs
             .iter()

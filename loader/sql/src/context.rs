@@ -1,11 +1,10 @@
 //! Sets `DataFusion` up for one statement, and plans the statement.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{
@@ -22,8 +21,8 @@ use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
 use crate::json_operators::NestedValuePlanner;
-use crate::overflow::{CheckedArithmeticPlanner, with_checked_sums};
-use crate::statement;
+use crate::overflow::{CheckedArithmeticPlanner, CheckedNegation, with_checked_sums};
+use crate::{expressions, statement};
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
 #[derive(Clone)]
@@ -60,6 +59,7 @@ impl Context {
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
         state.register_expr_planner(Arc::new(CheckedArithmeticPlanner::new()))?;
+        state.register_function_rewrite(Arc::new(CheckedNegation))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),
@@ -102,17 +102,11 @@ impl Context {
 
     /// Does the work that all executions of a plan share.
     pub(crate) fn prepare(&self, plan: LogicalPlan) -> Result<PreparedPlan, Error> {
-        let is_stable = |part: &Expr| {
-            Ok(
-                matches!(part, Expr::ScalarFunction(call) if call.func.signature().volatility == Volatility::Stable),
-            )
-        };
         let mut has_stable_call = false;
-        plan.apply_with_subqueries(|node| {
-            node.apply_expressions(|expression| {
-                has_stable_call |= expression.exists(is_stable)?;
-                Ok(TreeNodeRecursion::Continue)
-            })
+        expressions::for_each(&plan, |part| {
+            if let Expr::ScalarFunction(call) = part {
+                has_stable_call |= call.func.signature().volatility == Volatility::Stable;
+            }
         })?;
         let state = self.session.state();
         Ok(PreparedPlan {
@@ -187,10 +181,16 @@ pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<Logica
         return Ok(plan);
     }
     let schema = Arc::clone(plan.schema());
+    let short_names = short_names(&plan)?;
     let names: Vec<String> = schema
         .fields()
         .iter()
-        .map(|field| short_name(field.name()).to_owned())
+        .map(|field| {
+            short_names
+                .get(field.name())
+                .unwrap_or_else(|| field.name())
+                .clone()
+        })
         .collect();
     let taken: HashSet<&String> = names.iter().collect();
     let mut columns = leading;
@@ -216,18 +216,17 @@ pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<Logica
     Ok(LogicalPlanBuilder::from(plan).project(columns)?.build()?)
 }
 
-/// Returns `country` for `views.geo[country]`, which is `DataFusion`'s name of a struct's field.
-fn short_name(name: &str) -> &str {
-    match name
-        .strip_suffix(']')
-        .and_then(|path| path.rsplit_once('['))
-    {
-        Some((parent, field))
-            if parent.contains('.')
-                && field.starts_with(|c: char| c.is_alphabetic() || c == '_') =>
+/// Maps `DataFusion`'s name of each struct field in a plan to the field's own: `views.geo[country]` to `country`.
+fn short_names(plan: &LogicalPlan) -> Result<HashMap<String, String>, Error> {
+    let mut names = HashMap::new();
+    expressions::for_each(plan, |part| {
+        if let Expr::ScalarFunction(call) = part
+            && call.name() == "get_field"
+            && let Some(Expr::Literal(field, _)) = call.args.last()
+            && let Some(Some(field)) = field.try_as_str()
         {
-            field
+            names.insert(part.schema_name().to_string(), field.to_owned());
         }
-        _ => name,
-    }
+    })?;
+    Ok(names)
 }

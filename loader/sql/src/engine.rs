@@ -5,11 +5,10 @@ use std::sync::Arc;
 use broker_common::quantity::in_bytes;
 use bytesize::ByteSize;
 use datafusion::arrow::array::{ArrayRef, AsArray as _, RecordBatch, StringArray};
-use datafusion::common::tree_node::TreeNode as _;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::FairSpillPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
-use datafusion::logical_expr::{Distinct, LogicalPlan};
+use datafusion::logical_expr::LogicalPlan;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio_util::sync::CancellationToken;
@@ -101,9 +100,7 @@ impl Engine {
         }
         let plan = context.plan(syntax).await?;
         pitfalls::warn_of_json_comparisons(&plan, tables.iter())?;
-        if !plan.exists(|node| Ok(matches!(node, LogicalPlan::Distinct(Distinct::On(_)))))? {
-            pitfalls::warn_of_compacted_topics(&tables).await;
-        }
+        pitfalls::warn_of_compacted_topics(&tables).await;
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
         let prepared = context.prepare(for_output(plan, Vec::new())?)?;
         let mut batches = prepared.execute().await?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::{DataFusionError, SchemaError};
 use loader_pipeline::error::{Error as LoadError, Exit};
-use loader_rows::columns::{REST, VALUE};
+use loader_rows::columns::{OFFSET, REST, VALUE};
 
 /// The number of columns that a remedy lists.
 const MAX_LISTED_COLUMNS: usize = 40;
@@ -244,9 +244,11 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
         None if names.is_empty() => {
             "text goes in single quotes, and columns need a table after `from`".to_owned()
         }
-        None if !names.contains(&REST) && names.contains(&VALUE) => format!(
-            "the records are not JSON objects, so each is whole in `{VALUE}`; split_part({VALUE}, ',', 1) takes a part"
-        ),
+        None if names.contains(&OFFSET) && names.contains(&VALUE) && !names.contains(&REST) => {
+            format!(
+                "the records are not JSON objects, so each is whole in `{VALUE}`; split_part({VALUE}, ',', 1) takes a part"
+            )
+        }
         None => {
             let mut listed = HashSet::new();
             names.retain(|name| listed.insert(*name));

@@ -7,8 +7,8 @@
 //! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
-//! Each module imports only those before it: `error`, `observer`, `settings`, `json`, `spill`, `statement`, `table`,
-//! `catalog`, `pitfalls`, `json_operators`, `overflow`, `context`, `answer`, `stream`, `engine`.
+//! Each module imports only those before it: `error`, `expressions`, `observer`, `settings`, `json`, `spill`,
+//! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -20,6 +20,7 @@ mod catalog;
 mod context;
 mod engine;
 mod error;
+mod expressions;
 pub mod json;
 mod json_operators;
 mod observer;

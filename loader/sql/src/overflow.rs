@@ -8,9 +8,9 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, internal_err};
+use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
-use datafusion::logical_expr::expr::WindowFunctionDefinition;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::expr_rewriter::{FunctionRewrite, NamePreserver};
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
 use datafusion::logical_expr::{
     Aggregate, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Projection, ScalarUDF,
@@ -18,10 +18,12 @@ use datafusion::logical_expr::{
 };
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-/// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
+use crate::error::Error;
+
+/// The type in which sums and negations are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
 
-/// Plans `+`, `-` and `*` of signed integers as checked operations on 64 bits.
+/// Plans `+`, `-` and `*` of integers as checked operations on signed 64 bits.
 #[derive(Debug)]
 pub(crate) struct CheckedArithmeticPlanner {
     /// Two calls are equal only if they share their function, as `group by` needs them to.
@@ -69,11 +71,8 @@ impl ExprPlanner for CheckedArithmeticPlanner {
         raw: RawBinaryExpr,
         schema: &DFSchema,
     ) -> EngineResult<PlannerResult<RawBinaryExpr>> {
-        let is_integer = |value: &Expr| {
-            value
-                .get_type(schema)
-                .is_ok_and(|found| found.is_signed_integer())
-        };
+        let is_integer =
+            |value: &Expr| value.get_type(schema).is_ok_and(|found| found.is_integer());
         Ok(
             match self
                 .functions
@@ -81,11 +80,42 @@ impl ExprPlanner for CheckedArithmeticPlanner {
                 .find(|(operator, _)| *operator == raw.op)
             {
                 Some((_, function)) if is_integer(&raw.left) && is_integer(&raw.right) => {
-                    PlannerResult::Planned(function.call(vec![raw.left, raw.right]))
+                    let signed = |value: Expr| value.cast_to(&DataType::Int64, schema);
+                    PlannerResult::Planned(
+                        function.call(vec![signed(raw.left)?, signed(raw.right)?]),
+                    )
                 }
                 _ => PlannerResult::Original(raw),
             },
         )
+    }
+}
+
+/// Negates integers with 128 bits, and casts the result back, which fails if it does not fit.
+#[derive(Debug)]
+pub(crate) struct CheckedNegation;
+
+impl FunctionRewrite for CheckedNegation {
+    fn name(&self) -> &'static str {
+        "checked_negation"
+    }
+
+    fn rewrite(
+        &self,
+        expression: Expr,
+        schema: &DFSchema,
+        _: &ConfigOptions,
+    ) -> EngineResult<Transformed<Expr>> {
+        if let Expr::Negative(value) = &expression
+            && let Ok(found) = value.get_type(schema)
+            && found.is_signed_integer()
+        {
+            return Ok(Transformed::yes(cast(
+                -cast(Expr::clone(value), WIDE),
+                found,
+            )));
+        }
+        Ok(Transformed::no(expression))
     }
 }
 
@@ -100,7 +130,7 @@ pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> 
         let (wanted, names) = (Arc::clone(node.schema()), NamePreserver::new(&node));
         let widened = node.map_expressions(|expression| {
             let name = names.save(&expression);
-            let widened = expression.transform_up(|part| Ok(widen_sum(part, &input)))?;
+            let widened = expression.transform_up(|part| widen_sum(part, &input))?;
             Ok(widened.update_data(|expression| name.restore(expression)))
         })?;
         if !widened.transformed {
@@ -126,27 +156,32 @@ pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> 
     Ok(checked.data)
 }
 
-fn widen_sum(mut expression: Expr, input: &DFSchema) -> Transformed<Expr> {
+fn widen_sum(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
     let argument = match &mut expression {
         Expr::AggregateFunction(call) if call.func.name() == "sum" => call.params.args.first_mut(),
-        // A sliding `sum(distinct …)` exists only for 64 bits.
-        Expr::WindowFunction(call) if !call.params.distinct => match &call.fun {
-            WindowFunctionDefinition::AggregateUDF(function) if function.name() == "sum" => {
-                call.params.args.first_mut()
+        Expr::WindowFunction(call) if call.fun.name() == "sum" => {
+            // The only implementation of this one has 64 bits, and wraps around.
+            if call.params.distinct && !call.params.window_frame.is_ever_expanding() {
+                return Err(Error::refused(
+                    "sum(distinct …) over a sliding frame is not supported",
+                    "begin the frame at `unbounded preceding`, or join the table with itself",
+                )
+                .into());
             }
-            _ => None,
-        },
+            call.params.args.first_mut()
+        }
         _ => None,
     };
-    match argument.filter(|value| {
+    let is_integer = |value: &Expr| {
         value
             .get_type(input)
             .is_ok_and(|found| found == DataType::Int64)
-    }) {
+    };
+    Ok(match argument.filter(|value| is_integer(value)) {
         Some(value) => {
             *value = cast(value.clone(), WIDE);
             Transformed::yes(expression)
         }
         None => Transformed::no(expression),
-    }
+    })
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
 
 use crate::error::{Error, quoted};
+use crate::expressions;
 use crate::table::Table;
 
 /// Warns of each column of JSON text that the statement compares with a value, because its strings have quotes.
@@ -14,26 +14,19 @@ pub(crate) fn warn_of_json_comparisons<'a>(
     tables: impl Iterator<Item = &'a Table>,
 ) -> Result<(), Error> {
     let mut compared = BTreeSet::new();
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expression| {
-            expression.apply(|part| {
-                let operands = match part {
-                    Expr::BinaryExpr(BinaryExpr { left, op, right })
-                        if *op != Operator::StringConcat =>
-                    {
-                        vec![left, right]
-                    }
-                    Expr::Like(like) => vec![&like.expr],
-                    Expr::InList(list) => vec![&list.expr],
-                    _ => Vec::new(),
-                };
-                let columns = operands
-                    .into_iter()
-                    .filter_map(|operand| operand.try_as_col());
-                compared.extend(columns.map(|column| column.name.clone()));
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
+    expressions::for_each(plan, |part| {
+        let operands = match part {
+            Expr::BinaryExpr(BinaryExpr { left, op, right }) if *op != Operator::StringConcat => {
+                vec![left, right]
+            }
+            Expr::Like(like) => vec![&like.expr],
+            Expr::InList(list) => vec![&list.expr],
+            _ => Vec::new(),
+        };
+        let columns = operands
+            .into_iter()
+            .filter_map(|operand| operand.try_as_col());
+        compared.extend(columns.map(|column| column.name.clone()));
     })?;
     for table in tables {
         for name in table.json_columns().filter(|name| compared.contains(*name)) {
@@ -51,13 +44,12 @@ pub(crate) fn warn_of_json_comparisons<'a>(
 pub(crate) async fn warn_of_compacted_topics(tables: &[Table]) {
     for table in tables
         .iter()
-        .filter(|table| tables.len() > 1 && table.archive.is_none())
+        .filter(|table| tables.len() > 1 && table.archive.is_none() && !table.is_newest_only)
     {
         // A query needs no right to read the settings.
         if table.is_compacted().await.unwrap_or(false) {
             table.omissions.observer.warn(&format!(
-                "{} is compacted, and has every version of a key that is still in its log; for the newest, join \
-                 (select distinct on (_key) * from {} order by _key, _offset desc)",
+                "{} is compacted, and has every version of a key that is still in its log; for the newest, join newest({})",
                 table.name,
                 quoted(&table.name)
             ));

@@ -5,7 +5,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     self, Distinct, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
-    OrderByKind, Select, SelectFlavor, SelectItem, SetExpr, VisitMut as _, VisitorMut,
+    OrderByKind, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor, VisitMut as _,
+    VisitorMut,
 };
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
@@ -16,6 +17,9 @@ use crate::error::Error;
 
 /// The names that stand for the bounds of the current window.
 pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["window_start", "window_end"];
+
+/// The function after `from` that keeps the newest value of each key of a topic.
+const NEWEST: &str = "newest";
 
 /// The maximum nesting of parentheses and subqueries.
 const MAX_NESTING: usize = 50;
@@ -47,6 +51,14 @@ pub fn statement_end(text: &str) -> Option<usize> {
         let tokens = Tokenizer::new(&GenericDialect, text.split_at(*end).0).tokenize();
         tokens.is_ok_and(|tokens| tokens.last() == Some(&Token::SemiColon))
     })
+}
+
+/// Returns `TOPIC` for the table `newest(TOPIC)`, which is the name that [`parse`] gives to such a call.
+pub(crate) fn argument_of_newest(table: &str) -> Option<&str> {
+    table
+        .strip_prefix(NEWEST)?
+        .strip_prefix('(')?
+        .strip_suffix(')')
 }
 
 /// Parses one statement. With `has_windows`, the [`WINDOW_BOUNDS`] become calls of functions of the same names.
@@ -204,8 +216,8 @@ fn group_json_paths(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     grouped
 }
 
-/// Joins the parts of table names, names expressions by their text, replaces the window's bounds,
-/// and limits the depth of expressions.
+/// Joins the parts of table names, turns `newest(TOPIC)` into a name, names expressions by their text, replaces the
+/// window's bounds, and limits the depth of expressions.
 struct NameRewriter {
     has_windows: bool,
     depth: usize,
@@ -253,6 +265,34 @@ impl NameRewriter {
 
 impl VisitorMut for NameRewriter {
     type Break = Error;
+
+    fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
+        let TableFactor::Table {
+            name, alias, args, ..
+        } = table
+        else {
+            return ControlFlow::Continue(());
+        };
+        let Some(call) = args.take_if(|_| name.to_string().eq_ignore_ascii_case(NEWEST)) else {
+            return ControlFlow::Continue(());
+        };
+        let [argument] = &call.args[..] else {
+            return ControlFlow::Break(Error::refused(
+                "newest() takes the name of one topic",
+                "write newest(TOPIC); it goes by the key of each record",
+            ));
+        };
+        // The name was parsed as an expression. No topic has quotes or spaces in its name.
+        let topic = argument.to_string().replace(['"', '\'', ' '], "");
+        *name = ObjectName::from(vec![Ident::with_quote('"', format!("{NEWEST}({topic})"))]);
+        alias.get_or_insert_with(|| TableAlias {
+            explicit: true,
+            name: Ident::with_quote('"', topic),
+            columns: Vec::new(),
+            at: None,
+        });
+        ControlFlow::Continue(())
+    }
 
     /// There are no schemas or catalogs, so `logs.web` is one topic.
     fn pre_visit_relation(&mut self, relation: &mut ObjectName) -> ControlFlow<Error> {

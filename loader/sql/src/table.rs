@@ -12,6 +12,7 @@ mod avro_file;
 mod columns;
 mod keys;
 mod log;
+mod newest;
 mod parquet_file;
 mod pruning;
 mod scan;
@@ -22,16 +23,21 @@ use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
+use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::streaming::StreamingTableExec;
 use futures::stream::BoxStream;
 use loader_pipeline::error::Exit;
 use loader_pipeline::tail::Tail;
 use loader_rows::columns::ColumnType;
 
 pub(crate) use self::archive::Archive;
+pub(crate) use self::columns::select;
 use self::keys::DirectoryKeys;
 pub(crate) use self::log::{Log, LogRows};
+use self::newest::NewestScan;
+pub(crate) use self::newest::newest_values;
 use self::pruning::Pruner;
 pub(crate) use self::scan::TableScan;
 use crate::error::Error;
@@ -48,6 +54,8 @@ pub(crate) struct Table {
     /// Set for a job.
     pub(crate) archive: Option<Arc<Archive>>,
     pub(crate) log: Option<Arc<Log>>,
+    /// True for `newest(TOPIC)`.
+    pub(crate) is_newest_only: bool,
     keys: Arc<DirectoryKeys>,
     pub(crate) omissions: Arc<Omissions>,
 }
@@ -80,12 +88,14 @@ impl Table {
         let planned = plan.map(|plan| plan.schema.to_arrow());
         let stored = archive.iter().flat_map(Archive::schemas);
         let schema = columns::union(planned.into_iter().chain(stored), &keys);
+        let keys = Arc::new(keys);
         Ok(Self {
             name: name.to_owned(),
             schema,
             archive: archive.map(Arc::new),
-            log: tail.map(|tail| Arc::new(Log::new(name, tail, keys.clone(), omissions))),
-            keys: Arc::new(keys),
+            log: tail.map(|tail| Arc::new(Log::new(name, tail, Arc::clone(&keys), omissions))),
+            is_newest_only: false,
+            keys,
             omissions: Arc::clone(omissions),
         })
     }
@@ -101,6 +111,16 @@ impl Table {
             .topic_config(&topic, "cleanup.policy")
             .await?;
         Ok(policy.is_some_and(|policy| policy.contains("compact")))
+    }
+
+    /// Sets the memory for holding this table whole.
+    pub(crate) fn reserve(&self, memory: &MemoryReservation, bytes: usize) -> Result<(), Error> {
+        memory.try_resize(bytes).map_err(|_| {
+            Error::refused(
+                format!("the lookup table {} does not fit into memory", self.name),
+                "raise --memory, or use fewer of its columns",
+            )
+        })
     }
 
     /// The names of the columns of the type `json`.
@@ -142,6 +162,16 @@ impl TableProvider for Table {
             Some(projection) => Arc::new(self.schema.project(projection)?),
             None => Arc::clone(&self.schema),
         };
+        if let Some(log) = self.log.clone().filter(|_| self.is_newest_only) {
+            let scan = NewestScan {
+                table: self.clone(),
+                log,
+                columns: Arc::clone(&columns),
+            };
+            let plan =
+                StreamingTableExec::try_new(columns, vec![Arc::new(scan)], None, [], false, limit)?;
+            return Ok(Arc::new(plan));
+        }
         let pruner = Pruner::new(state, &self.schema, filters);
         let threads = state.config().target_partitions();
         let scan = TableScan::plan(self, columns, pruner, threads, limit).await?;

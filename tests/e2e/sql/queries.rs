@@ -1,6 +1,8 @@
 //! Statements that run once.
 
+use std::fs;
 use std::io::Read as _;
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -40,6 +42,38 @@ fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
         );
         job.prints("rewind", &["--to", "1"]);
         assert_eq!(rows(ask(counts)), json!([[300, 300, 44_850, 100]]));
+    }
+}
+
+#[test]
+fn a_damaged_manifest_of_an_older_run_fails_the_statement() {
+    let broker = OurBroker::holding(&events(0, 2, 100));
+    let job = Job::new(
+        &broker.address,
+        "t",
+        "[limits]\nmax_offsets_per_partition = 1\n",
+    );
+    job.load().expect(0);
+    job.load().expect(0);
+    let [first, second] = [1, 2].map(|run| {
+        job.dir
+            .path()
+            .join(&job.dataset)
+            .join(format!("run=00000{run}/_manifest.json"))
+    });
+    let edited = fs::read_to_string(&first)
+        .unwrap()
+        .replace(r#""rows": 1"#, r#""rows": 0"#);
+    for (text, cause) in [
+        (edited, "checksum mismatch"),
+        (fs::read_to_string(second).unwrap(), "says it is run=000002"),
+    ] {
+        fs::write(&first, text).unwrap();
+        fails(
+            job.sql(&[], "select count(*) from job"),
+            1,
+            &["run=000001", cause],
+        );
     }
 }
 
@@ -126,6 +160,15 @@ fn arrows_reach_into_structs_and_lists() {
         rows(sql(&broker.address, &[], statement)),
         json!([[7, "7", "a", "c"]])
     );
+    assert_eq!(
+        printed(sql(
+            &broker.address,
+            &[],
+            r#"select t.s.n, 1 as "a.b[c]" from t"#
+        ))
+        .0,
+        "{\"n\":7,\"a.b[c]\":1}\n"
+    );
 }
 
 #[test]
@@ -136,14 +179,20 @@ fn numbers_and_times_that_do_not_fit_fail_the_statement() {
         printed(ask("select sum(n), min(n) * 2 from t")).0,
         "{\"sum(n)\":9223372036854775806,\"min(n) * 2\":-4}\n"
     );
+    let ranks = "select -n, rank() over (order by n) - rank() over (order by n desc) from t where n < 2 order by 1";
+    assert_eq!(rows(ask(ranks)), json!([[-1, 1], [2, -1]]));
     for statement in [
         "select sum(n) from t where n > 0",
         "select sum(n) over (order by _offset) from t",
         "select n + 1 from t",
+        "select sum(distinct n) over (order by _offset) from t",
+        "select -(-n - 1) from t",
         "select to_timestamp_seconds(n) from t",
     ] {
         fails(ask(statement), 65, &[]);
     }
+    let sliding = "select sum(distinct n) over (order by _offset rows 1 preceding) from t";
+    fails(ask(sliding), 2, &["unbounded preceding"]);
 }
 
 #[test]
@@ -159,16 +208,46 @@ fn a_comparison_with_json_text_and_a_join_with_old_values_get_advice_that_works(
     ));
     let ask = |statement: &str| printed(sql(&broker.address, &[], statement));
     let (_, warnings) = ask("select plan from t join plans using (id) where u = 'bob'");
-    let (newest, text) = (
-        "(select distinct on (_key) * from plans order by _key, _offset desc)",
-        "json_as_text(u)",
-    );
+    let (newest, text) = ("newest(plans)", "json_as_text(u)");
     assert_has(&warnings, newest);
     assert_has(&warnings, text);
     let advised = ask(&format!(
         "select plan from t join {newest} using (id) where {text} = 'bob'"
     ));
     assert_eq!(advised, ("{\"plan\":\"new\"}\n".to_owned(), String::new()));
+}
+
+#[test]
+fn newest_has_the_last_value_of_each_key_that_is_not_deleted() {
+    let broker = OurBroker::holding(&[r#"{"id":1}"#]);
+    broker.create_topic("user.plans", 2, &[]);
+    let plans = "a={\"n\":1}\nb={\"n\":2}\nc={\"n\":3}\na={\"n\":4}\nb=\n";
+    let script = format!(
+        "printf '{plans}' | kcat -P -Z -K = -b {} -t user.plans",
+        broker.address
+    );
+    assert_success(&Command::new("sh").args(["-c", &script]).output().unwrap());
+    broker.produce("user.plans", 0, &[r#"{"n":5}"#.to_owned()]);
+    let ask = |options: &[&str], statement| sql(&broker.address, options, statement);
+    assert_eq!(
+        rows(ask(&[], "select n from newest(user.plans) order by n")),
+        json!([[3], [4]])
+    );
+    let (count, warnings) = printed(ask(&[], "select count(*) n from newest('user.plans')"));
+    assert_eq!(count, "{\"n\":2}\n");
+    assert_has(&warnings, "records without a key left out: 1");
+    let joined = "select p.n from t join newest(user.plans) p on p.n = id + 3 limit 1";
+    assert_eq!(rows(ask(&["--follow"], joined)), json!([[4]]));
+    fails(
+        ask(&["--follow"], "select * from newest(t)"),
+        2,
+        &["first table"],
+    );
+    fails(
+        ask(&[], "select * from newest(t, id)"),
+        2,
+        &["name of one topic"],
+    );
 }
 
 #[test]

@@ -90,6 +90,45 @@ fn a_followed_statement_joins_the_newest_value_of_each_key() {
 }
 
 #[test]
+fn a_lookup_table_is_read_again_and_keeps_its_columns() {
+    let broker = OurBroker::holding(&at_seconds(&[1]));
+    broker.create_topic("names", 1, &["cleanup.policy=compact"]);
+    let name = |record: &str| {
+        let options = ["--format", "json", "--key", "k"];
+        assert_success(&produce(
+            &broker.address,
+            "names",
+            &options,
+            &[record.to_owned()],
+        ));
+    };
+    name(r#"{"k":"a","name":"old"}"#);
+    broker.create_topic("out", 1, &[]);
+    let options = ["--follow", "--refresh", "0s", "--into", "out"];
+    let _running = Running::start(sql(
+        &broker.address,
+        &options,
+        "select name from t join names using (k)",
+    ));
+    let results = |filter: &str| {
+        rows(sql(
+            &broker.address,
+            &[],
+            &format!("select 1 from out {filter}"),
+        ))
+    };
+    test_support::wait_until(Duration::from_secs(60), || results("") != json!([])).unwrap();
+    // A new sample would give `name` another type.
+    name(r#"{"k":"b","name":{"first":"x"}}"#);
+    name(r#"{"k":"a","name":"new"}"#);
+    let is_refreshed = || {
+        broker.add(&at_seconds(&[2]));
+        results("where name = 'new'") != json!([])
+    };
+    test_support::wait_until(Duration::from_secs(60), is_refreshed).unwrap();
+}
+
+#[test]
 fn results_and_late_rows_are_written_once_across_a_kill() {
     let broker = OurBroker::holding(&at_seconds(&[61, 62, 125]));
     broker.create_topic("out", 1, &[]);
@@ -102,8 +141,10 @@ fn results_and_late_rows_are_written_once_across_a_kill() {
     let wait_for = |statement, expected| {
         test_support::wait_until(Duration::from_secs(60), || all(statement) == expected).unwrap();
     };
-    let running = Running::start(into(&[]));
+    let idle = Running::start(into(&[]));
     wait_for("select count(*) from out", json!([[2]]));
+    let running = Running::start(into(&[]));
+    idle.end().expect(75).says(&["another instance"]);
     broker.add(&at_seconds(&[63]));
     wait_for("select count(*) from late", json!([[1]]));
 

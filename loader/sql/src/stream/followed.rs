@@ -105,7 +105,9 @@ impl FollowedStatement {
                 .iter()
                 .filter(|field| used.contains(field.name()));
             let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
-            if table.name == first {
+            if table.is_newest_only {
+                lookups.push(Lookup::new(table, columns, input));
+            } else if table.name == first {
                 sources.push(Source::open(&table, columns, input, settings, 0).await?);
             } else if table.archive.is_some() || table.is_compacted().await? {
                 lookups.push(Lookup::new(table, columns, input));

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use datafusion::arrow::array::{BooleanArray, RecordBatch, RecordBatchOptions, UInt32Array};
-use datafusion::arrow::compute::{filter_record_batch, take_arrays};
+use datafusion::arrow::array::{BooleanArray, RecordBatch};
+use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::error::ArrowError;
 
 use super::schedule::Schedule;
+use crate::table::select;
 
 /// The panes by their starts.
 #[derive(Debug, Default)]
@@ -132,18 +133,4 @@ impl Panes {
         let pieces = self.0.values().flat_map(|pane| &pane.pieces);
         pieces.map(|piece| piece.rows.num_rows() as u64).sum()
     }
-}
-
-/// Copies some rows, also of a batch without columns.
-pub(super) fn select(
-    batch: &RecordBatch,
-    rows: impl Iterator<Item = u32>,
-) -> Result<RecordBatch, ArrowError> {
-    let rows = UInt32Array::from_iter_values(rows);
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    RecordBatch::try_new_with_options(
-        batch.schema(),
-        take_arrays(batch.columns(), &rows, None)?,
-        &options,
-    )
 }

@@ -246,20 +246,21 @@ impl TopicReader {
         start: Start,
     ) -> Result<BTreeMap<i32, i64>, Error> {
         let level = isolation(self.log.tail.plan().source.isolation);
-        let oldest = self
-            .list(topic, partitions, OffsetSpec::Earliest, level)
-            .await?;
-        let first = match start {
-            Start::Earliest => oldest.clone(),
+        let at = match start {
+            Start::Earliest => OffsetSpec::Earliest,
             Start::Latest => {
                 return self
                     .list(topic, partitions, OffsetSpec::Latest, level)
                     .await;
             }
-            Start::Time(time) => {
-                let at = OffsetSpec::Timestamp(time.as_millisecond().max(0));
-                self.list(topic, partitions, at, level).await?
-            }
+            Start::Time(time) => OffsetSpec::Timestamp(time.as_millisecond().max(0)),
+        };
+        let oldest = self
+            .list(topic, partitions, OffsetSpec::Earliest, level)
+            .await?;
+        let first = match at {
+            OffsetSpec::Earliest => oldest.clone(),
+            _ => self.list(topic, partitions, at, level).await?,
         };
         for (number, offset) in &first {
             if *offset > 0 && oldest.get(number) == Some(offset) {

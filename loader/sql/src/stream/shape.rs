@@ -6,6 +6,7 @@ use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, FetchType, JoinType, LogicalPlan, SkipType};
 
 use crate::error::Error;
+use crate::expressions;
 use crate::settings::Window;
 
 pub(super) fn no_stream() -> Error {
@@ -27,15 +28,10 @@ pub(super) fn first_table(plan: &LogicalPlan) -> Option<String> {
 /// Returns the name of every column that the statement mentions, of any table.
 pub(super) fn used_columns(plan: &LogicalPlan) -> Result<HashSet<String>, Error> {
     let mut names = HashSet::new();
-    plan.apply_with_subqueries(|node| {
-        node.apply_expressions(|expression| {
-            expression.apply(|part| {
-                if let Expr::Column(column) | Expr::OuterReferenceColumn(_, column) = part {
-                    names.insert(column.name.clone());
-                }
-                Ok(TreeNodeRecursion::Continue)
-            })
-        })
+    expressions::for_each(plan, |part| {
+        if let Expr::Column(column) | Expr::OuterReferenceColumn(_, column) = part {
+            names.insert(column.name.clone());
+        }
     })?;
     Ok(names)
 }

@@ -12,13 +12,13 @@ use loader_rows::transform::TransformSettings;
 
 use super::checkpoint::PartitionCheckpoint;
 use super::inputs::InputTable;
-use super::panes::{Panes, PartitionRows, select};
+use super::panes::{Panes, PartitionRows};
 use super::reader::TopicReader;
 use super::schedule::Schedule;
 use crate::error::Error;
 use crate::now_ms;
 use crate::settings::FollowSettings;
-use crate::table::{Log, LogRows, Table};
+use crate::table::{Log, LogRows, Table, select};
 
 /// Replaces a job's window of event times, which moves with the clock, so that a restart gets the same rows.
 const ANY_TIME: Period = Period::from_ms(10_000 * 365 * 86_400_000);

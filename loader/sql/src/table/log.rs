@@ -34,7 +34,9 @@ const TIMESTAMPS_MS: Range<i64> = -(1 << 43)..1 << 43;
 pub(crate) struct Log {
     table: String,
     pub(crate) tail: Arc<Tail>,
-    keys: DirectoryKeys,
+    /// The topics whose offsets may have holes.
+    with_holes: BTreeSet<TopicName>,
+    keys: Arc<DirectoryKeys>,
     omissions: Arc<Omissions>,
 }
 
@@ -52,10 +54,12 @@ impl Log {
     pub(super) fn new(
         table: &str,
         tail: Tail,
-        keys: DirectoryKeys,
+        keys: Arc<DirectoryKeys>,
         omissions: &Arc<Omissions>,
     ) -> Self {
+        let with_holes = tail.plan().partitions.iter().filter(|p| p.holes_allowed);
         Self {
+            with_holes: with_holes.map(|p| p.topic.clone()).collect(),
             table: table.to_owned(),
             tail: Arc::new(tail),
             keys,
@@ -150,18 +154,17 @@ impl Log {
         partition: i32,
         offsets: Range<i64>,
     ) -> TaskRange {
-        let mut planned = self.tail.plan().partitions.iter();
         TaskRange {
             topic: topic.clone(),
             partition,
             start: offsets.start,
             end: offsets.end,
-            holes_allowed: planned.any(|planned| planned.holes_allowed && planned.topic == *topic),
+            holes_allowed: self.with_holes.contains(topic),
         }
     }
 
     /// Returns all committed offsets that the topics have now, also in partitions that are newer than the plan.
-    pub(crate) async fn present_ranges(&self) -> Result<Vec<TaskRange>, Error> {
+    pub(super) async fn present_ranges(&self) -> Result<Vec<TaskRange>, Error> {
         let (plan, client, mut ranges) = (self.tail.plan(), self.tail.client(), Vec::new());
         let mut names: Vec<_> = plan.partitions.iter().map(|p| p.topic.clone()).collect();
         names.dedup();
@@ -225,7 +228,7 @@ impl Log {
     }
 
     /// Like [`Self::read`] for a caller that applies the tombstones among the rejected records.
-    pub(crate) fn read_with_deletions(
+    pub(super) fn read_with_deletions(
         self: &Arc<Self>,
         range: TaskRange,
         wanted: &SchemaRef,
