@@ -64,7 +64,7 @@ fn the_readme_loads_a_topic() {
     std::fs::copy(env!("CARGO_BIN_EXE_logferry"), bin.path().join("logferry")).unwrap();
     let root = Root::debian().unwrap();
     root.add(bin.path(), "/usr/local/bin").unwrap();
-    let printed = run(&root, &script);
+    let printed = run(&root, &format!("{script}kill $!"));
     assert_has(&printed, "run=000001: 1000 rows");
     assert_has(&printed, "healthy: every offset");
 }

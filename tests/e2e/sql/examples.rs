@@ -1,12 +1,13 @@
 //! The manual's examples, as they are printed.
 
 use std::process::Command;
+use std::time::Duration;
 
 use tempfile::TempDir;
 use test_support::Python;
 
 use super::printed;
-use crate::harness::{OurBroker, logferry};
+use crate::harness::{OurBroker, assert_has, logferry};
 
 /// Returns the code blocks of one language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
@@ -73,4 +74,20 @@ fn long_sql_frames_read_the_arrow_stream() {
         printed(as_user(python, &broker, &dir)).0,
         "2160 2160 2160\n"
     );
+}
+
+#[test]
+fn the_readme_asks_its_questions() {
+    let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
+    let readme = include_str!("../../../README.md");
+    let [fill, load, ask] = blocks(readme, "sh")[..] else {
+        panic!("the README has other blocks");
+    };
+    let (_, fill) = fill.split_once("&\n").unwrap();
+    shell(&[fill, load].concat(), &broker, &dir);
+    // The window closes when the clock has passed it and the grace.
+    let ask = &ask.replace("--window", "--once --window");
+    let has_results = || shell(ask, &broker, &dir).contains(r#""event":"page_view""#);
+    test_support::wait_until(Duration::from_secs(60), has_results).unwrap();
+    assert_has(&shell(ask, &broker, &dir), r#""dt":"#);
 }

@@ -1,17 +1,13 @@
 //! Statements that write into topics, through kills, second instances and an outage of a mirror.
 
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use test_support::{kafka, random_topic, wait_until};
 
-use super::{Running, printed, rows, sql};
-use crate::harness::{
-    Job, OurBroker, assert_success, catching, create_topic, now_ms, pause, produce, seeds,
-};
+use super::{Running, printed, rows, sql, while_repeating};
+use crate::harness::{Job, OurBroker, assert_success, create_topic, now_ms, pause, produce, seeds};
 use crate::mirror::{PATIENCE, end_of};
 use crate::mirror_process;
 use crate::rng::Rng;
@@ -166,30 +162,6 @@ impl<'a> Topics<'a> {
     }
 }
 
-/// Runs `work` while another thread calls `produce` with 1, 2, 3, …; returns the last of these numbers.
-fn while_producing(
-    interval: Duration,
-    mut produce: impl FnMut(u64) + Send,
-    work: impl FnOnce(),
-) -> u64 {
-    let is_over = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let producer = scope.spawn(|| {
-            let mut round = 0;
-            while !is_over.load(SeqCst) {
-                round += 1;
-                produce(round);
-                pause(interval);
-            }
-            round
-        });
-        let worked = catching(work);
-        is_over.store(true, SeqCst);
-        worked.unwrap();
-        producer.join().unwrap()
-    })
-}
-
 #[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn check_kills(brokers: &str, seed: u64, kills: u64) {
     for (number, case) in CASES.iter().enumerate() {
@@ -211,7 +183,7 @@ fn check_kills(brokers: &str, seed: u64, kills: u64) {
         };
         topics.produce_round(0, &mut rng);
         let mut fenced = 0;
-        while_producing(
+        while_repeating(
             Duration::from_millis(100),
             |round| topics.produce_round(round, &mut rng),
             || fenced = kill_instances(&topics, || instance(&["--idle", "wait"]), seed, kills),
@@ -325,7 +297,7 @@ fn check_outage(target: &str, outage: Duration) {
         copies.create(name, 1, &[]);
     }
     let running = [instance("", &[]), instance("_clock", &["--idle", "clock"])].map(Running::start);
-    let rounds = while_producing(Duration::from_millis(100), produce, || {
+    let rounds = while_repeating(Duration::from_millis(100), produce, || {
         wait_until(PATIENCE, || has_rows("OUT", 1) && has_rows("OUT_clock", 1)).unwrap();
         mirror.kill();
         pause(outage);

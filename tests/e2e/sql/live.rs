@@ -1,11 +1,10 @@
 //! A job's table has each record once while producers, loads, kills and rewinds go on.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::thread;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
-use super::rows;
-use crate::harness::{Job, OurBroker, catching, events, pause, seeds, spawn};
+use super::{rows, while_repeating};
+use crate::harness::{Job, OurBroker, events, pause, seeds, spawn};
 use crate::rng::Rng;
 
 const COUNTS: &str = "select count(*), count(distinct _offset * 3 + _partition), count(distinct n), count(run) from job";
@@ -34,7 +33,8 @@ fn check(seed: u64, changes: u64) {
         _ => Job::on_hdfs(&broker.address, "t", ""),
     };
     let acknowledged = AtomicU64::new(0);
-    let produce = |partition| {
+    let produce = |round: u64| {
+        let partition = i32::try_from(round % 3).unwrap();
         let from = acknowledged.load(SeqCst);
         broker.produce(
             "t",
@@ -45,30 +45,21 @@ fn check(seed: u64, changes: u64) {
     };
     produce(0);
     job.load().expect(0);
-    let is_over = AtomicBool::new(false);
     let (mut queries, mut with_tail) = (0, 0);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            for partition in (0..3).cycle().take_while(|_| !is_over.load(SeqCst)) {
-                produce(partition);
-                pause(Duration::from_millis(50));
-            }
+    let query = |_| {
+        let before = acknowledged.load(SeqCst);
+        let counts = rows(job.sql(&[], COUNTS));
+        let [all, offsets, numbers, loaded] =
+            [0, 1, 2, 3].map(|at| counts[0][at].as_u64().unwrap());
+        assert_eq!((offsets, numbers), (all, all), "seed {seed}");
+        assert!(all >= before, "seed {seed}: {all} rows of {before}");
+        queries += 1;
+        with_tail += u64::from(loaded < all);
+    };
+    while_repeating(Duration::from_millis(50), produce, || {
+        while_repeating(Duration::ZERO, query, || {
+            change_dataset(&job, seed, changes);
         });
-        scope.spawn(|| {
-            let changed = catching(|| change_dataset(&job, seed, changes));
-            is_over.store(true, SeqCst);
-            changed.unwrap();
-        });
-        while !is_over.load(SeqCst) {
-            let before = acknowledged.load(SeqCst);
-            let counts = rows(job.sql(&[], COUNTS));
-            let [all, offsets, numbers, loaded] =
-                [0, 1, 2, 3].map(|at| counts[0][at].as_u64().unwrap());
-            assert_eq!((offsets, numbers), (all, all), "seed {seed}");
-            assert!(all >= before, "seed {seed}: {all} rows of {before}");
-            queries += 1;
-            with_tail += u64::from(loaded < all);
-        }
     });
     assert!(with_tail > 0, "seed {seed}: no query met a tail");
     job.verify();

@@ -9,11 +9,13 @@ mod sources;
 mod streams;
 
 use std::process::{Child, Command};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Loaded, assert_success, logferry, spawn, wait};
+use crate::harness::{Loaded, assert_success, catching, logferry, pause, spawn, wait};
 
 /// A statement in the background; killed when dropped.
 struct Running(Option<Child>);
@@ -78,4 +80,28 @@ fn fails(mut command: Command, code: i32, things: &[&str]) {
     Loaded::from(command.output().unwrap())
         .expect(code)
         .says(things);
+}
+
+/// Runs `work` while another thread calls `repeat` with 1, 2, 3, …; returns the last of these numbers.
+fn while_repeating(
+    interval: Duration,
+    mut repeat: impl FnMut(u64) + Send,
+    work: impl FnOnce(),
+) -> u64 {
+    let is_over = AtomicBool::new(false);
+    thread::scope(|scope| {
+        let repeater = scope.spawn(|| {
+            let mut round = 0;
+            while !is_over.load(SeqCst) {
+                round += 1;
+                repeat(round);
+                pause(interval);
+            }
+            round
+        });
+        let worked = catching(work);
+        is_over.store(true, SeqCst);
+        worked.unwrap();
+        repeater.join().unwrap()
+    })
 }
