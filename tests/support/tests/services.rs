@@ -13,7 +13,8 @@ use test_support::{
 };
 
 #[test]
-fn kafka_starts_serves_its_tools_restarts_and_leaves_nothing() {
+#[ignore = "a minute: tests/long services"]
+fn long_services_kafka_starts_serves_its_tools_restarts_and_leaves_nothing() {
     let begin = Instant::now();
     let mut kafka = Kafka::start(&KafkaOptions::default()).unwrap();
     println!("Kafka was ready after {:?}", begin.elapsed());
@@ -84,7 +85,8 @@ fn kafka_starts_serves_its_tools_restarts_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_brokers_replicate_elect_and_stay_behind_their_proxies() {
+#[ignore = "a minute: tests/long services"]
+async fn long_services_three_brokers_replicate_elect_and_stay_behind_their_proxies() {
     let options = KafkaOptions {
         brokers: 3,
         proxied: true,
@@ -157,7 +159,8 @@ fn replicas_in_sync(kafka: &Kafka) -> usize {
 }
 
 #[test]
-fn hdfs_starts_serves_its_tools_survives_kills_and_leaves_nothing() {
+#[ignore = "a minute: tests/long services"]
+fn long_services_hdfs_starts_serves_its_tools_survives_kills_and_leaves_nothing() {
     let begin = Instant::now();
     let mut hdfs = Hdfs::start(&HdfsOptions::default()).unwrap();
     println!("HDFS was ready after {:?}", begin.elapsed());
