@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
+use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
@@ -53,7 +54,13 @@ impl TaskSpawner {
     ) -> BoxFuture<'static, Result<T>> {
         let task = self.stop.clone().run_until_cancelled_owned(requests);
         let task = AbortOnDropHandle::new(self.tracker.spawn_on(task, &self.handle));
-        Box::pin(async { task.await.ok().flatten().unwrap_or(Err(Error::Closed)) })
+        Box::pin(async {
+            match task.await.map_err(JoinError::try_into_panic) {
+                Ok(Some(result)) => result,
+                Err(Ok(panic)) => std::panic::resume_unwind(panic),
+                Ok(None) | Err(Err(_)) => Err(Error::Closed),
+            }
+        })
     }
 
     /// Runs blocking work off the runtime's threads. Returns `None` if it panics or the runtime shuts down.

@@ -13,11 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::printer::Printer;
 use super::reading::PartitionRange;
-use crate::cli::Brokers;
+use crate::cli::{Brokers, warn};
 use crate::failure::Failure;
 
 const ACCEPT_GAP: &str = "--accept-gap continues at the oldest record";
-const CLOSE_TIMEOUT_AFTER_FAILURE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT_WHEN_UNAVAILABLE: Duration = Duration::from_secs(5);
 
 /// The arguments that make `cat` a member of a group.
 #[derive(Debug, Args)]
@@ -156,12 +156,20 @@ pub(super) async fn print(
     let printed = stop
         .run_until_cancelled(print_share(&mut member, printer))
         .await;
-    if let Some(Err(failure)) = printed {
-        // The first failure is the one to report, and a broker that is down must not delay that a second time.
-        drop(timeout(CLOSE_TIMEOUT_AFTER_FAILURE, member.close()).await);
-        return Err(failure);
+    let Some(Err(failure)) = printed else {
+        return member.close().await;
+    };
+    // A server that is down must not delay the report of its failure a second time.
+    let closed = match failure.exit() == Exit::Unavailable {
+        true => timeout(CLOSE_TIMEOUT_WHEN_UNAVAILABLE, member.close())
+            .await
+            .ok(),
+        false => Some(member.close().await),
+    };
+    if !matches!(closed, Some(Ok(()))) {
+        warn("the last commit failed, so the group may get some records again");
     }
-    member.close().await
+    Err(failure)
 }
 
 async fn print_share(member: &mut Member, printer: &mut Printer) -> Result<(), Failure> {

@@ -15,7 +15,7 @@
 mod assignor;
 mod config;
 mod membership;
-mod subscription;
+mod offsets;
 mod takeover;
 
 use std::fmt;
@@ -27,7 +27,7 @@ use tracing::warn;
 
 pub use self::config::ConsumerConfig;
 use self::membership::{Generation, Membership};
-use self::subscription::{Offsets, Subscription};
+use self::offsets::{GroupOffsets, Offsets};
 use self::takeover::Ranges;
 use crate::assignment::Assignment;
 pub use crate::assignment::Batch;
@@ -53,17 +53,17 @@ pub use crate::position::Position;
 /// # }
 /// ```
 pub struct Consumer {
-    subscription: Arc<Subscription>,
+    group: Arc<GroupOffsets>,
     membership: Membership,
     generation: Option<Generation>,
     assignment: Assignment,
     /// The requests in flight. They outlive a cancelled call, so a caller with a short timeout still makes progress.
-    pending: Option<BoxFuture<'static, Result<Completed>>>,
+    pending: Option<BoxFuture<'static, Result<RequestOutcome>>>,
     commit_at: Instant,
 }
 
 /// The result of [`Consumer::pending`].
-enum Completed {
+enum RequestOutcome {
     Commit(Offsets),
     Takeover(Ranges),
 }
@@ -75,10 +75,10 @@ impl Consumer {
     /// The settings are invalid, or a topic does not exist.
     pub fn open(client: &Client, config: ConsumerConfig) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
-            let subscription = Subscription::open(client, config).await?;
+            let group = GroupOffsets::open(client, config).await?;
             Ok(Self {
-                membership: Membership::start(client, &subscription.config),
-                subscription: Arc::new(subscription),
+                membership: Membership::start(client, &group.config),
+                group: Arc::new(group),
                 generation: None,
                 assignment: Assignment::default(),
                 pending: None,
@@ -120,7 +120,7 @@ impl Consumer {
             if let Some(batch) = self.assignment.take_batch() {
                 return Ok(Some(batch));
             }
-            if self.subscription.config.end.is_some() && self.assignment.is_at_end() {
+            if self.group.config.end.is_some() && self.assignment.is_at_end() {
                 self.commit().await?;
                 return Ok(None);
             }
@@ -151,23 +151,17 @@ impl Consumer {
     /// Stores the marked offsets now. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::PartitionsLost`], after which the consumer joins again; [`Error::Kafka`]; [`Error::Timeout`].
+    /// [`Error::PartitionsLost`], after which the consumer joins again; [`Error::TopicReplaced`];
+    /// [`Error::Kafka`]; [`Error::Timeout`]; the error of a rebalance that a cancelled [`next`](Self::next) began.
     pub async fn commit(&mut self) -> Result<()> {
         self.finish_pending().await?;
         let offsets = self.assignment.uncommitted();
         if let Some(generation) = self.generation.as_ref().filter(|_| !offsets.is_empty()) {
-            let (subscription, member) =
-                (Arc::clone(&self.subscription), generation.member.clone());
-            self.pending = Some(
-                self.subscription
-                    .client
-                    .inner
-                    .tasks
-                    .spawn_requests(async move {
-                        subscription.commit(&member, &offsets).await?;
-                        Ok(Completed::Commit(offsets))
-                    }),
-            );
+            let (group, member) = (Arc::clone(&self.group), generation.member.clone());
+            self.start_pending(async move {
+                group.commit(&member, &offsets).await?;
+                Ok(RequestOutcome::Commit(offsets))
+            });
         }
         self.finish_pending().await
     }
@@ -178,7 +172,7 @@ impl Consumer {
     /// As [`commit`](Self::commit). The consumer leaves in any case.
     pub async fn close(mut self) -> Result<()> {
         self.assignment.halt();
-        // The last commit repeats a pending one, and a takeover is of no use.
+        // The commit below includes the offsets of a pending one, and no partition will be read any more.
         self.pending = None;
         let committed = self.commit().await;
         self.leave().await;
@@ -194,7 +188,7 @@ impl Consumer {
     fn commit_and_rebalance(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.commit().await?;
-            self.commit_at = Instant::now() + self.subscription.config.commit_interval;
+            self.commit_at = Instant::now() + self.group.config.commit_interval;
             let Some(generation) = &self.generation else {
                 return Ok(());
             };
@@ -202,18 +196,22 @@ impl Consumer {
                 self.release();
             } else if self.assignment.is_halted() {
                 self.assignment.clear();
-                let (subscription, member) =
-                    (Arc::clone(&self.subscription), generation.member.clone());
+                let (group, member) = (Arc::clone(&self.group), generation.member.clone());
                 let partitions = generation.partitions.clone();
-                self.pending = Some(self.subscription.client.inner.tasks.spawn_requests(
-                    async move {
-                        let ranges = takeover::run(&subscription, &member, &partitions).await?;
-                        Ok(Completed::Takeover(ranges))
-                    },
-                ));
+                self.start_pending(async move {
+                    let ranges = takeover::run(&group, &member, &partitions).await?;
+                    Ok(RequestOutcome::Takeover(ranges))
+                });
             }
             self.finish_pending().await
         })
+    }
+
+    fn start_pending(
+        &mut self,
+        requests: impl Future<Output = Result<RequestOutcome>> + Send + 'static,
+    ) {
+        self.pending = Some(self.group.client.inner.tasks.spawn_requests(requests));
     }
 
     /// Waits for the requests in flight, and applies their result. Cancel safe.
@@ -221,18 +219,18 @@ impl Consumer {
         let Some(pending) = &mut self.pending else {
             return Ok(());
         };
-        let completed = pending.await;
+        let outcome = pending.await;
         self.pending = None;
-        if matches!(completed, Err(Error::PartitionsLost { .. })) {
+        if matches!(outcome, Err(Error::PartitionsLost { .. })) {
             self.release();
         }
-        match completed? {
-            Completed::Commit(offsets) => {
+        match outcome? {
+            RequestOutcome::Commit(offsets) => {
                 for (partition, offset) in &offsets {
                     self.assignment.set_committed(partition, *offset);
                 }
             }
-            Completed::Takeover(ranges) => self.assignment.begin(&self.subscription.client, ranges),
+            RequestOutcome::Takeover(ranges) => self.assignment.begin(&self.group.client, ranges),
         }
         Ok(())
     }
@@ -248,7 +246,7 @@ impl fmt::Debug for Consumer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut consumer = f.debug_struct("Consumer");
         consumer
-            .field("group", &self.subscription.config.group)
+            .field("group", &self.group.config.group)
             .finish_non_exhaustive()
     }
 }

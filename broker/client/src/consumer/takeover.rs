@@ -6,7 +6,7 @@ use std::ops::Range;
 use broker_protocol::ids::TopicName;
 
 use super::membership::MemberInGeneration;
-use super::subscription::Subscription;
+use super::offsets::GroupOffsets;
 use crate::assignment::TopicPartition;
 use crate::error::Result;
 use crate::offsets::IsolationLevel;
@@ -19,16 +19,16 @@ pub(super) type Ranges = BTreeMap<TopicPartition, Range<i64>>;
 ///
 /// A start that is not the group's offset is committed, which fixes it for all later owners.
 pub(super) async fn run(
-    subscription: &Subscription,
+    group: &GroupOffsets,
     member: &MemberInGeneration,
     assigned: &BTreeMap<TopicName, Vec<i32>>,
 ) -> Result<Ranges> {
-    let Subscription {
+    let GroupOffsets {
         client,
         config,
         starts,
         ..
-    } = subscription;
+    } = group;
     let (mut ranges, mut new_starts) = (Ranges::new(), Vec::new());
     for (topic, partitions) in assigned {
         let committed = client
@@ -67,6 +67,6 @@ pub(super) async fn run(
             }
         }
     }
-    subscription.commit(member, &new_starts).await?;
+    group.commit(member, &new_starts).await?;
     Ok(ranges)
 }

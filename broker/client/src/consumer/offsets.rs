@@ -15,7 +15,8 @@ use crate::position::look_up;
 /// An offset for each of several partitions.
 pub(super) type Offsets = Vec<(TopicPartition, i64)>;
 
-pub(super) struct Subscription {
+/// Finds the first offsets of a group in its topics, and commits later ones.
+pub(super) struct GroupOffsets {
     pub(super) client: Client,
     pub(super) config: ConsumerConfig,
     /// The offset of [`ConsumerConfig::start`] in each partition when the consumer was opened.
@@ -24,7 +25,7 @@ pub(super) struct Subscription {
     topic_ids: BTreeMap<TopicName, Option<TopicId>>,
 }
 
-impl Subscription {
+impl GroupOffsets {
     pub(super) async fn open(client: &Client, config: ConsumerConfig) -> Result<Self> {
         config.validate()?;
         let (mut starts, mut topic_ids) = (BTreeMap::new(), BTreeMap::new());
