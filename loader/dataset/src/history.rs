@@ -11,9 +11,10 @@ pub use self::contents::{FileContents, OffsetSpan, RunContents};
 pub use self::rejects::{Rejected, fold_rejected};
 use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
-use crate::commit::latest::{checked_run_numbers, read_manifest};
+use crate::commit::latest::{
+    checked_manifest, checked_run_numbers, read_manifest, read_manifest_file,
+};
 use crate::commit::prune::count_pruned;
-use crate::envelope;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::{Manifest, Rewound};
@@ -119,6 +120,13 @@ impl<'a> Runs<'a> {
         self.pruned
     }
 
+    /// The number of runs before the newest unread one that do not exist. Runs are numbered from 1 without gaps.
+    #[must_use]
+    pub fn missing(&self) -> u64 {
+        let newest = self.left.last().map_or(0, |run| run.0);
+        newest.saturating_sub(self.left.len() as u64)
+    }
+
     /// Calls `visit` with each unread run that readers see, newest first. It reads several manifests at a time.
     ///
     /// # Errors
@@ -137,23 +145,13 @@ impl<'a> Runs<'a> {
                 .collect();
             let files = location.store.read_each(&paths).await;
             for ((number, path), file) in numbers.iter().copied().zip(paths).zip(files).rev() {
-                let mut take = |run: RunContents<'_>| {
-                    if self.pass(number, run.rewind.as_ref(), false) == RunState::Published {
-                        visit(run);
-                    }
+                let file = match file {
+                    Ok(file) => file,
+                    Err(_) => Box::pin(read_manifest_file(location, &path)).await?,
                 };
-                match file.as_deref().map(|bytes| decoder.decode(bytes)) {
-                    Ok(Ok(run)) if run.number == number => take(run),
-                    _ => {
-                        // This read retries, and names the fault.
-                        let bytes =
-                            envelope::encode(&Box::pin(read_manifest(location, number)).await?)?;
-                        take(
-                            decoder
-                                .decode(&bytes)
-                                .map_err(|damage| Error::Damaged { path, damage })?,
-                        );
-                    }
+                let run = checked_manifest(path, number, decoder.decode(&file), |run| run.number)?;
+                if self.pass(number, run.rewind.as_ref(), false) == RunState::Published {
+                    visit(run);
                 }
             }
         }

@@ -3,12 +3,13 @@
 //! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
 //! manifests. Tests count the calls, and the `many_runs` example builds a dataset to measure.
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use loader_store::StorePath;
 
 use super::dataset::Dataset;
 use crate::DatasetLocation;
-use crate::envelope;
+use crate::envelope::{self, Damage};
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
@@ -149,19 +150,47 @@ pub async fn read_manifest(
     number: RunNumber,
 ) -> Result<Manifest, Error> {
     let path = location.layout.manifest(number);
-    let Some(manifest) = envelope::read::<Manifest>(&*location.store, &path).await? else {
-        return Err(Error::Inconsistent {
-            path,
+    let file = read_manifest_file(location, &path).await?;
+    checked_manifest(
+        path,
+        number,
+        envelope::decode(&file),
+        |manifest: &Manifest| manifest.number,
+    )
+}
+
+/// Reads the bytes of a manifest, with retries.
+pub(crate) async fn read_manifest_file(
+    location: &DatasetLocation,
+    path: &StorePath,
+) -> Result<Bytes, Error> {
+    match store_ops::with_retries(&*location.store, || location.store.read(path)).await {
+        Err(loader_store::Error::NotFound { .. }) => Err(Error::Inconsistent {
+            path: path.clone(),
             problem: "the run has no manifest".to_owned(),
-        });
-    };
-    if manifest.number != number {
-        return Err(Error::Inconsistent {
-            path,
-            problem: format!("the manifest says it is {}", manifest.number.directory()),
-        });
+        }),
+        read => Ok(read?),
     }
-    Ok(manifest)
+}
+
+/// Returns what was decoded from the manifest at `path`, unless it is damaged or belongs to another run.
+pub(crate) fn checked_manifest<T>(
+    path: StorePath,
+    number: RunNumber,
+    decoded: Result<T, Damage>,
+    number_of: impl Fn(&T) -> RunNumber,
+) -> Result<T, Error> {
+    match decoded {
+        Ok(manifest) if number_of(&manifest) == number => Ok(manifest),
+        Ok(manifest) => Err(Error::Inconsistent {
+            path,
+            problem: format!(
+                "the manifest says it is {}",
+                number_of(&manifest).directory()
+            ),
+        }),
+        Err(damage) => Err(Error::Damaged { path, damage }),
+    }
 }
 
 /// Reads `last`, which is only a lower bound of the newest run number.
