@@ -42,7 +42,7 @@ fn take_statement(text: &mut String) -> Option<String> {
         let statement: String = text.drain(..statement_end(text)?).collect();
         let is_empty =
             |line: &str| matches!(line.trim(), "" | ";") || line.trim_start().starts_with("--");
-        if !statement.lines().all(is_empty) {
+        if !statement.split(['\r', '\n']).all(is_empty) {
             return Some(statement.trim().to_owned());
         }
     }

@@ -105,7 +105,7 @@ impl Catalog {
         if table.archive.is_some() {
             return Err(Error::refused(
                 format!("newest() takes a topic, and {topic} is a job"),
-                "use `select distinct on (COLUMN) * … order by COLUMN, _offset desc`, or leave out --job",
+                "leave out --job, or use `select distinct on (COLUMN) * … order by COLUMN, _timestamp desc, _offset desc`",
             ));
         }
         table.name = name.to_owned();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
 use datafusion::execution::context::SQLOptions;
@@ -21,7 +22,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
 use crate::json_operators::NestedValuePlanner;
-use crate::overflow::{CheckedArithmeticPlanner, CheckedNegation, with_checked_sums};
+use crate::overflow::OverflowChecks;
 use crate::{expressions, statement};
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
@@ -56,10 +57,9 @@ impl Context {
             .with_config(config)
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
+            .with_analyzer_rule(Arc::new(OverflowChecks))
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
-        state.register_expr_planner(Arc::new(CheckedArithmeticPlanner::new()))?;
-        state.register_function_rewrite(Arc::new(CheckedNegation))?;
         datafusion_functions_json::register_all(&mut state)?;
         Ok(Self {
             session: SessionContext::new_with_state(state),
@@ -142,7 +142,7 @@ impl Context {
 
 /// A plan that can be executed many times, each time with the rows that its tables have then.
 pub(crate) struct PreparedPlan {
-    pub(crate) plan: LogicalPlan,
+    plan: LogicalPlan,
     session: SessionContext,
     task: Arc<TaskContext>,
     /// `None` if the plan calls a function such as `now()` or `window_start()`, which the optimiser replaces by
@@ -151,6 +151,18 @@ pub(crate) struct PreparedPlan {
 }
 
 impl PreparedPlan {
+    /// Returns the columns of the result, whose types are settled only by the analyser.
+    pub(crate) fn schema(&self) -> Result<SchemaRef, Error> {
+        let (state, plan) = (self.session.state(), self.plan.clone());
+        let analysed = match self.optimized_in {
+            Some(_) => plan,
+            None => state
+                .analyzer()
+                .execute_and_check(plan, state.config_options(), |_, _| {})?,
+        };
+        Ok(Arc::clone(analysed.schema().inner()))
+    }
+
     pub(crate) async fn execute(&self) -> Result<SendableRecordBatchStream, Error> {
         let physical = match &self.optimized_in {
             Some(state) => {
@@ -171,9 +183,8 @@ impl PreparedPlan {
 }
 
 /// Makes a result fit for any output: `leading` columns come first, names are short and unique,
-/// sums are checked, and `->` gives JSON text.
+/// and `->` gives JSON text.
 pub(crate) fn for_output(plan: LogicalPlan, leading: Vec<Expr>) -> Result<LogicalPlan, Error> {
-    let plan = with_checked_sums(plan)?;
     if matches!(
         plan,
         LogicalPlan::Explain(_) | LogicalPlan::Analyze(_) | LogicalPlan::DescribeTable(_)

@@ -99,7 +99,7 @@ impl Engine {
             tables.push(table);
         }
         let plan = context.plan(syntax).await?;
-        pitfalls::warn_of_json_comparisons(&plan, tables.iter())?;
+        pitfalls::warn_of_columns(&plan, tables.iter())?;
         pitfalls::warn_of_compacted_topics(&tables).await;
         let is_explained = matches!(plan, LogicalPlan::Explain(_) | LogicalPlan::Analyze(_));
         let prepared = context.prepare(for_output(plan, Vec::new())?)?;

@@ -168,9 +168,11 @@ impl From<DataFusionError> for Error {
                 None => failed_on_values(&message),
             },
             DataFusionError::SchemaError(error, _) => of_schema(error, message),
-            DataFusionError::Plan(_)
-            | DataFusionError::SQL(..)
-            | DataFusionError::NotImplemented(_) => Self::refused(
+            DataFusionError::NotImplemented(_) => Self::refused(
+                format!("the SQL engine lacks a feature: {message}"),
+                "phrase the statement in another way",
+            ),
+            DataFusionError::Plan(_) | DataFusionError::SQL(..) => Self::refused(
                 message,
                 "`describe TABLE` lists the columns, and `show functions` the functions",
             ),
@@ -216,10 +218,18 @@ fn one_line(error: &DataFusionError) -> String {
 }
 
 fn failed_on_values(message: &str) -> Error {
+    let remedy = match message.contains("Error parsing timestamp") {
+        true => {
+            "write a time with its seconds, as '2026-11-30 13:00:00'; `try_cast` gives null for other text"
+        }
+        false => {
+            "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double"
+        }
+    };
     Error::new(
         Exit::Data,
         format!("the statement failed on a value: {message}"),
-        "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double",
+        remedy,
     )
 }
 
@@ -254,7 +264,7 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
             names.retain(|name| listed.insert(*name));
             names.truncate(MAX_LISTED_COLUMNS);
             format!(
-                "text goes in single quotes, and a field without a column is `_rest ->> '{}'`; the columns include {}",
+                "text goes in single quotes, grouping keys need --job, and a field without a column is `_rest ->> '{}'`; the columns include {}",
                 field.name(),
                 names.join(", ")
             )

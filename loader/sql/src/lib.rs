@@ -7,7 +7,7 @@
 //! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
-//! Each module imports only those before it: `error`, `expressions`, `observer`, `settings`, `json`, `spill`,
+//! Each module imports only those before it: `error`, `expressions`, `rows`, `observer`, `settings`, `json`, `spill`,
 //! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
@@ -26,6 +26,7 @@ mod json_operators;
 mod observer;
 mod overflow;
 mod pitfalls;
+mod rows;
 mod settings;
 mod spill;
 mod statement;

@@ -2,165 +2,112 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, Datum};
 use datafusion::arrow::compute::kernels::numeric;
-use datafusion::arrow::datatypes::DataType;
-use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
-use datafusion::common::{DFSchema, internal_err};
+use datafusion::common::{DFSchema, ScalarValue, internal_err};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
-use datafusion::logical_expr::expr_rewriter::{FunctionRewrite, NamePreserver};
-use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawBinaryExpr};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    Aggregate, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Projection, ScalarUDF,
-    Volatility, cast, create_udf,
+    BinaryExpr, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Operator, Projection,
+    ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast,
+    lit,
 };
-use datafusion::sql::sqlparser::ast::BinaryOperator;
+use datafusion::optimizer::AnalyzerRule;
+use datafusion::physical_expr_common::datum;
 
 use crate::error::Error;
 
-/// The type in which sums and negations are computed. It holds any 64-bit integer, and has 128 bits.
+/// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
 
-/// Plans `+`, `-` and `*` of integers as checked operations on signed 64 bits.
+/// Checks `+`, `-`, `*` and `sum` of integers, and keeps their types.
+///
+/// It must follow type coercion. Until then, a `case` or a `union` reports the type of its first branch.
 #[derive(Debug)]
-pub(crate) struct CheckedArithmeticPlanner {
-    /// Two calls are equal only if they share their function, as `group by` needs them to.
-    functions: [(BinaryOperator, ScalarUDF); 3],
-}
+pub(crate) struct OverflowChecks;
 
-impl CheckedArithmeticPlanner {
-    pub(crate) fn new() -> Self {
-        let function =
-            |name: &'static str,
-             kernel: fn(&dyn Datum, &dyn Datum) -> Result<ArrayRef, ArrowError>| {
-                let compute = move |values: &[ColumnarValue]| {
-                    match &*ColumnarValue::values_to_arrays(values)? {
-                        [left, right] => Ok(ColumnarValue::Array(kernel(left, right)?)),
-                        _ => internal_err!("{name} takes two values"),
-                    }
-                };
-                let types = vec![DataType::Int64; 2];
-                create_udf(
-                    name,
-                    types,
-                    DataType::Int64,
-                    Volatility::Immutable,
-                    Arc::new(compute),
-                )
-            };
-        let functions = [
-            (BinaryOperator::Plus, function("checked_add", numeric::add)),
-            (
-                BinaryOperator::Minus,
-                function("checked_subtract", numeric::sub),
-            ),
-            (
-                BinaryOperator::Multiply,
-                function("checked_multiply", numeric::mul),
-            ),
-        ];
-        Self { functions }
-    }
-}
-
-impl ExprPlanner for CheckedArithmeticPlanner {
-    fn plan_binary_op(
-        &self,
-        raw: RawBinaryExpr,
-        schema: &DFSchema,
-    ) -> EngineResult<PlannerResult<RawBinaryExpr>> {
-        let is_integer =
-            |value: &Expr| value.get_type(schema).is_ok_and(|found| found.is_integer());
-        Ok(
-            match self
-                .functions
-                .iter()
-                .find(|(operator, _)| *operator == raw.op)
-            {
-                Some((_, function)) if is_integer(&raw.left) && is_integer(&raw.right) => {
-                    let signed = |value: Expr| value.cast_to(&DataType::Int64, schema);
-                    PlannerResult::Planned(
-                        function.call(vec![signed(raw.left)?, signed(raw.right)?]),
-                    )
-                }
-                _ => PlannerResult::Original(raw),
-            },
-        )
-    }
-}
-
-/// Negates integers with 128 bits, and casts the result back, which fails if it does not fit.
-#[derive(Debug)]
-pub(crate) struct CheckedNegation;
-
-impl FunctionRewrite for CheckedNegation {
+impl AnalyzerRule for OverflowChecks {
     fn name(&self) -> &'static str {
-        "checked_negation"
+        "overflow_checks"
     }
 
-    fn rewrite(
-        &self,
-        expression: Expr,
-        schema: &DFSchema,
-        _: &ConfigOptions,
-    ) -> EngineResult<Transformed<Expr>> {
-        if let Expr::Negative(value) = &expression
-            && let Ok(found) = value.get_type(schema)
-            && found.is_signed_integer()
-        {
-            return Ok(Transformed::yes(cast(
-                -cast(Expr::clone(value), WIDE),
-                found,
-            )));
-        }
-        Ok(Transformed::no(expression))
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        Ok(plan.transform_up_with_subqueries(check_node)?.data)
     }
 }
 
-/// Computes each `sum` of integers with 128 bits, and casts the result back, which fails if it does not fit.
-pub(crate) fn with_checked_sums(plan: LogicalPlan) -> EngineResult<LogicalPlan> {
-    let checked = plan.transform_up_with_subqueries(|node| {
-        let input = match &node {
-            LogicalPlan::Aggregate(aggregate) => Arc::clone(aggregate.input.schema()),
-            LogicalPlan::Window(window) => Arc::clone(window.input.schema()),
-            _ => return Ok(Transformed::no(node)),
-        };
-        let (wanted, names) = (Arc::clone(node.schema()), NamePreserver::new(&node));
-        let widened = node.map_expressions(|expression| {
-            let name = names.save(&expression);
-            let widened = expression.transform_up(|part| widen_sum(part, &input))?;
-            Ok(widened.update_data(|expression| name.restore(expression)))
+fn check_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    let (input, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
+    let check = |expression: Expr| {
+        let name = names.save(&expression);
+        let checked = expression.transform_up(|part| {
+            check_operator(part, &input)?.transform_data(|part| widen_sum(part, &input))
         })?;
-        if !widened.transformed {
-            return Ok(widened);
-        }
-        let node = widened.data.recompute_schema()?;
-        // A later step removes the column that tells grouping sets apart.
-        let columns = wanted
-            .iter()
-            .filter(|(_, field)| field.name() != Aggregate::INTERNAL_GROUPING_ID);
-        let columns = columns.map(|(table, field)| {
-            let value = Expr::from((table, field)).cast_to(field.data_type(), node.schema())?;
-            Ok(match value {
-                Expr::Cast(_) => value.alias(field.name()),
-                column => column,
-            })
-        });
-        let columns = columns.collect::<EngineResult<_>>()?;
-        Ok(Transformed::yes(LogicalPlan::Projection(
-            Projection::try_new(columns, Arc::new(node))?,
-        )))
+        Ok(checked.update_data(|expression| name.restore(expression)))
+    };
+    let wanted = Arc::clone(node.schema());
+    let checked = node.map_expressions(|expression| match expression {
+        // Each member of the set is a column with a name of its own.
+        Expr::GroupingSet(_) => expression.map_children(check),
+        _ => check(expression),
     })?;
-    Ok(checked.data)
+    match checked.data {
+        LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) if checked.transformed => {
+            checked.map_data(|node| cast_columns(node.recompute_schema()?, &wanted))
+        }
+        _ => Ok(checked),
+    }
+}
+
+/// Gives the columns of `node` the `wanted` types. The cast of a widened sum fails if it does not fit.
+fn cast_columns(node: LogicalPlan, wanted: &DFSchema) -> EngineResult<LogicalPlan> {
+    let columns = wanted.iter().map(|(table, field)| {
+        let value = Expr::from((table, field)).cast_to(field.data_type(), node.schema())?;
+        Ok(match value {
+            Expr::Cast(_) => value.alias(field.name()),
+            column => column,
+        })
+    });
+    let columns = columns.collect::<EngineResult<_>>()?;
+    Ok(LogicalPlan::Projection(Projection::try_new(
+        columns,
+        Arc::new(node),
+    )?))
+}
+
+fn integer_type(value: &Expr, input: &DFSchema) -> Option<DataType> {
+    value.get_type(input).ok().filter(DataType::is_integer)
+}
+
+fn check_operator(expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
+    let (left, operator, right) = match expression {
+        Expr::BinaryExpr(BinaryExpr { left, op, right })
+            if matches!(op, Operator::Plus | Operator::Minus | Operator::Multiply)
+                && integer_type(&left, input).is_some()
+                && integer_type(&right, input).is_some() =>
+        {
+            (*left, op, *right)
+        }
+        Expr::Negative(value) if let Some(found) = integer_type(&value, input) => {
+            (lit(ScalarValue::new_zero(&found)?), Operator::Minus, *value)
+        }
+        other => return Ok(Transformed::no(other)),
+    };
+    let function = ScalarUDF::from(CheckedOperator {
+        operator,
+        signature: Signature::any(2, Volatility::Immutable),
+    });
+    Ok(Transformed::yes(function.call(vec![left, right])))
 }
 
 fn widen_sum(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
     let argument = match &mut expression {
         Expr::AggregateFunction(call) if call.func.name() == "sum" => call.params.args.first_mut(),
         Expr::WindowFunction(call) if call.fun.name() == "sum" => {
-            // The only implementation of this one has 64 bits, and wraps around.
+            // `DataFusion` computes a sliding sum of distinct values only in 64 bits, where it wraps around.
             if call.params.distinct && !call.params.window_frame.is_ever_expanding() {
                 return Err(Error::refused(
                     "sum(distinct …) over a sliding frame is not supported",
@@ -172,16 +119,62 @@ fn widen_sum(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed
         }
         _ => None,
     };
-    let is_integer = |value: &Expr| {
-        value
-            .get_type(input)
-            .is_ok_and(|found| found == DataType::Int64)
-    };
-    Ok(match argument.filter(|value| is_integer(value)) {
-        Some(value) => {
-            *value = cast(value.clone(), WIDE);
-            Transformed::yes(expression)
+    Ok(
+        match argument.filter(|value| integer_type(value, input).is_some()) {
+            Some(value) => {
+                *value = cast(value.clone(), WIDE);
+                Transformed::yes(expression)
+            }
+            None => Transformed::no(expression),
+        },
+    )
+}
+
+/// An operator on two integers of the same type that fails if the result does not fit that type.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct CheckedOperator {
+    operator: Operator,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for CheckedOperator {
+    fn name(&self) -> &'static str {
+        match self.operator {
+            Operator::Plus => "checked_add",
+            Operator::Minus => "checked_subtract",
+            _ => "checked_multiply",
         }
-        None => Transformed::no(expression),
-    })
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, types: &[DataType]) -> EngineResult<DataType> {
+        Ok(types.first().cloned().unwrap_or(DataType::Null))
+    }
+
+    fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
+        let [left, right] = call.arg_fields else {
+            return internal_err!("{} takes two values", self.name());
+        };
+        let is_nullable = left.is_nullable() || right.is_nullable();
+        Ok(Arc::new(Field::new(
+            self.name(),
+            left.data_type().clone(),
+            is_nullable,
+        )))
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
+        let [left, right] = &call.args[..] else {
+            return internal_err!("{} takes two values", self.name());
+        };
+        let kernel = match self.operator {
+            Operator::Plus => numeric::add,
+            Operator::Minus => numeric::sub,
+            _ => numeric::mul,
+        };
+        datum::apply(left, right, kernel)
+    }
 }

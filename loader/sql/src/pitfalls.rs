@@ -3,18 +3,20 @@
 use std::collections::BTreeSet;
 
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator};
+use loader_rows::columns::ColumnType;
 
 use crate::error::{Error, quoted};
 use crate::expressions;
 use crate::table::Table;
 
-/// Warns of each column of JSON text that the statement compares with a value, because its strings have quotes.
-pub(crate) fn warn_of_json_comparisons<'a>(
+/// Warns of each column that the statement probably misuses.
+pub(crate) fn warn_of_columns<'a>(
     plan: &LogicalPlan,
     tables: impl Iterator<Item = &'a Table>,
 ) -> Result<(), Error> {
-    let mut compared = BTreeSet::new();
+    let (mut used, mut compared) = (BTreeSet::new(), BTreeSet::new());
     expressions::for_each(plan, |part| {
+        used.extend(part.try_as_col().map(|column| column.name.clone()));
         let operands = match part {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if *op != Operator::StringConcat => {
                 vec![left, right]
@@ -29,12 +31,25 @@ pub(crate) fn warn_of_json_comparisons<'a>(
         compared.extend(columns.map(|column| column.name.clone()));
     })?;
     for table in tables {
-        for name in table.json_columns().filter(|name| compared.contains(*name)) {
-            table.omissions.observer.warn(&format!(
-                "{}: `{name}` holds JSON text, whose strings have quotes; compare json_as_text({}) instead",
-                table.name,
-                quoted(name)
-            ));
+        let warn = |text: String| {
+            table
+                .omissions
+                .observer
+                .warn(&format!("{}: {text}", table.name));
+        };
+        for column in table.columns() {
+            let (name, field) = (&column.name, column.json_key());
+            if column.column_type == ColumnType::Json && compared.contains(name) {
+                warn(format!(
+                    "`{name}` holds JSON text, whose strings have quotes; compare json_as_text({}) instead",
+                    quoted(name)
+                ));
+            }
+            if table.has_derived_key(field) && used.contains(field) && !used.contains(name) {
+                warn(format!(
+                    "`{field}` is a key of the dataset's paths; the records' field of that name is the column `{name}`"
+                ));
+            }
         }
     }
     Ok(())

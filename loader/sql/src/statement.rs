@@ -1,18 +1,17 @@
 //! Parses a statement, and refuses those that write or that are too complex to plan.
 
-use std::collections::HashSet;
+mod rewriter;
+mod unsupported;
+
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{
-    self, Distinct, Expr, Function, FunctionArgumentList, FunctionArguments, Ident, ObjectName,
-    OrderByKind, Select, SelectFlavor, SelectItem, SetExpr, TableAlias, TableFactor, VisitMut as _,
-    VisitorMut,
-};
+use datafusion::sql::sqlparser::ast::{self, SelectItem, SetExpr, VisitMut as _};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
+use self::rewriter::Rewriter;
 use crate::error::Error;
 
 /// The names that stand for the bounds of the current window.
@@ -66,6 +65,7 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
     let text = text.trim_start_matches('\u{feff}');
     let tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| invalid(error.into()))?;
+    unsupported::check_tokens(&tokens)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
     check_size(&tokens)?;
     if tokens
@@ -92,28 +92,17 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
         | ast::Statement::ExplainTable { .. } => {}
         _ => return Err(writes()),
     }
-    let mut rewriter = NameRewriter {
-        has_windows,
-        depth: 0,
-    };
-    let items = result_items(&syntax);
-    if items.is_some_and(<[_]>::is_empty) {
-        return Err(Error::refused(
-            "the statement selects no column",
-            "`select * from …` selects all",
-        ));
+    let mut rewriter = Rewriter::new(has_windows);
+    let mut items = result_items(&syntax).unwrap_or_default().iter();
+    let selects_window = items.any(|item| rewriter.shows_window(item));
+    if let ControlFlow::Break(error) = syntax.visit(&mut rewriter) {
+        return Err(error);
     }
-    let selects_window = items
-        .unwrap_or_default()
-        .iter()
-        .any(|item| rewriter.shows_window(item));
-    match syntax.visit(&mut rewriter) {
-        ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok(Statement::Planned {
-            syntax: Box::new(syntax),
-            selects_window,
-        }),
-    }
+    unsupported::check_clauses(&syntax)?;
+    Ok(Statement::Planned {
+        syntax: Box::new(syntax),
+        selects_window,
+    })
 }
 
 /// Returns the list after the `select` that names the columns of a query's result.
@@ -124,9 +113,7 @@ fn result_items(syntax: &ast::Statement) -> Option<&[SelectItem]> {
     let mut body = &*query.body;
     loop {
         body = match body {
-            SetExpr::Select(select) if select.flavor == SelectFlavor::Standard => {
-                return Some(&select.projection);
-            }
+            SetExpr::Select(select) => return Some(&select.projection),
             SetExpr::SetOperation { left, .. } => left,
             SetExpr::Query(query) => &query.body,
             _ => return None,
@@ -214,164 +201,6 @@ fn group_json_paths(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         }
     }
     grouped
-}
-
-/// Joins the parts of table names, turns `newest(TOPIC)` into a name, names expressions by their text, replaces the
-/// window's bounds, and limits the depth of expressions.
-struct NameRewriter {
-    has_windows: bool,
-    depth: usize,
-}
-
-impl NameRewriter {
-    /// Returns the bound that an expression names. A quoted name is a column.
-    fn window_bound(&self, expression: &Expr) -> Option<Ident> {
-        let Expr::Identifier(name) = expression else {
-            return None;
-        };
-        let mut bounds = WINDOW_BOUNDS.into_iter();
-        let bound = bounds.find(|bound| name.value.eq_ignore_ascii_case(bound))?;
-        (self.has_windows && name.quote_style.is_none()).then(|| Ident::new(bound))
-    }
-
-    /// Returns true if an item of a `select` depends on a bound of the window, and on no column.
-    fn shows_window(&self, item: &SelectItem) -> bool {
-        let mut has_bound = false;
-        let column = ast::visit_expressions(item, |part| match part {
-            _ if self.window_bound(part).is_some() => {
-                has_bound = true;
-                ControlFlow::Continue(())
-            }
-            Expr::Identifier(_)
-            | Expr::CompoundIdentifier(_)
-            | Expr::Function(Function { over: Some(_), .. }) => ControlFlow::Break(()),
-            _ => ControlFlow::Continue(()),
-        });
-        has_bound && column.is_continue()
-    }
-
-    /// Returns the name for an expression that has none of its own.
-    fn title(&self, expression: &Expr) -> Option<String> {
-        match expression {
-            _ if let Some(bound) = self.window_bound(expression) => Some(bound.value),
-            Expr::Identifier(_) | Expr::CompoundIdentifier(_) => None,
-            // It may stand for several columns.
-            Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("unnest") => None,
-            Expr::Nested(inner) => Some(inner.to_string()),
-            _ => Some(expression.to_string()),
-        }
-    }
-}
-
-impl VisitorMut for NameRewriter {
-    type Break = Error;
-
-    fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
-        let TableFactor::Table {
-            name, alias, args, ..
-        } = table
-        else {
-            return ControlFlow::Continue(());
-        };
-        let Some(call) = args.take_if(|_| name.to_string().eq_ignore_ascii_case(NEWEST)) else {
-            return ControlFlow::Continue(());
-        };
-        let [argument] = &call.args[..] else {
-            return ControlFlow::Break(Error::refused(
-                "newest() takes the name of one topic",
-                "write newest(TOPIC); it goes by the key of each record",
-            ));
-        };
-        // The name was parsed as an expression. No topic has quotes or spaces in its name.
-        let topic = argument.to_string().replace(['"', '\'', ' '], "");
-        *name = ObjectName::from(vec![Ident::with_quote('"', format!("{NEWEST}({topic})"))]);
-        alias.get_or_insert_with(|| TableAlias {
-            explicit: true,
-            name: Ident::with_quote('"', topic),
-            columns: Vec::new(),
-            at: None,
-        });
-        ControlFlow::Continue(())
-    }
-
-    /// There are no schemas or catalogs, so `logs.web` is one topic.
-    fn pre_visit_relation(&mut self, relation: &mut ObjectName) -> ControlFlow<Error> {
-        let parts = relation.0.iter().filter_map(|part| part.as_ident());
-        let parts: Vec<&str> = parts.map(|part| part.value.as_str()).collect();
-        if parts.len() > 1 {
-            *relation = ObjectName::from(vec![Ident::with_quote('"', parts.join("."))]);
-        }
-        ControlFlow::Continue(())
-    }
-
-    /// After `select distinct`, the planner finds an expression of `order by` only under the name that it gets below.
-    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
-        if let (SetExpr::Select(select), Some(order)) = (&*query.body, &mut query.order_by)
-            && let (Some(Distinct::Distinct), OrderByKind::Expressions(keys)) =
-                (&select.distinct, &mut order.kind)
-        {
-            for key in keys
-                .iter_mut()
-                .filter(|key| !matches!(key.expr, Expr::Value(_)))
-            {
-                let is_key = |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(expr) if *expr == key.expr);
-                if let Some(title) = self
-                    .title(&key.expr)
-                    .filter(|_| select.projection.iter().any(is_key))
-                {
-                    key.expr = Expr::Identifier(Ident::with_quote('"', title));
-                }
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
-        let mut titles = HashSet::new();
-        for item in &mut select.projection {
-            if let SelectItem::UnnamedExpr(expr) = item
-                && let Some(title) = self.title(expr)
-                && titles.insert(title.clone())
-            {
-                let (expr, alias) = (expr.clone(), Ident::with_quote('"', title));
-                *item = SelectItem::ExprWithAlias { expr, alias };
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
-        self.depth += 1;
-        if self.depth > MAX_EXPRESSION_DEPTH {
-            return ControlFlow::Break(too_complex(MAX_EXPRESSION_DEPTH, "operators in one chain"));
-        }
-        if let Some(bound) = self.window_bound(expression) {
-            *expression = call(bound);
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Error> {
-        self.depth -= 1;
-        ControlFlow::Continue(())
-    }
-}
-
-fn call(function: Ident) -> Expr {
-    Expr::Function(Function {
-        name: ObjectName::from(vec![function]),
-        uses_odbc_syntax: false,
-        parameters: FunctionArguments::None,
-        args: FunctionArguments::List(FunctionArgumentList {
-            duplicate_treatment: None,
-            args: Vec::new(),
-            clauses: Vec::new(),
-        }),
-        filter: None,
-        null_treatment: None,
-        over: None,
-        within_group: Vec::new(),
-    })
 }
 
 #[cfg(test)]

@@ -30,10 +30,9 @@ use datafusion::physical_plan::streaming::StreamingTableExec;
 use futures::stream::BoxStream;
 use loader_pipeline::error::Exit;
 use loader_pipeline::tail::Tail;
-use loader_rows::columns::ColumnType;
+use loader_rows::columns::Column;
 
 pub(crate) use self::archive::Archive;
-pub(crate) use self::columns::select;
 use self::keys::DirectoryKeys;
 pub(crate) use self::log::{Log, LogRows};
 use self::newest::NewestScan;
@@ -117,20 +116,22 @@ impl Table {
     pub(crate) fn reserve(&self, memory: &MemoryReservation, bytes: usize) -> Result<(), Error> {
         memory.try_resize(bytes).map_err(|_| {
             Error::refused(
-                format!("the lookup table {} does not fit into memory", self.name),
+                format!("the table {} does not fit into memory", self.name),
                 "raise --memory, or use fewer of its columns",
             )
         })
     }
 
-    /// The names of the columns of the type `json`.
-    pub(crate) fn json_columns(&self) -> impl Iterator<Item = &str> {
+    /// The columns of the next load, or else of the newest run.
+    pub(crate) fn columns(&self) -> impl Iterator<Item = &Column> {
         let planned = self.log.as_ref().map(|log| &log.tail.plan().schema);
         let schema = planned.or_else(|| Some(&self.archive.as_ref()?.newest.as_ref()?.schema));
-        let columns = schema.into_iter().flat_map(|schema| &schema.columns);
-        columns
-            .filter(|column| column.column_type == ColumnType::Json)
-            .map(|column| column.name.as_str())
+        schema.into_iter().flat_map(|schema| &schema.columns)
+    }
+
+    /// Returns true if `name` is a key of the dataset's paths that does not hold a column's values.
+    pub(crate) fn has_derived_key(&self, name: &str) -> bool {
+        self.keys.derived.iter().any(|key| key == name)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Statements that run once.
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,7 +9,9 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::{fails, printed, rows, sql};
-use crate::harness::{Job, OurBroker, assert_has, assert_success, events, produce, spawn, wait};
+use crate::harness::{
+    Job, OurBroker, assert_has, assert_success, events, logferry, produce, spawn, wait,
+};
 
 #[test]
 fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
@@ -46,7 +48,7 @@ fn a_job_is_its_archive_and_its_tail_with_each_record_once() {
 }
 
 #[test]
-fn a_damaged_manifest_of_an_older_run_fails_the_statement() {
+fn a_damaged_or_missing_older_run_is_reported() {
     let broker = OurBroker::holding(&events(0, 2, 100));
     let job = Job::new(
         &broker.address,
@@ -75,6 +77,10 @@ fn a_damaged_manifest_of_an_older_run_fails_the_statement() {
             &["run=000001", cause],
         );
     }
+    fs::remove_dir_all(first.parent().unwrap()).unwrap();
+    let (count, warnings) = printed(job.sql(&[], "select count(*) n from job"));
+    assert_eq!(count, "{\"n\":1}\n");
+    assert_has(&warnings, "runs that are missing, with their rows: 1");
 }
 
 #[test]
@@ -121,6 +127,11 @@ fn bad_statements_name_their_cause() {
         ("select * into u from t", "changes nothing"),
         ("insert into t values (1)", "changes nothing"),
         ("select from t", "no column"),
+        ("select * from t tablesample (10 percent)", "random()"),
+        ("select * from (select * from t prewhere false)", "`where`"),
+        ("select * from t natural join t u", "using"),
+        ("select top 1 * from t", "limit"),
+        ("select 1_000", "separators"),
         ("select md5('')", "show functions"),
         (&nested, "too complex"),
         (&chained, "too complex"),
@@ -187,12 +198,87 @@ fn numbers_and_times_that_do_not_fit_fail_the_statement() {
         "select n + 1 from t",
         "select sum(distinct n) over (order by _offset) from t",
         "select -(-n - 1) from t",
+        "select sum(v) from (select null v union all select n from t where n > 0)",
+        "select v * 2 from (select null v union all select n from t)",
         "select to_timestamp_seconds(n) from t",
     ] {
         fails(ask(statement), 65, &[]);
     }
     let sliding = "select sum(distinct n) over (order by _offset rows 1 preceding) from t";
     fails(ask(sliding), 2, &["unbounded preceding"]);
+    let before = |time| {
+        sql(
+            &broker.address,
+            &[],
+            &format!("select n from t where _timestamp < '{time}'"),
+        )
+    };
+    fails(before("2001-01-01 10:00"), 65, &["with its seconds"]);
+    assert_eq!(rows(before("2001-01-01 10:00:00")), json!([]));
+}
+
+#[test]
+fn overflow_checks_change_no_result() {
+    let broker = OurBroker::holding(&[r#"{"n":1,"price":1.5}"#, r#"{"n":2,"price":2.25}"#]);
+    let mixed = "(select case when n = 1 then 0 else price end v from t)";
+    for (statement, expected) in [
+        (
+            format!("select sum(v), min(-v), max(v * 2) from {mixed}"),
+            json!([[2.25, -2.25, 4.5]]),
+        ),
+        (
+            "select sum(v), max(v + 1) from (select n v from t union all select price from t)"
+                .to_owned(),
+            json!([[6.75, 3.25]]),
+        ),
+        (
+            "select -row_number() over (order by n), cardinality([1]) - cardinality([1, 2]) from t"
+                .to_owned(),
+            json!([[-1, -1], [-2, -1]]),
+        ),
+        (
+            "select n + 1 k, grouping(n + 1), sum(n * 2) from t group by rollup (n + 1) order by k"
+                .to_owned(),
+            json!([[2, 0, 2], [3, 0, 4], [null, 1, 6]]),
+        ),
+        (
+            "select (select sum(u.n) from t u where u.n = t.n + 1) from t order by n".to_owned(),
+            json!([[2], [null]]),
+        ),
+        ("from (select max(n) from t)".to_owned(), json!([[2]])),
+    ] {
+        assert_eq!(
+            rows(sql(&broker.address, &[], &statement)),
+            expected,
+            "{statement}"
+        );
+    }
+    let followed = format!("select v from {mixed} where now() is not null");
+    let follow = |output| {
+        sql(
+            &broker.address,
+            &["--follow", "--once", "--output", output],
+            &followed,
+        )
+    };
+    assert_eq!(rows(follow("json")), json!([[0.0], [2.25]]));
+    // The writer refuses rows whose types differ from those that were announced.
+    assert_success(&follow("parquet").output().unwrap());
+}
+
+#[test]
+fn a_grouping_key_that_hides_a_field_gets_a_warning() {
+    let broker = OurBroker::holding(&[r#"{"hour":99}"#]);
+    let job = Job::smallest(&broker.address, "t");
+    job.load().expect(0);
+    assert_has(
+        &printed(job.sql(&[], "select hour from job")).1,
+        "the column `hour_2`",
+    );
+    assert_eq!(
+        printed(job.sql(&[], "select hour_2 from job")),
+        ("{\"hour_2\":99}\n".to_owned(), String::new())
+    );
 }
 
 #[test]
@@ -283,6 +369,21 @@ fn a_sort_and_a_join_that_are_larger_than_memory_spill() {
     let join = "select count(*) from wide a join wide b using (s)";
     assert_eq!(rows(within(directory, join)), json!([[200_002]]));
     fails(within("/proc", sort), 69, &["/proc", "--spill-dir"]);
+}
+
+#[test]
+fn a_comment_in_a_script_never_hides_the_next_lines() {
+    let run = |line_end: &str| {
+        let mut script = tempfile::NamedTempFile::new().unwrap();
+        write!(script, "-- one{line_end}select 1 n;{line_end}").unwrap();
+        let mut command = logferry();
+        command
+            .args(["sql", "--brokers", "127.0.0.1:1"])
+            .stdin(script.reopen().unwrap());
+        command
+    };
+    assert_eq!(rows(run("\r\n")), json!([[1]]));
+    fails(run("\r"), 2, &["CRLF"]);
 }
 
 #[test]

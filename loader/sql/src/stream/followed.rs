@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
@@ -93,7 +93,7 @@ impl FollowedStatement {
             tables.push((table, input));
         }
         let plan = context.plan(&syntax).await?;
-        pitfalls::warn_of_json_comparisons(&plan, tables.iter().map(|(table, _)| table))?;
+        pitfalls::warn_of_columns(&plan, tables.iter().map(|(table, _)| table))?;
         let first = shape::first_table(&plan).ok_or_else(shape::no_stream)?;
         tables.sort_by_key(|(table, _)| table.name != first);
         let used = shape::used_columns(&plan)?;
@@ -105,11 +105,12 @@ impl FollowedStatement {
                 .iter()
                 .filter(|field| used.contains(field.name()));
             let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
-            if table.is_newest_only {
-                lookups.push(Lookup::new(table, columns, input));
-            } else if table.name == first {
+            if table.name == first && !table.is_newest_only {
                 sources.push(Source::open(&table, columns, input, settings, 0).await?);
-            } else if table.archive.is_some() || table.is_compacted().await? {
+            } else if table.is_newest_only
+                || table.archive.is_some()
+                || table.is_compacted().await?
+            {
                 lookups.push(Lookup::new(table, columns, input));
             } else {
                 let margin_ms = schedule.as_ref().map_or(0, Schedule::within_ms);
@@ -145,14 +146,10 @@ impl FollowedStatement {
         })
     }
 
-    fn schema(&self) -> SchemaRef {
-        Arc::clone(self.plan.plan.schema().inner())
-    }
-
     /// Runs the statement from the start in its settings.
     pub(crate) async fn into_answer(mut self) -> Result<Answer, Error> {
         self.start(None).await?;
-        let (schema, omissions) = (self.schema(), Arc::clone(&self.catalog.omissions));
+        let (schema, omissions) = (self.plan.schema()?, Arc::clone(&self.catalog.omissions));
         let limit = self.limit;
         let results = stream::try_unfold(self, async |mut statement| {
             while let Some(step) = statement.step().await? {

@@ -8,7 +8,7 @@ use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::error::ArrowError;
 
 use super::schedule::Schedule;
-use crate::table::select;
+use crate::rows::take_rows;
 
 /// The panes by their starts.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl Panes {
                 pane.first_offsets.entry(from.partition).or_insert(*first);
             }
             let piece = Piece {
-                rows: select(from.rows, rows.iter().map(|(row, _)| *row))?,
+                rows: take_rows(from.rows, rows.iter().map(|(row, _)| *row))?,
                 times: rows
                     .iter()
                     .filter(|_| keeps_times)

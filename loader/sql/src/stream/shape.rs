@@ -104,14 +104,14 @@ fn check_windowed(plan: &LogicalPlan, streams: &[&str], window: &Window) -> Resu
                 format!(
                     "{other} is a second stream, so the statement must say which of its rows belong to a window"
                 ),
-                "add --within 5m for those up to 5 minutes before or after it, or --within 0s for a union; only a job \
-                 or a compacted topic is a lookup table",
+                "add --within 5m for those up to 5 minutes before or after it, or --within 0s for a union; for a lookup \
+                 table, join newest(TOPIC)",
             ));
         }
         (None, Some(_)) => {
             return Err(Error::refused(
                 "--within applies to a second stream, and the statement has none",
-                "leave it out; a job or a compacted topic is a lookup table, and the first table has only the window's rows",
+                "leave it out; a job, a compacted topic or newest(TOPIC) is a lookup table, and the first table has only the window's rows",
             ));
         }
         (Some(_), Some(within)) if !within.is_zero() => first,
@@ -138,7 +138,7 @@ fn check_row_by_row(node: &LogicalPlan, streams: &[&str]) -> Result<(), Error> {
         LogicalPlan::Join(join) if reads(&join.left, streams) && reads(&join.right, streams) => {
             return Err(Error::refused(
                 "a join of two endless streams needs a bound in time",
-                "add --window 1m --within 5m, or put the stream first and join a job or a compacted topic to it",
+                "add --window 1m --within 5m, or put the stream first and join a job, a compacted topic or newest(TOPIC) to it",
             ));
         }
         _ if repeats_rows(node, streams) => return Err(repetition()),

@@ -17,8 +17,9 @@ use super::reader::TopicReader;
 use super::schedule::Schedule;
 use crate::error::Error;
 use crate::now_ms;
+use crate::rows::take_rows;
 use crate::settings::FollowSettings;
-use crate::table::{Log, LogRows, Table, select};
+use crate::table::{Log, LogRows, Table};
 
 /// Replaces a job's window of event times, which moves with the clock, so that a restart gets the same rows.
 const ANY_TIME: Period = Period::from_ms(10_000 * 365 * 86_400_000);
@@ -225,7 +226,7 @@ impl Source {
             )
         })?;
         Ok((!late.is_empty())
-            .then(|| select(&read.rows, classes.late.into_iter()))
+            .then(|| take_rows(&read.rows, classes.late.into_iter()))
             .transpose()?)
     }
 

@@ -104,7 +104,7 @@ impl Archive {
             return Ok(archive);
         }
         let runs = Runs::of(&place).await?;
-        let pruned = runs.pruned() as u64;
+        let (pruned, missing) = (runs.pruned() as u64, runs.missing());
         let (mut newest, mut counts, mut gaps) = (None, OffsetCounts::default(), 0);
         let mut columns: Option<(TableSchema, SchemaRef)> = None;
         let mut topics = BTreeSet::new();
@@ -133,6 +133,13 @@ impl Archive {
         let history = || "`logferry history` lists the runs".to_owned();
         let rejected = || "the files in `run=*/_rejected` have them with their reasons".to_owned();
         omissions.add(table, "pruned runs, whose rows are gone", pruned, history);
+        let verify = || "`logferry verify` names them; restore them from a backup".to_owned();
+        omissions.add(
+            table,
+            "runs that are missing, with their rows",
+            missing,
+            verify,
+        );
         omissions.add(
             table,
             "records that loads rejected",

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{
     Array as _, ArrayRef, AsArray as _, ListArray, MapArray, RecordBatch, RecordBatchOptions,
-    StructArray, UInt32Array, new_null_array,
+    StructArray, new_null_array,
 };
-use datafusion::arrow::compute::{CastOptions, cast_with_options, take_arrays};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 
@@ -115,18 +115,4 @@ fn widen(values: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
             cast_with_options(values, wanted, &exact)?
         }
     })
-}
-
-/// Copies some rows, also of a batch without columns.
-pub(crate) fn select(
-    batch: &RecordBatch,
-    rows: impl Iterator<Item = u32>,
-) -> Result<RecordBatch, ArrowError> {
-    let rows = UInt32Array::from_iter_values(rows);
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    RecordBatch::try_new_with_options(
-        batch.schema(),
-        take_arrays(batch.columns(), &rows, None)?,
-        &options,
-    )
 }

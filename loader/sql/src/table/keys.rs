@@ -17,13 +17,20 @@ pub(super) const RUN: &str = "run";
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DirectoryKeys {
     pub(super) fields: Vec<Field>,
+    /// The names of the keys that come from the event time or the run.
+    pub(super) derived: Vec<String>,
 }
 
 impl DirectoryKeys {
     pub(super) fn new(grouping: &Grouping, schema: &TableSchema) -> Self {
         let keys = grouping.keys.iter();
         let keys = keys.map(|key| Field::new(&key.name, key_type(key, schema), true));
+        let times = grouping.keys.iter().filter(|key| key.time.is_some());
         Self {
+            derived: times
+                .map(|key| key.name.clone())
+                .chain([RUN.to_owned()])
+                .collect(),
             fields: keys
                 .chain([Field::new(RUN, DataType::Int64, true)])
                 .collect(),

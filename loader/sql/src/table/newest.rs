@@ -13,9 +13,9 @@ use datafusion::physical_plan::streaming::PartitionStream;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use loader_rows::columns::{KEY, TIMESTAMP};
 
-use super::columns::select;
 use super::{Log, LogRows, Table};
 use crate::error::Error;
+use crate::rows::take_rows;
 
 const BUFFER_BYTES: usize = 4 << 20;
 
@@ -55,8 +55,8 @@ impl PartitionStream for NewestScan {
     }
 }
 
-/// Reads `columns` of the newest record of each key in the present logs, and reserves their memory. The key
-/// and the timestamp follow, unless they are among them.
+/// Reads `columns` of the newest record of each key in the present logs, and reserves their memory. The
+/// batches end with `_key` and `_timestamp` if `columns` lacks them.
 pub(crate) async fn newest_values(
     table: &Table,
     log: &Arc<Log>,
@@ -70,10 +70,18 @@ pub(crate) async fn newest_values(
     fields.extend(missing.filter_map(|name| Some(Arc::clone(table.schema.fields().find(name)?.1))));
     let columns = Arc::new(Schema::new(fields));
     let mut values = NewestValues::default();
-    for range in log.present_ranges().await? {
-        let partition = range.partition;
+    let (ranges, observer) = (log.present_ranges().await?, &table.omissions.observer);
+    observer.planned(
+        ranges
+            .iter()
+            .map(|range| range.start.abs_diff(range.end))
+            .sum(),
+    );
+    for range in ranges {
+        let (partition, mut position) = (range.partition, range.start);
         let mut reads = log.read_with_deletions(range, &columns, BUFFER_BYTES);
         while let Some(read) = reads.try_next().await? {
+            observer.advanced(std::mem::replace(&mut position, read.end).abs_diff(read.end));
             values.add(partition, read)?;
             table.reserve(memory, values.key_bytes + values.row_bytes)?;
         }
@@ -196,7 +204,7 @@ impl NewestValues {
             let Some(batch) = of_batch.first().and_then(|place| old.get(place.0)) else {
                 continue;
             };
-            let kept = select(batch, of_batch.iter().map(|place| place.1))?;
+            let kept = take_rows(batch, of_batch.iter().map(|place| place.1))?;
             for (row, place) in (0..).zip(of_batch) {
                 **place = (self.batches.len(), row);
             }
