@@ -27,7 +27,7 @@ use crate::{config, shutdown, text};
 
 const PROGRAM: &str = "logferry-sql";
 /// Planning recurses once for each level of a statement.
-const STACK_BYTES: usize = 64 << 20;
+pub const STACK_BYTES: usize = 64 << 20;
 
 /// Query topics and datasets with SQL, once or continuously.
 ///
@@ -108,7 +108,7 @@ pub struct Sql {
     /// Write the rows into this topic exactly once, and continue at the checkpoint of an earlier run.
     #[arg(long, requires = "endless", value_name = "TOPIC")]
     pub into: Option<TopicName>,
-    /// Write late rows into this topic.
+    /// With --into: write late rows into this topic.
     #[arg(long, requires_all = ["into", "window"], value_name = "TOPIC")]
     pub late: Option<TopicName>,
     /// Name of the checkpoint, for several statements that write into one topic [default: default].
@@ -248,9 +248,7 @@ pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
     raise_open_file_limit();
     telemetry::start("warn", Lines::Direct);
     let body = move || {
-        let mut runtime = Builder::new_multi_thread();
-        runtime.thread_stack_size(STACK_BYTES);
-        run_to_exit(runtime, async {
+        run_to_exit(Builder::new_current_thread(), async {
             shutdown::outlive_large_files()?;
             let sources = arguments.sources(names_brokers)?;
             run(arguments, sources).await

@@ -12,13 +12,16 @@
 mod output;
 mod progress;
 mod prompt;
+mod running;
 mod session;
 mod settings;
 mod text;
 
+use std::sync::Arc;
+
 fn main() -> std::process::ExitCode {
     jobs::cli::sql::main(async |arguments, sources| {
-        let session = session::Session::new(arguments, sources)?;
+        let session = Arc::new(session::Session::new(arguments, sources)?);
         match session.statement() {
             Some(statement) => session.run(statement).await,
             None => prompt::run(&session).await,

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use jobs::cli::sql::{report, warn};
 use jobs::failure::{Failure, Outcome};
@@ -16,7 +17,7 @@ const HELP: &str =
     "End a statement with `;`. Try `show tables;`, `describe TABLE;`, `show functions;` or
 `select * from TABLE limit 10;`. Ctrl-C stops a statement, and `exit` or Ctrl-D leaves.";
 
-pub(crate) async fn run(session: &Session) -> Outcome {
+pub(crate) async fn run(session: &Arc<Session>) -> Outcome {
     if io::stdin().is_terminal() {
         return interact(session).await;
     }
@@ -40,15 +41,19 @@ pub(crate) async fn run(session: &Session) -> Outcome {
 fn take_statement(text: &mut String) -> Option<String> {
     loop {
         let statement: String = text.drain(..statement_end(text)?).collect();
-        let is_empty =
-            |line: &str| matches!(line.trim(), "" | ";") || line.trim_start().starts_with("--");
-        if !statement.split(['\r', '\n']).all(is_empty) {
+        if !is_blank(&statement) {
             return Some(statement.trim().to_owned());
         }
     }
 }
 
-async fn interact(session: &Session) -> Outcome {
+/// Returns true if `text` has only comments and semicolons.
+fn is_blank(text: &str) -> bool {
+    let mut lines = text.split(['\r', '\n']).map(str::trim);
+    lines.all(|line| matches!(line, "" | ";") || line.starts_with("--"))
+}
+
+async fn interact(session: &Arc<Session>) -> Outcome {
     let mut editor = DefaultEditor::new().map_err(io::Error::other)?;
     let mut history: Option<PathBuf> = std::env::home_dir().map(|home| home.join(HISTORY_FILE));
     if let Some(file) = &history {
@@ -58,7 +63,7 @@ async fn interact(session: &Session) -> Outcome {
     writeln!(io::stderr(), "{HELP}")?;
     let mut text = String::new();
     loop {
-        let is_new = text.trim().is_empty();
+        let is_new = is_blank(&text);
         match editor.readline(if is_new { "sql> " } else { "...> " }) {
             Ok(line) if is_new && matches!(line.trim_end_matches([';', ' ']), "exit" | "quit") => {
                 return Ok(None);

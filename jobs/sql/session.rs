@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::output::Encoder;
 use crate::progress::Progress;
+use crate::running::RunningStatement;
 use crate::settings;
 
 pub(crate) struct Session {
@@ -66,17 +67,21 @@ impl Session {
         self.arguments.statement.as_deref()
     }
 
-    pub(crate) async fn run(&self, statement: &str) -> Outcome {
+    pub(crate) async fn run(self: &Arc<Self>, statement: &str) -> Outcome {
+        let (session, statement) = (Arc::clone(self), statement.to_owned());
         if let Some((follow, destination)) = self
             .follow
-            .as_ref()
+            .clone()
             .zip(settings::destination(&self.arguments))
         {
             let stop = jobs::shutdown::on_signal()?;
-            let written = self
-                .engine
-                .follow_into(statement, follow, &destination, &stop);
-            return written.await.map(|()| None).map_err(failure);
+            let mut writing = RunningStatement::start(async move {
+                let written = session
+                    .engine
+                    .follow_into(&statement, &follow, &destination, &stop);
+                written.await.map_err(failure)
+            })?;
+            return writing.outcome().await;
         }
         let mut interrupt = signal(SignalKind::interrupt())?;
         // A handler stays for ever, and at the prompt nothing would listen to it.
@@ -99,14 +104,16 @@ impl Session {
             }
             pending::<()>().await;
         };
+        let mut printing = RunningStatement::start(async move { session.print(&statement).await })?;
         let ended = tokio::select! {
             biased;
             () = show_progress => Ok(None),
             _ = interrupt.recv() => Ok(stopped),
             _ = terminated => Ok(stopped),
-            printed = self.print(statement) => printed.map(|()| None),
+            printed = printing.outcome() => printed,
             () = pipe_closed() => Ok(None),
         };
+        printing.cancel().await;
         self.progress.hide();
         ended
     }
