@@ -166,8 +166,14 @@ pub(super) async fn print(
             .ok(),
         false => Some(member.close().await),
     };
-    if !matches!(closed, Some(Ok(()))) {
-        warn("the last commit failed, so the group may get some records again");
+    let problem = match closed {
+        Some(closed) => closed.err().map(|error| error.line()),
+        None => Some("no answer in time".to_owned()),
+    };
+    if let Some(problem) = problem {
+        warn(&format!(
+            "the group has not confirmed the last commit, and may get some records again: {problem}"
+        ));
     }
     Err(failure)
 }

@@ -147,6 +147,7 @@ impl<'a> Runs<'a> {
             for ((number, path), file) in numbers.iter().copied().zip(paths).zip(files).rev() {
                 let file = match file {
                     Ok(file) => file,
+                    // Unlike the bulk read, this one retries, and names a missing manifest.
                     Err(_) => Box::pin(read_manifest_file(location, &path)).await?,
                 };
                 let run = checked_manifest(path, number, decoder.decode(&file), |run| run.number)?;

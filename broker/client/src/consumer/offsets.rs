@@ -1,4 +1,4 @@
-//! The topics of a consumer as it found them, and the commits of its offsets in them.
+//! Commits a consumer's offsets, unless a topic was replaced since the consumer was opened.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::position::look_up;
 /// An offset for each of several partitions.
 pub(super) type Offsets = Vec<(TopicPartition, i64)>;
 
-/// Finds the first offsets of a group in its topics, and commits later ones.
+/// The default starts of a group, and the access to its stored offsets.
 pub(super) struct GroupOffsets {
     pub(super) client: Client,
     pub(super) config: ConsumerConfig,

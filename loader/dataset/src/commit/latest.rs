@@ -1,4 +1,4 @@
-//! Finds the newest run. Its manifest alone is the state of the dataset.
+//! Lists the runs and reads their manifests. The newest manifest alone is the state of the dataset.
 //!
 //! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
 //! manifests. Tests count the calls, and the `many_runs` example builds a dataset to measure.
