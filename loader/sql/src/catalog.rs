@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_client::Client;
 use broker_client::manage::Listing;
@@ -24,16 +25,20 @@ use crate::statement;
 use crate::table::{Archive, Table};
 
 /// The number of times that a read starts, if a dataset changes under it.
-const MAX_ATTEMPTS: usize = 5;
+const MAX_ATTEMPTS: u32 = 9;
+/// The wait before the second attempt. It doubles, because a prune goes on removing the runs that a read starts with.
+const FIRST_BACKOFF: Duration = Duration::from_millis(25);
 
 /// Repeats `read`, which opens its tables, while it fails because a dataset has changed since.
 pub(crate) async fn with_reopening<T, Read>(read: impl Fn() -> Read) -> Result<T, Error>
 where
     Read: Future<Output = Result<T, Error>>,
 {
-    for _ in 1..MAX_ATTEMPTS {
+    for retry in 0..MAX_ATTEMPTS - 1 {
         match read().await {
-            Err(error) if error.retry == Some(Retry::Reopen) => {}
+            Err(error) if error.retry == Some(Retry::Reopen) => {
+                tokio::time::sleep(FIRST_BACKOFF * (1 << retry)).await;
+            }
             outcome => return outcome,
         }
     }

@@ -23,6 +23,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 use crate::error::Error;
 use crate::json_operators::NestedValuePlanner;
 use crate::overflow::OverflowChecks;
+use crate::short_circuits::{self, PreservedCases};
 use crate::{expressions, statement};
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
@@ -58,6 +59,7 @@ impl Context {
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
             .with_analyzer_rule(Arc::new(OverflowChecks))
+            .with_analyzer_rule(Arc::new(PreservedCases))
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
         datafusion_functions_json::register_all(&mut state)?;
@@ -113,7 +115,7 @@ impl Context {
             plan: if has_stable_call {
                 plan
             } else {
-                state.optimize(&plan)?
+                optimize(&state, &plan)?
             },
             task: state.task_ctx(),
             session: self.session.clone(),
@@ -140,6 +142,10 @@ impl Context {
     }
 }
 
+fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan, Error> {
+    Ok(short_circuits::in_filters(state.optimize(plan)?)?)
+}
+
 /// A plan that can be executed many times, each time with the rows that its tables have then.
 pub(crate) struct PreparedPlan {
     plan: LogicalPlan,
@@ -164,19 +170,18 @@ impl PreparedPlan {
     }
 
     pub(crate) async fn execute(&self) -> Result<SendableRecordBatchStream, Error> {
-        let physical = match &self.optimized_in {
-            Some(state) => {
-                state
-                    .query_planner()
-                    .create_physical_plan(&self.plan, state)
-                    .await?
-            }
-            None => {
-                self.session
-                    .state()
-                    .create_physical_plan(&self.plan)
-                    .await?
-            }
+        let physical = if let Some(state) = &self.optimized_in {
+            state
+                .query_planner()
+                .create_physical_plan(&self.plan, state)
+                .await?
+        } else {
+            let state = self.session.state();
+            let plan = optimize(&state, &self.plan)?;
+            state
+                .query_planner()
+                .create_physical_plan(&plan, &state)
+                .await?
         };
         Ok(execute_stream(physical, Arc::clone(&self.task))?)
     }

@@ -218,13 +218,12 @@ fn one_line(error: &DataFusionError) -> String {
 }
 
 fn failed_on_values(message: &str) -> Error {
-    let remedy = match message.contains("Error parsing timestamp") {
-        true => {
-            "write a time with its seconds, as '2026-11-30 13:00:00'; `try_cast` gives null for other text"
-        }
-        false => {
-            "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double"
-        }
+    let remedy = if message.contains("Error parsing timestamp") {
+        "write a time with its seconds, as '2026-11-30 13:00:00'; `try_cast` gives null for other text"
+    } else if message.contains("not supported for Null") {
+        "give the null a type, as in `null::double`"
+    } else {
+        "leave such values out with `where`, `try_cast` or `nullif`; cast integers that overflow to double"
     };
     Error::new(
         Exit::Data,
@@ -241,7 +240,7 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
     else {
         return Error::refused(
             message,
-            "qualify the column with its table, or rename it with `as`",
+            "qualify the column with its table, or rename it with `as`; if two calls differ only by a cast, cast in a subquery",
         );
     };
     let mut names: Vec<&str> = valid_fields.iter().map(|column| column.name()).collect();

@@ -1,6 +1,10 @@
-//! Visits the expressions of a plan.
+//! Visits and rewrites the expressions of a plan.
 
-use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
+use datafusion::common::DFSchema;
+use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::error::Result as EngineResult;
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 
 use crate::error::Error;
@@ -16,4 +20,22 @@ pub(crate) fn for_each(plan: &LogicalPlan, mut visit: impl FnMut(&Expr)) -> Resu
         })
     })?;
     Ok(())
+}
+
+/// Applies `rewrite` to every part of one node's expressions, innermost first, and keeps the names of its columns.
+pub(crate) fn rewrite_node(
+    node: LogicalPlan,
+    rewrite: impl Fn(Expr, &DFSchema) -> EngineResult<Transformed<Expr>>,
+) -> EngineResult<Transformed<LogicalPlan>> {
+    let (input, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
+    let rewrite_column = |expression: Expr| {
+        let name = names.save(&expression);
+        let rewritten = expression.transform_up(|part| rewrite(part, &input))?;
+        Ok(rewritten.update_data(|expression| name.restore(expression)))
+    };
+    node.map_expressions(|expression| match expression {
+        // Each member of the set is a column with a name of its own.
+        Expr::GroupingSet(_) => expression.map_children(rewrite_column),
+        _ => rewrite_column(expression),
+    })
 }

@@ -8,7 +8,8 @@
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
 //! Each module imports only those before it: `error`, `expressions`, `rows`, `observer`, `settings`, `json`, `spill`,
-//! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `context`, `answer`, `stream`, `engine`.
+//! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `short_circuits`, `context`, `answer`,
+//! `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -28,6 +29,7 @@ mod overflow;
 mod pitfalls;
 mod rows;
 mod settings;
+mod short_circuits;
 mod spill;
 mod statement;
 mod stream;

@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue, internal_err};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
-use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Operator, Projection,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast,
@@ -19,6 +17,7 @@ use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum;
 
 use crate::error::Error;
+use crate::expressions;
 
 /// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
@@ -40,19 +39,9 @@ impl AnalyzerRule for OverflowChecks {
 }
 
 fn check_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
-    let (input, names) = (merge_schema(&node.inputs()), NamePreserver::new(&node));
-    let check = |expression: Expr| {
-        let name = names.save(&expression);
-        let checked = expression.transform_up(|part| {
-            check_operator(part, &input)?.transform_data(|part| widen_sum(part, &input))
-        })?;
-        Ok(checked.update_data(|expression| name.restore(expression)))
-    };
     let wanted = Arc::clone(node.schema());
-    let checked = node.map_expressions(|expression| match expression {
-        // Each member of the set is a column with a name of its own.
-        Expr::GroupingSet(_) => expression.map_children(check),
-        _ => check(expression),
+    let checked = expressions::rewrite_node(node, |part, input| {
+        check_operator(part, input)?.transform_data(|part| widen_sum(part, input))
     })?;
     match checked.data {
         LogicalPlan::Aggregate(_) | LogicalPlan::Window(_) if checked.transformed => {

@@ -1,6 +1,8 @@
 //! Parses a statement, and refuses those that write or that are too complex to plan.
 
+mod limits;
 mod rewriter;
+mod tokens;
 mod unsupported;
 
 use std::ops::ControlFlow;
@@ -11,23 +13,11 @@ use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
+use self::limits::{MAX_NESTING, too_complex};
 use self::rewriter::Rewriter;
+pub(crate) use self::rewriter::{WINDOW_BOUNDS, argument_of_newest};
+use self::tokens::{is_literal, keyword};
 use crate::error::Error;
-
-/// The names that stand for the bounds of the current window.
-pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["window_start", "window_end"];
-
-/// The function after `from` that keeps the newest value of each key of a topic.
-const NEWEST: &str = "newest";
-
-/// The maximum nesting of parentheses and subqueries.
-const MAX_NESTING: usize = 50;
-/// The maximum depth of an expression, where each operator of a chain is a level.
-const MAX_EXPRESSION_DEPTH: usize = 256;
-/// The maximum number of operators and keywords. It bounds the depth of the syntax tree before there is one.
-const MAX_OPERATORS: usize = 5_000;
-/// The maximum number of `select` and `join`.
-const MAX_RELATIONS: usize = 200;
 
 /// A statement that only reads.
 #[derive(Debug, Clone)]
@@ -52,14 +42,6 @@ pub fn statement_end(text: &str) -> Option<usize> {
     })
 }
 
-/// Returns `TOPIC` for the table `newest(TOPIC)`, which is the name that [`parse`] gives to such a call.
-pub(crate) fn argument_of_newest(table: &str) -> Option<&str> {
-    table
-        .strip_prefix(NEWEST)?
-        .strip_prefix('(')?
-        .strip_suffix(')')
-}
-
 /// Parses one statement. With `has_windows`, the [`WINDOW_BOUNDS`] become calls of functions of the same names.
 pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
     let text = text.trim_start_matches('\u{feff}');
@@ -67,7 +49,8 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
     let mut tokens = tokens.map_err(|error| invalid(error.into()))?;
     unsupported::check_tokens(&tokens)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    check_size(&tokens)?;
+    limits::check_size(&tokens)?;
+    unsupported::check_natural_joins(&tokens)?;
     if tokens
         .first()
         .is_some_and(|first| keyword(first) == Keyword::COPY)
@@ -85,14 +68,23 @@ pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
         ));
     };
     match syntax {
-        ast::Statement::ShowTables { .. } => return Ok(Statement::ShowTables),
-        ast::Statement::ShowFunctions { filter: None } => return Ok(Statement::ShowFunctions),
+        ast::Statement::ShowTables { .. } | ast::Statement::ShowFunctions { .. } => {
+            return match syntax.to_string().as_str() {
+                "SHOW TABLES" => Ok(Statement::ShowTables),
+                "SHOW FUNCTIONS" => Ok(Statement::ShowFunctions),
+                _ => Err(Error::refused(
+                    "`show` takes no filter or option",
+                    "leave it out, and pipe the list into grep",
+                )),
+            };
+        }
         ast::Statement::Query(_)
         | ast::Statement::Explain { .. }
         | ast::Statement::ExplainTable { .. } => {}
         _ => return Err(writes()),
     }
-    let mut rewriter = Rewriter::new(has_windows);
+    limits::check_depth(&syntax)?;
+    let mut rewriter = Rewriter { has_windows };
     let mut items = result_items(&syntax).unwrap_or_default().iter();
     let selects_window = items.any(|item| rewriter.shows_window(item));
     if let ControlFlow::Break(error) = syntax.visit(&mut rewriter) {
@@ -129,13 +121,6 @@ pub(crate) fn writes() -> Error {
     )
 }
 
-fn too_complex(limit: usize, of: &str) -> Error {
-    Error::refused(
-        format!("the statement is too complex: it has more than {limit} {of}"),
-        "simplify it; `in (…)` replaces a chain of `or`, and takes any number of values",
-    )
-}
-
 fn invalid(error: ParserError) -> Error {
     match error {
         ParserError::RecursionLimitExceeded => too_complex(MAX_NESTING, "levels of nesting"),
@@ -144,34 +129,6 @@ fn invalid(error: ParserError) -> Error {
             "text goes in single quotes; a name that is a keyword or has a dash goes in double quotes: \"page-views\"",
         ),
     }
-}
-
-const fn keyword(token: &TokenWithSpan) -> Keyword {
-    match &token.token {
-        Token::Word(word) => word.keyword,
-        _ => Keyword::NoKeyword,
-    }
-}
-
-const fn is_literal(token: &Token) -> bool {
-    matches!(token, Token::Number(..) | Token::SingleQuotedString(_))
-}
-
-fn check_size(tokens: &[TokenWithSpan]) -> Result<(), Error> {
-    let is_operator = |token: &&TokenWithSpan| match &token.token {
-        Token::Word(word) => word.keyword != Keyword::NoKeyword,
-        Token::Comma | Token::LParen | Token::RParen => false,
-        other => !is_literal(other),
-    };
-    if tokens.iter().filter(is_operator).count() > MAX_OPERATORS {
-        return Err(too_complex(MAX_OPERATORS, "operators and keywords"));
-    }
-    let is_relation =
-        |word: &Keyword| matches!(word, Keyword::SELECT | Keyword::JOIN | Keyword::VALUES);
-    if tokens.iter().map(keyword).filter(is_relation).count() > MAX_RELATIONS {
-        return Err(too_complex(MAX_RELATIONS, "selects and joins"));
-    }
-    Ok(())
 }
 
 /// Puts each path such as `t.column -> 'a' ->> 'b'` in parentheses. The parser binds arrows more loosely than

@@ -300,16 +300,17 @@ fn check_outage(target: &str, outage: Duration) {
     let rounds = while_repeating(Duration::from_millis(100), produce, || {
         wait_until(PATIENCE, || has_rows("OUT", 1) && has_rows("OUT_clock", 1)).unwrap();
         mirror.kill();
+        // On a busy machine, the clock may otherwise close no window before the mirror is back.
+        let unemitted = "select 1 from VIEWS where _timestamp >= (select max(window_end::timestamptz) from OUT_clock)";
+        wait_until(PATIENCE, || copies.rows(unemitted).is_empty()).unwrap();
         pause(outage);
         mirror.start_again();
         let later = format!(
             "select 1 from OUT where to_unixtime(window_start) > {}",
             now_ms() / 1_000
         );
-        wait_until(PATIENCE, || {
-            !copies.rows(&later).is_empty() && has_rows("LATE_clock", 1)
-        })
-        .unwrap();
+        wait_until(PATIENCE, || !copies.rows(&later).is_empty()).unwrap();
+        wait_until(PATIENCE, || has_rows("LATE_clock", 1)).unwrap();
     });
     let records = 10 * (rounds + 1);
     wait_until(PATIENCE, || has_rows("VIEWS", records)).unwrap();

@@ -2,15 +2,15 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{fails, printed, rows, sql};
+use super::{Running, fails, printed, rows, sql};
 use crate::harness::{
-    Job, OurBroker, assert_has, assert_success, events, logferry, produce, spawn, wait,
+    Job, OurBroker, assert_has, assert_success, events, logferry, pause, produce, spawn, wait,
 };
 
 #[test]
@@ -129,7 +129,13 @@ fn bad_statements_name_their_cause() {
         ("select from t", "no column"),
         ("select * from t tablesample (10 percent)", "random()"),
         ("select * from (select * from t prewhere false)", "`where`"),
-        ("select * from t natural join t u", "using"),
+        ("select * from (t natural left join t u)", "using"),
+        (
+            "select userId from t group by 1 with rollup",
+            "rollup (a, b)",
+        ),
+        ("select round(2)(1.5)", "one list"),
+        ("show tables like 'x%'", "no filter"),
         ("select top 1 * from t", "limit"),
         ("select 1_000", "separators"),
         ("select md5('')", "show functions"),
@@ -198,7 +204,6 @@ fn numbers_and_times_that_do_not_fit_fail_the_statement() {
         "select n + 1 from t",
         "select sum(distinct n) over (order by _offset) from t",
         "select -(-n - 1) from t",
-        "select sum(v) from (select null v union all select n from t where n > 0)",
         "select v * 2 from (select null v union all select n from t)",
         "select to_timestamp_seconds(n) from t",
     ] {
@@ -264,6 +269,42 @@ fn overflow_checks_change_no_result() {
     assert_eq!(rows(follow("json")), json!([[0.0], [2.25]]));
     // The writer refuses rows whose types differ from those that were announced.
     assert_success(&follow("parquet").output().unwrap());
+}
+
+#[test]
+fn a_condition_keeps_a_failing_expression_from_the_rows_that_it_excludes() {
+    let broker = OurBroker::holding(&[r#"{"b":0}"#, r#"{"b":2}"#, r#"{"b":20}"#, r#"{"b":null}"#]);
+    for (statement, expected) in [
+        ("select b from t where b <> 0 and 10 / b > 0", json!([[2]])),
+        (
+            "select b from t where b = 0 or 10 / b > 0",
+            json!([[0], [2]]),
+        ),
+        (
+            "select b from t where not (b = 0 or 10 / b > 0)",
+            json!([[20]]),
+        ),
+        (
+            "select b from (select * from t where b < 3) where b * 4000000000000000000 > 0",
+            json!([[2]]),
+        ),
+        (
+            "select case when b <> 0 then 10 / b > 0 end from t",
+            json!([[null], [true], [false], [null]]),
+        ),
+        (
+            "select sum(v) from (select null::double v union all select b from t)",
+            json!([[22.0]]),
+        ),
+    ] {
+        assert_eq!(
+            rows(sql(&broker.address, &[], statement)),
+            expected,
+            "{statement}"
+        );
+    }
+    let untyped = "select sum(v) from (select null v union all select b from t)";
+    fails(sql(&broker.address, &[], untyped), 65, &["null::double"]);
 }
 
 #[test]
@@ -402,4 +443,26 @@ fn a_closed_pipe_and_a_signal_end_a_statement() {
             Some(code)
         );
     }
+}
+
+#[test]
+fn a_signal_ends_a_join_that_never_waits() {
+    let series = "generate_series(1, 3000000)";
+    let mut script = tempfile::NamedTempFile::new().unwrap();
+    write!(
+        script,
+        "select 1; select count(*) from {series} a, {series} b where a.value + b.value = 1"
+    )
+    .unwrap();
+    let mut command = logferry();
+    command.args(["sql", "--brokers", "127.0.0.1:1"]);
+    let command = command
+        .stdin(script.reopen().unwrap())
+        .stdout(Stdio::piped());
+    let mut running = Running(Some(command.spawn().unwrap()));
+    let child = running.0.as_mut().unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    pause(Duration::from_secs(3));
+    test_support::process::send(child.id(), Signal::TERM).unwrap();
+    running.end().expect(143);
 }

@@ -9,8 +9,13 @@ use datafusion::sql::sqlparser::ast::{
     TableFactor, VisitorMut, WildcardAdditionalOptions,
 };
 
-use super::{MAX_EXPRESSION_DEPTH, NEWEST, WINDOW_BOUNDS, too_complex};
 use crate::error::Error;
+
+/// The names that stand for the bounds of the current window.
+pub(crate) const WINDOW_BOUNDS: [&str; 2] = ["window_start", "window_end"];
+
+/// The function after `from` that keeps the newest value of each key of a topic.
+const NEWEST: &str = "newest";
 
 /// The functions that `DataFusion` gives an unsigned result, which could not be negated or subtracted from a smaller one.
 const UNSIGNED_FUNCTIONS: [&str; 17] = [
@@ -33,21 +38,21 @@ const UNSIGNED_FUNCTIONS: [&str; 17] = [
     "row_number",
 ];
 
-/// Joins the parts of table names, turns `newest(TOPIC)` into a name, names expressions by their text, replaces the
-/// window's bounds, makes counts signed, and limits the depth of expressions.
+/// Returns `TOPIC` for the table `newest(TOPIC)`, which is the name that the [`Rewriter`] gives to such a call.
+pub(crate) fn argument_of_newest(table: &str) -> Option<&str> {
+    table
+        .strip_prefix(NEWEST)?
+        .strip_prefix('(')?
+        .strip_suffix(')')
+}
+
+/// Turns our additions to SQL into forms that `DataFusion` plans.
 pub(super) struct Rewriter {
-    has_windows: bool,
-    depth: usize,
+    /// True if the [`WINDOW_BOUNDS`] stand for the current window.
+    pub(super) has_windows: bool,
 }
 
 impl Rewriter {
-    pub(super) const fn new(has_windows: bool) -> Self {
-        Self {
-            has_windows,
-            depth: 0,
-        }
-    }
-
     /// Returns the bound that an expression names. A quoted name is a column.
     fn window_bound(&self, expression: &Expr) -> Option<Ident> {
         let Expr::Identifier(name) = expression else {
@@ -75,7 +80,7 @@ impl Rewriter {
     }
 
     /// Returns the name for an expression that has none of its own.
-    fn title(&self, expression: &Expr) -> Option<String> {
+    fn default_alias(&self, expression: &Expr) -> Option<String> {
         match expression {
             _ if let Some(bound) = self.window_bound(expression) => Some(bound.value),
             Expr::Identifier(_) | Expr::CompoundIdentifier(_) => None,
@@ -90,6 +95,7 @@ impl Rewriter {
 impl VisitorMut for Rewriter {
     type Break = Error;
 
+    /// Turns the call `newest(TOPIC)` into the name of a table, whose alias is the topic.
     fn pre_visit_table_factor(&mut self, table: &mut TableFactor) -> ControlFlow<Error> {
         let TableFactor::Table {
             name, alias, args, ..
@@ -131,7 +137,8 @@ impl VisitorMut for Rewriter {
         ControlFlow::Continue(())
     }
 
-    /// After `select distinct`, the planner finds an expression of `order by` only under the name that it gets below.
+    /// After `select distinct`, the planner finds an expression of `order by` only under the alias that
+    /// `pre_visit_select` gives it.
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<Error> {
         if let (SetExpr::Select(select), Some(order)) = (&*query.body, &mut query.order_by)
             && let (Some(Distinct::Distinct), OrderByKind::Expressions(keys)) =
@@ -142,48 +149,46 @@ impl VisitorMut for Rewriter {
                 .filter(|key| !matches!(key.expr, Expr::Value(_)))
             {
                 let is_key = |item: &SelectItem| matches!(item, SelectItem::UnnamedExpr(expr) if *expr == key.expr);
-                if let Some(title) = self
-                    .title(&key.expr)
+                if let Some(name) = self
+                    .default_alias(&key.expr)
                     .filter(|_| select.projection.iter().any(is_key))
                 {
-                    key.expr = Expr::Identifier(Ident::with_quote('"', title));
+                    key.expr = Expr::Identifier(Ident::with_quote('"', name));
                 }
             }
         }
         ControlFlow::Continue(())
     }
 
+    /// Lets `from t` select all columns, and names each expression by its text.
     fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         if select.flavor == SelectFlavor::FromFirstNoSelect {
             select.flavor = SelectFlavor::Standard;
             select.projection = vec![SelectItem::Wildcard(WildcardAdditionalOptions::default())];
         }
-        let mut titles = HashSet::new();
+        let mut aliases = HashSet::new();
         for item in &mut select.projection {
             if let SelectItem::UnnamedExpr(expr) = item
-                && let Some(title) = self.title(expr)
-                && titles.insert(title.clone())
+                && let Some(name) = self.default_alias(expr)
+                && aliases.insert(name.clone())
             {
-                let (expr, alias) = (expr.clone(), Ident::with_quote('"', title));
+                let (expr, alias) = (expr.clone(), Ident::with_quote('"', name));
                 *item = SelectItem::ExprWithAlias { expr, alias };
             }
         }
         ControlFlow::Continue(())
     }
 
+    /// Replaces a bound of the window by a call of the function that returns it.
     fn pre_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
-        self.depth += 1;
-        if self.depth > MAX_EXPRESSION_DEPTH {
-            return ControlFlow::Break(too_complex(MAX_EXPRESSION_DEPTH, "operators in one chain"));
-        }
         if let Some(bound) = self.window_bound(expression) {
-            *expression = call(bound);
+            *expression = call_without_arguments(bound);
         }
         ControlFlow::Continue(())
     }
 
+    /// Makes the results of the [`UNSIGNED_FUNCTIONS`] signed.
     fn post_visit_expr(&mut self, expression: &mut Expr) -> ControlFlow<Error> {
-        self.depth -= 1;
         if let Expr::Function(call) = expression
             && UNSIGNED_FUNCTIONS.contains(&call.name.to_string().to_lowercase().as_str())
         {
@@ -199,7 +204,7 @@ impl VisitorMut for Rewriter {
     }
 }
 
-fn call(function: Ident) -> Expr {
+fn call_without_arguments(function: Ident) -> Expr {
     Expr::Function(Function {
         name: ObjectName::from(vec![function]),
         uses_odbc_syntax: false,

@@ -3,10 +3,12 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, JoinConstraint, JoinOperator, Select, TableFactor, Visit as _, Visitor,
+    self, Expr, FunctionArguments, GroupByExpr, Select, TableFactor, Visit as _, Visitor,
 };
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
+use super::tokens::keyword;
 use crate::error::Error;
 
 const LEAVE_OUT: &str = "leave it out";
@@ -40,6 +42,27 @@ pub(super) fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), Error> {
     Ok(())
 }
 
+/// Refuses a natural join, which would also compare the coordinates that all topics have. `tokens` has no white space.
+pub(super) fn check_natural_joins(tokens: &[TokenWithSpan]) -> Result<(), Error> {
+    use Keyword::{ANTI, FULL, INNER, JOIN, LEFT, NATURAL, RIGHT, SEMI};
+    let mut pairs = tokens
+        .iter()
+        .map(keyword)
+        .zip(tokens.iter().skip(1).map(keyword));
+    match pairs.any(|pair| {
+        matches!(
+            pair,
+            (NATURAL, JOIN | INNER | LEFT | RIGHT | FULL | SEMI | ANTI)
+        )
+    }) {
+        true => Err(unsupported(
+            "natural join",
+            "name the columns: `join … using (id)`",
+        )),
+        false => Ok(()),
+    }
+}
+
 /// Checks the clauses of a statement and of its subqueries.
 pub(super) fn check_clauses(syntax: &ast::Statement) -> Result<(), Error> {
     syntax
@@ -68,7 +91,8 @@ impl Visitor for ClauseCheck {
                 "`select * from …` selects all",
             ));
         }
-        let mut joins = select.from.iter().flat_map(|from| &from.joins);
+        let (GroupByExpr::All(modifiers) | GroupByExpr::Expressions(_, modifiers)) =
+            &select.group_by;
         refuse_any(&[
             (
                 select.top.is_some(),
@@ -86,13 +110,17 @@ impl Visitor for ClauseCheck {
                 "connect by",
                 "use `with recursive`",
             ),
-            // It would also compare the coordinates, which all topics have.
             (
-                joins.any(|join| is_natural(&join.join_operator)),
-                "natural join",
-                "name the columns: `join … using (id)`",
+                !modifiers.is_empty(),
+                "group by … with",
+                "write `group by rollup (a, b)`, `cube (a, b)` or `grouping sets (…)`",
             ),
         ])
+    }
+
+    fn pre_visit_expr(&mut self, expression: &Expr) -> ControlFlow<Error> {
+        let has_two_lists = matches!(expression, Expr::Function(call) if call.parameters != FunctionArguments::None);
+        refuse_any(&[(has_two_lists, "f(…)(…)", "put all arguments into one list")])
     }
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<Error> {
@@ -102,10 +130,10 @@ impl Visitor for ClauseCheck {
             }
             | TableFactor::Derived {
                 sample: Some(_), ..
-            } => refuse(
+            } => ControlFlow::Break(unsupported(
                 "tablesample",
                 "`where random() < 0.01` keeps one row in a hundred",
-            ),
+            )),
             TableFactor::Table {
                 partitions,
                 with_hints,
@@ -128,29 +156,11 @@ impl Visitor for ClauseCheck {
 /// Refuses the first clause that is present. Each comes with its name and the remedy.
 fn refuse_any(clauses: &[(bool, &str, &str)]) -> ControlFlow<Error> {
     match clauses.iter().find(|(is_present, ..)| *is_present) {
-        Some((_, name, remedy)) => refuse(name, remedy),
+        Some((_, name, remedy)) => ControlFlow::Break(unsupported(name, remedy)),
         None => ControlFlow::Continue(()),
     }
 }
 
-fn refuse(clause: &str, remedy: &str) -> ControlFlow<Error> {
-    ControlFlow::Break(Error::refused(
-        format!("`{clause}` is not supported"),
-        remedy,
-    ))
-}
-
-const fn is_natural(operator: &JoinOperator) -> bool {
-    use JoinConstraint::Natural;
-    use JoinOperator as J;
-    matches!(
-        operator,
-        J::Join(Natural)
-            | J::Inner(Natural)
-            | J::Left(Natural)
-            | J::LeftOuter(Natural)
-            | J::Right(Natural)
-            | J::RightOuter(Natural)
-            | J::FullOuter(Natural)
-    )
+fn unsupported(clause: &str, remedy: &str) -> Error {
+    Error::refused(format!("`{clause}` is not supported"), remedy)
 }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use datafusion::common::tree_node::{TreeNode as _, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, FetchType, JoinType, LogicalPlan, SkipType};
 
-use crate::error::Error;
+use crate::error::{Error, quoted};
 use crate::expressions;
 use crate::settings::Window;
 
@@ -104,8 +104,11 @@ fn check_windowed(plan: &LogicalPlan, streams: &[&str], window: &Window) -> Resu
                 format!(
                     "{other} is a second stream, so the statement must say which of its rows belong to a window"
                 ),
-                "add --within 5m for those up to 5 minutes before or after it, or --within 0s for a union; for a lookup \
-                 table, join newest(TOPIC)",
+                format!(
+                    "to look rows up by their keys, join newest({}); or add --within 5m for its rows up to 5 minutes \
+                     before or after the window, or --within 0s for a union",
+                    quoted(other)
+                ),
             ));
         }
         (None, Some(_)) => {
@@ -136,9 +139,13 @@ fn check_row_by_row(node: &LogicalPlan, streams: &[&str]) -> Result<(), Error> {
     let blocking = match node {
         _ if has_stream_in_subquery => Some("a subquery over a stream"),
         LogicalPlan::Join(join) if reads(&join.left, streams) && reads(&join.right, streams) => {
+            let other = quoted(streams.last().copied().unwrap_or_default());
             return Err(Error::refused(
                 "a join of two endless streams needs a bound in time",
-                "add --window 1m --within 5m, or put the stream first and join a job, a compacted topic or newest(TOPIC) to it",
+                format!(
+                    "to look rows up by their keys, join newest({other}); to match events that are close in time, add \
+                     --window 1m --within 5m"
+                ),
             ));
         }
         _ if repeats_rows(node, streams) => return Err(repetition()),

@@ -141,7 +141,12 @@ impl TableScan {
                     .boxed(),
             );
         }
-        stream::iter(parts).flatten().boxed()
+        // A join above may work long on each batch, and can be cancelled only while the scan yields.
+        let yielding = stream::iter(parts).flatten().then(async |rows| {
+            tokio::task::yield_now().await;
+            rows
+        });
+        yielding.boxed()
     }
 
     async fn read_file(self, archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
