@@ -299,10 +299,8 @@ fn check_outage(target: &str, outage: Duration) {
     let running = [instance("", &[]), instance("_clock", &["--idle", "clock"])].map(Running::start);
     let rounds = while_repeating(Duration::from_millis(100), produce, || {
         wait_until(PATIENCE, || has_rows("OUT", 1) && has_rows("OUT_clock", 1)).unwrap();
-        mirror.kill();
-        // On a busy machine, the clock may otherwise close no window before the mirror is back.
-        let unemitted = "select 1 from VIEWS where _timestamp >= (select max(window_end::timestamptz) from OUT_clock)";
-        wait_until(PATIENCE, || copies.rows(unemitted).is_empty()).unwrap();
+        // A kill could leave a transaction open on Apache Kafka, and the clock closes no window behind one.
+        assert_eq!(mirror.stop(), Some(0));
         pause(outage);
         mirror.start_again();
         let later = format!(
