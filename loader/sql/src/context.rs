@@ -6,6 +6,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{
@@ -13,7 +14,9 @@ use datafusion::execution::{
     TaskContext,
 };
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Volatility};
-use datafusion::physical_plan::execute_stream;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use datafusion::physical_plan::coop::CooperativeExec;
+use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::{SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
@@ -21,6 +24,7 @@ use datafusion_functions_json::JSON_UNION_DATA_TYPE;
 use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
+use crate::in_subqueries::NullAwareInSubqueries;
 use crate::json_operators::NestedValuePlanner;
 use crate::overflow::OverflowChecks;
 use crate::short_circuits::{self, PreservedCases};
@@ -52,14 +56,21 @@ impl Context {
             options.set("datafusion.execution.batch_size", "512")?;
             options.execution.sort_spill_reservation_bytes = 1 << 20;
         }
+        // A short circuit hides from the physical planner that a `case` is never null.
+        options.execution.skip_physical_aggregate_schema_check = true;
         options.explain.physical_plan_only = true;
         options.optimizer.prefer_hash_join = !saves_memory;
+        // This pushdown finds columns by name, and confuses those of a join's two sides. The logical one suffices.
+        let mut physical_rules = PhysicalOptimizer::new().rules;
+        physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
         let mut state = SessionStateBuilder::new()
+            .with_physical_optimizer_rules(physical_rules)
             .with_config(config)
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
             .with_analyzer_rule(Arc::new(OverflowChecks))
             .with_analyzer_rule(Arc::new(PreservedCases))
+            .with_analyzer_rule(Arc::new(NullAwareInSubqueries))
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
         datafusion_functions_json::register_all(&mut state)?;
@@ -143,7 +154,7 @@ impl Context {
 }
 
 fn optimize(state: &SessionState, plan: &LogicalPlan) -> Result<LogicalPlan, Error> {
-    Ok(short_circuits::in_filters(state.optimize(plan)?)?)
+    Ok(short_circuits::in_conditions(state.optimize(plan)?)?)
 }
 
 /// A plan that can be executed many times, each time with the rows that its tables have then.
@@ -183,8 +194,22 @@ impl PreparedPlan {
                 .create_physical_plan(&plan, &state)
                 .await?
         };
-        Ok(execute_stream(physical, Arc::clone(&self.task))?)
+        Ok(execute_stream(
+            with_cancellable_joins(physical)?,
+            Arc::clone(&self.task),
+        )?)
     }
+}
+
+/// Lets each join yield to the runtime, because it may make rows for hours without reading its inputs.
+fn with_cancellable_joins(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>, Error> {
+    let wrapped = plan.transform_up(|node| {
+        Ok(match node.name().contains("Join") {
+            true => Transformed::yes(Arc::new(CooperativeExec::new(node)) as _),
+            false => Transformed::no(node),
+        })
+    })?;
+    Ok(wrapped.data)
 }
 
 /// Makes a result fit for any output: `leading` columns come first, names are short and unique,

@@ -8,8 +8,8 @@
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
 //! Each module imports only those before it: `error`, `expressions`, `rows`, `observer`, `settings`, `json`, `spill`,
-//! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `short_circuits`, `context`, `answer`,
-//! `stream`, `engine`.
+//! `statement`, `table`, `catalog`, `pitfalls`, `json_operators`, `overflow`, `in_subqueries`, `short_circuits`,
+//! `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -22,6 +22,7 @@ mod context;
 mod engine;
 mod error;
 mod expressions;
+mod in_subqueries;
 pub mod json;
 mod json_operators;
 mod observer;

@@ -2,8 +2,6 @@
 //!
 //! `DataFusion` may compute both sides of `and` and `or` for all rows. Only `case` skips rows for certain.
 
-use std::sync::Arc;
-
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
@@ -11,7 +9,7 @@ use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
-    BinaryExpr, Case, Expr, ExprSchemable as _, Filter, LogicalPlan, Operator, cast, lit,
+    BinaryExpr, Case, Expr, ExprSchemable as _, LogicalPlan, Operator, cast, lit,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -51,17 +49,52 @@ fn preserve_case(expression: Expr, input: &DFSchema) -> EngineResult<Transformed
     Ok(Transformed::yes(cast(Expr::Case(case), DataType::Boolean)))
 }
 
-/// Makes the filters of an optimised plan compute each part that can fail only for the rows that it decides.
-pub(crate) fn in_filters(plan: LogicalPlan) -> EngineResult<LogicalPlan> {
-    let rewritten = plan.transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Filter(filter) => {
-            let filter =
-                Filter::try_new(short_circuit(filter.predicate), Arc::clone(&filter.input))?;
-            Ok(Transformed::yes(LogicalPlan::Filter(filter)))
+/// Makes the conditions of an optimised plan compute each part that can fail only for the rows that it decides.
+pub(crate) fn in_conditions(plan: LogicalPlan) -> EngineResult<LogicalPlan> {
+    let rewritten = plan.transform_up_with_subqueries(|node| {
+        let mut node = expressions::rewrite_node(node, |part, _| Ok(in_expression(part)))?.data;
+        match &mut node {
+            LogicalPlan::Filter(filter) => replace(&mut filter.predicate),
+            LogicalPlan::Join(join) => join.filter.iter_mut().for_each(replace),
+            _ => {}
         }
-        other => Ok(Transformed::no(other)),
+        Ok(Transformed::yes(node))
     })?;
     Ok(rewritten.data)
+}
+
+/// Rewrites the conditions after `when` and `filter`, and before `is true`.
+fn in_expression(mut expression: Expr) -> Transformed<Expr> {
+    match &mut expression {
+        Expr::Case(Case {
+            expr: None,
+            when_then_expr,
+            ..
+        }) => {
+            when_then_expr
+                .iter_mut()
+                .for_each(|(condition, _)| replace(condition));
+        }
+        Expr::AggregateFunction(call) => call
+            .params
+            .filter
+            .as_deref_mut()
+            .into_iter()
+            .for_each(replace),
+        Expr::WindowFunction(call) => call
+            .params
+            .filter
+            .as_deref_mut()
+            .into_iter()
+            .for_each(replace),
+        Expr::IsTrue(condition) | Expr::IsNotTrue(condition) => replace(condition),
+        _ => return Transformed::no(expression),
+    }
+    Transformed::yes(expression)
+}
+
+fn replace(condition: &mut Expr) {
+    *condition = short_circuit(std::mem::take(condition));
 }
 
 /// Returns a condition that is true for the same rows. It may be null where `condition` is false, and the reverse.

@@ -293,6 +293,10 @@ fn a_condition_keeps_a_failing_expression_from_the_rows_that_it_excludes() {
             json!([[null], [true], [false], [null]]),
         ),
         (
+            "select sum(case when b <> 0 and 10 / b > 0 then 1 end), count(*) filter (where b = 0 or 10 / b > 0) from t",
+            json!([[1, 2]]),
+        ),
+        (
             "select sum(v) from (select null::double v union all select b from t)",
             json!([[22.0]]),
         ),
@@ -305,6 +309,44 @@ fn a_condition_keeps_a_failing_expression_from_the_rows_that_it_excludes() {
     }
     let untyped = "select sum(v) from (select null v union all select b from t)";
     fails(sql(&broker.address, &[], untyped), 65, &["null::double"]);
+}
+
+#[test]
+fn a_null_makes_a_test_against_a_subquery_unknown() {
+    let tables = "with t(a) as (values (1), (2), (null)), u(b) as (values (1), (null))";
+    for (condition, expected) in [
+        ("a < 0 or a not in (select b from u)", json!([])),
+        (
+            "a < 0 or a not in (select b from u where b = 1)",
+            json!([[2]]),
+        ),
+        (
+            "a < 0 or a not in (select b from u where b = 5)",
+            json!([[1], [2], [null]]),
+        ),
+        ("(a in (select b from u)) is null", json!([[2], [null]])),
+        (
+            "a not in (select b from u where b is null or b > t.a)",
+            json!([]),
+        ),
+    ] {
+        let statement = format!("{tables} select a from t where {condition} order by a");
+        assert_eq!(
+            rows(sql("127.0.0.1:1", &[], &statement)),
+            expected,
+            "{condition}"
+        );
+    }
+}
+
+#[test]
+fn a_filter_above_a_join_tells_columns_of_the_same_name_apart() {
+    let broker = OurBroker::holding(&[r#"{"id":1,"a":1,"b":2}"#, r#"{"id":2,"a":5,"b":3}"#]);
+    let statement = "select l.id, r.id from t l right join t r on l.a = r.b where case when l.b is null then r.b >= r.a end";
+    assert_eq!(
+        rows(sql(&broker.address, &[], statement)),
+        json!([[null, 1]])
+    );
 }
 
 #[test]

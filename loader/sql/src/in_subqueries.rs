@@ -1,0 +1,101 @@
+//! Makes `x in (select …)` null where SQL says so. `DataFusion` gives false instead, unless it is a whole condition.
+
+use std::sync::Arc;
+
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::{DFSchema, ScalarValue};
+use datafusion::config::ConfigOptions;
+use datafusion::error::Result as EngineResult;
+use datafusion::logical_expr::expr::{Exists, InSubquery};
+use datafusion::logical_expr::{
+    BinaryExpr, Expr, ExprSchemable as _, Filter, LogicalPlan, LogicalPlanBuilder, Operator,
+    Subquery, lit, when,
+};
+use datafusion::optimizer::AnalyzerRule;
+
+use crate::expressions;
+
+#[derive(Debug)]
+pub(crate) struct NullAwareInSubqueries;
+
+impl AnalyzerRule for NullAwareInSubqueries {
+    fn name(&self) -> &'static str {
+        "null_aware_in_subqueries"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        let rewritten = plan.transform_up_with_subqueries(|node| match node {
+            LogicalPlan::Filter(Filter {
+                predicate, input, ..
+            }) => {
+                let predicate = in_condition(predicate, input.schema(), true)?;
+                Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(
+                    predicate, input,
+                )?)))
+            }
+            other => expressions::rewrite_node(other, with_nulls),
+        })?;
+        Ok(rewritten.data)
+    }
+}
+
+/// Rewrites a part of a filter, for which null and false are the same. `is_required` means that no `or` contains it.
+fn in_condition(condition: Expr, input: &DFSchema, is_required: bool) -> EngineResult<Expr> {
+    match condition {
+        Expr::BinaryExpr(BinaryExpr {
+            op: op @ (Operator::And | Operator::Or),
+            ..
+        }) => {
+            let is_required = is_required && op == Operator::And;
+            let parts = condition
+                .map_children(|part| in_condition(part, input, is_required).map(Transformed::yes));
+            Ok(parts?.data)
+        }
+        // These become a semi join, or an anti join that knows about nulls.
+        Expr::InSubquery(ref test)
+            if !test.negated || (is_required && test.subquery.outer_ref_columns.is_empty()) =>
+        {
+            Ok(condition)
+        }
+        other => Ok(other.transform_up(|part| with_nulls(part, input))?.data),
+    }
+}
+
+fn with_nulls(expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
+    let Expr::InSubquery(test) = &expression else {
+        return Ok(Transformed::no(expression));
+    };
+    let values = LogicalPlanBuilder::from(Arc::clone(&test.subquery.subquery));
+    let exists = |rows: LogicalPlanBuilder| -> EngineResult<Expr> {
+        let subquery = Subquery {
+            subquery: Arc::new(rows.limit(0, Some(1))?.build()?),
+            ..test.subquery.clone()
+        };
+        Ok(Expr::Exists(Exists::new(subquery, false)))
+    };
+    let mut unknowns = Vec::new();
+    if test.expr.nullable(input)? {
+        unknowns.push(test.expr.clone().is_null().and(exists(values.clone())?));
+    }
+    if let Some(column) = values
+        .schema()
+        .iter()
+        .next()
+        .filter(|(_, field)| field.is_nullable())
+    {
+        unknowns.push(exists(
+            values.clone().filter(Expr::from(column).is_null())?,
+        )?);
+    }
+    let Some(is_unknown) = unknowns.into_iter().reduce(Expr::or) else {
+        return Ok(Transformed::no(expression));
+    };
+    let is_found = Expr::InSubquery(InSubquery {
+        negated: false,
+        ..test.clone()
+    });
+    let result = when(is_found, lit(!test.negated))
+        .when(is_unknown, lit(ScalarValue::Boolean(None)))
+        .otherwise(lit(test.negated))?;
+    Ok(Transformed::yes(result))
+}
