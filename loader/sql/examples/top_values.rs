@@ -13,7 +13,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let engine = Engine::new(Settings::new(ClientConfig::new(brokers), None))?;
     let statement = format!(
-        r#"select "{column}", count(*) n from "{topic}" group by 1 order by n desc limit 10"#
+        r#"select "{column}", count(*) from "{topic}" group by 1 order by 2 desc limit 10"#
     );
     let batches: Vec<_> = engine.query(&statement).await?.try_collect().await?;
     Ok(print_batches(&batches)?)
