@@ -1,5 +1,6 @@
 //! Sets `DataFusion` up for one statement, and plans the statement.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -60,7 +61,8 @@ impl Context {
         options.execution.skip_physical_aggregate_schema_check = true;
         options.explain.physical_plan_only = true;
         options.optimizer.prefer_hash_join = !saves_memory;
-        // This pushdown finds columns by name, and confuses those of a join's two sides. The logical one suffices.
+        // `DataFusion`'s physical filter pushdown matches columns by name, so it confuses the two sides of a join.
+        // Its logical optimiser has already moved the filters down.
         let mut physical_rules = PhysicalOptimizer::new().rules;
         physical_rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
         let mut state = SessionStateBuilder::new()
@@ -170,30 +172,29 @@ pub(crate) struct PreparedPlan {
 impl PreparedPlan {
     /// Returns the columns of the result, whose types are settled only by the analyser.
     pub(crate) fn schema(&self) -> Result<SchemaRef, Error> {
+        if self.optimized_in.is_some() {
+            return Ok(Arc::clone(self.plan.schema().inner()));
+        }
         let (state, plan) = (self.session.state(), self.plan.clone());
-        let analysed = match self.optimized_in {
-            Some(_) => plan,
-            None => state
+        let analysed =
+            state
                 .analyzer()
-                .execute_and_check(plan, state.config_options(), |_, _| {})?,
-        };
+                .execute_and_check(plan, state.config_options(), |_, _| {})?;
         Ok(Arc::clone(analysed.schema().inner()))
     }
 
     pub(crate) async fn execute(&self) -> Result<SendableRecordBatchStream, Error> {
-        let physical = if let Some(state) = &self.optimized_in {
-            state
-                .query_planner()
-                .create_physical_plan(&self.plan, state)
-                .await?
+        let present;
+        let (state, plan) = if let Some(state) = &self.optimized_in {
+            (state, Cow::Borrowed(&self.plan))
         } else {
-            let state = self.session.state();
-            let plan = optimize(&state, &self.plan)?;
-            state
-                .query_planner()
-                .create_physical_plan(&plan, &state)
-                .await?
+            present = self.session.state();
+            (&present, Cow::Owned(optimize(&present, &self.plan)?))
         };
+        let physical = state
+            .query_planner()
+            .create_physical_plan(&plan, state)
+            .await?;
         Ok(execute_stream(
             with_cancellable_joins(physical)?,
             Arc::clone(&self.task),
