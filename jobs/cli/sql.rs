@@ -92,6 +92,10 @@ pub struct Sql {
     /// A record whose event time is further ahead of the clock is bad [default: 1d].
     #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
     pub max_future: Option<Duration>,
+    /// The most that a time column is ahead of its record's timestamp; lets --from skip older records
+    /// [default: read them all].
+    #[arg(long, requires_all = ["window", "from"], value_name = "DURATION", value_parser = duration)]
+    pub max_lead: Option<Duration>,
     /// First record or window, unless there is a checkpoint: `earliest`, `latest` or a time as for `cat`
     /// [default: earliest].
     #[arg(long, requires = "endless", allow_hyphen_values = true)]

@@ -34,6 +34,7 @@ pub(crate) fn follow(arguments: &Sql) -> Result<Option<FollowSettings>, Failure>
         window.within = arguments.within;
         window.event_time.clone_from(&arguments.time);
         window.max_future = arguments.max_future.unwrap_or(window.max_future);
+        window.max_lead = arguments.max_lead;
         window.idle = arguments.idle.as_deref().map(|policy| match policy {
             "clock" => IdlePolicy::Clock,
             _ => IdlePolicy::Wait,

@@ -115,6 +115,9 @@ pub struct Window {
     pub idle: Option<IdlePolicy>,
     /// A record whose event time is further ahead of the clock is bad. Default 1 day.
     pub max_future: Duration,
+    /// The most that a column's event time is ahead of its record's timestamp. Without this bound, a statement with a
+    /// time column reads the whole log, whatever its start. Default: none.
+    pub max_lead: Option<Duration>,
 }
 
 impl Window {
@@ -129,6 +132,7 @@ impl Window {
             event_time: Vec::new(),
             idle: None,
             max_future: Duration::from_secs(86_400),
+            max_lead: None,
         }
     }
 }

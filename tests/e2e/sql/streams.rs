@@ -166,8 +166,8 @@ fn results_and_late_rows_are_written_once_across_a_kill() {
 fn a_first_window_is_whole_and_has_its_bounds() {
     let broker = OurBroker::start();
     broker.create_topic("t", 1, &["retention.ms=-1"]);
-    // The first record was stamped an hour before its event.
-    let records = [(-3_600, 1), (20, 20)].map(|(stamp, event): (i64, i64)| {
+    // The first record was stamped a year before its event.
+    let records = [(-365 * 86_400, 1), (20, 20)].map(|(stamp, event): (i64, i64)| {
         json!({"stamp": (1_000_000_020 + stamp) * 1_000, "s": 1_000_000_020 + event}).to_string()
     });
     assert_success(&produce(
@@ -189,4 +189,26 @@ fn a_first_window_is_whole_and_has_its_bounds() {
         json!([["2001-09-09T01:47:00Z", "2001-09-09T01:48:00Z", 2]])
     );
     assert_has(&printed(ask(&["--time", "s"])).1, "--time s:s");
+}
+
+#[test]
+fn the_next_window_has_the_rows_that_were_stored_before_the_start() {
+    let now = jiff::Timestamp::now().as_second();
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &["retention.ms=-1"]);
+    let record = |stamp: i64, event: i64| json!({"stamp": stamp * 1_000, "s": event}).to_string();
+    let mut records = vec![record(now - 7_200, now - 7_200); 100_000];
+    records.extend([record(now - 7_200, now + 3_600), record(now, now + 3_600)]);
+    let options = ["--format", "json", "--timestamp", "stamp"];
+    assert_success(&produce(&broker.address, "t", &options, &records));
+    let warnings = |more: &[&str]| {
+        let options = [&BY_MINUTE[..], &["--once", "--from", "latest"], more].concat();
+        printed(sql(&broker.address, &options, "select count(*) from t")).1
+    };
+    let of_all = warnings(&[]);
+    assert_has(&of_all, "windows that are still open: 2");
+    assert_has(&of_all, "skip them with --max-lead");
+    let of_recent = warnings(&["--max-lead", "30m"]);
+    assert_has(&of_recent, "windows that are still open: 1");
+    assert!(!of_recent.contains("--max-lead"), "{of_recent}");
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker_common::quantity::millis;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -181,17 +182,19 @@ impl FollowedStatement {
             }
             return Ok(());
         }
+        let (start, window) = (self.settings.start, self.settings.window.as_ref());
+        let max_lead = window.and_then(|window| window.max_lead);
         for source in &mut self.sources {
-            let start = match &mut self.schedule {
-                Some(schedule) => schedule.begin(
-                    self.settings.start,
-                    source.margin_ms,
-                    source.has_time_column(),
-                    now_ms(),
-                ),
-                None => self.settings.start,
+            let Some(schedule) = &mut self.schedule else {
+                source.reader.poll(start).await?;
+                continue;
             };
-            source.reader.poll(start).await?;
+            let lead_ms = max_lead.map_or(0, millis);
+            let records_from = schedule.begin(start, source.margin_ms, lead_ms, now_ms());
+            source.reader.poll(records_from).await?;
+            if source.has_time_column() && max_lead.is_none() {
+                source.reader.rewind_to_oldest().await?;
+            }
         }
         Ok(())
     }

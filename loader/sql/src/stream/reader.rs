@@ -32,6 +32,8 @@ const BUFFER_BYTES: usize = 16 << 20;
 const PARTITION_BUFFER_BYTES: (usize, usize) = (64 << 10, 2 << 20);
 /// The time without progress after which a partition that holds windows open is reported.
 const STALL: Duration = Duration::from_secs(30);
+/// The number of records before the start from which their delay is explained.
+const LONG_REWIND: i64 = 100_000;
 
 pub(super) struct TopicReader {
     table: String,
@@ -180,15 +182,15 @@ impl TopicReader {
         let all: Vec<i32> = known.iter().chain(&new).copied().collect();
         let level = isolation(self.log.tail.plan().source.isolation);
         // The high watermarks come first, so that only an open transaction leaves an end below them.
-        let written = self
-            .list(
-                topic,
-                &all,
-                OffsetSpec::Latest,
-                IsolationLevel::ReadUncommitted,
-            )
-            .await?;
-        let ends = self.list(topic, &all, OffsetSpec::Latest, level).await?;
+        let written = list(
+            &self.log,
+            topic,
+            &all,
+            OffsetSpec::Latest,
+            IsolationLevel::ReadUncommitted,
+        )
+        .await?;
+        let ends = list(&self.log, topic, &all, OffsetSpec::Latest, level).await?;
         for (number, offset) in self.first_offsets(topic, &new, start).await? {
             let end = ends.get(&number).copied().unwrap_or(0);
             self.partitions.push(Partition {
@@ -249,18 +251,14 @@ impl TopicReader {
         let at = match start {
             Start::Earliest => OffsetSpec::Earliest,
             Start::Latest => {
-                return self
-                    .list(topic, partitions, OffsetSpec::Latest, level)
-                    .await;
+                return list(&self.log, topic, partitions, OffsetSpec::Latest, level).await;
             }
             Start::Time(time) => OffsetSpec::Timestamp(time.as_millisecond().max(0)),
         };
-        let oldest = self
-            .list(topic, partitions, OffsetSpec::Earliest, level)
-            .await?;
+        let oldest = list(&self.log, topic, partitions, OffsetSpec::Earliest, level).await?;
         let first = match at {
             OffsetSpec::Earliest => oldest.clone(),
-            _ => self.list(topic, partitions, at, level).await?,
+            _ => list(&self.log, topic, partitions, at, level).await?,
         };
         for (number, offset) in &first {
             if *offset > 0 && oldest.get(number) == Some(offset) {
@@ -274,26 +272,34 @@ impl TopicReader {
         Ok(first)
     }
 
-    async fn list(
-        &mut self,
-        topic: &TopicName,
-        partitions: &[i32],
-        at: OffsetSpec,
-        level: IsolationLevel,
-    ) -> Result<BTreeMap<i32, i64>, Error> {
-        if partitions.is_empty() {
-            return Ok(BTreeMap::new());
+    /// Moves the start back to the oldest records, for event times that record timestamps say nothing about.
+    pub(super) async fn rewind_to_oldest(&mut self) -> Result<(), Error> {
+        let (level, mut added) = (isolation(self.log.tail.plan().source.isolation), 0);
+        for topic in self.topics.keys() {
+            let of_topic = self.partitions.iter().filter(|found| found.topic == *topic);
+            let numbers: Vec<i32> = of_topic.map(|partition| partition.number).collect();
+            let oldest = list(&self.log, topic, &numbers, OffsetSpec::Earliest, level).await?;
+            for partition in self
+                .partitions
+                .iter_mut()
+                .filter(|found| found.topic == *topic)
+            {
+                let start = partition.position.next;
+                let offset = oldest
+                    .get(&partition.number)
+                    .map_or(start, |offset| start.min(*offset));
+                added += start - offset;
+                partition.position = Position::at(offset);
+            }
         }
-        let listed = self
-            .log
-            .tail
-            .client()
-            .list_offsets(topic, partitions, at, level)
-            .await?;
-        listed
-            .into_iter()
-            .map(|(partition, found)| Ok((partition, found?.offset)))
-            .collect()
+        if added >= LONG_REWIND {
+            self.omissions.observer.warn(&format!(
+                "{}: {added} older records are read first, because any of them may have an event time after --from; \
+                 if no event time is more than a minute after its record's timestamp, skip them with --max-lead 1m",
+                self.table
+            ));
+        }
+        Ok(())
     }
 
     /// Reads the next rows of a partition that has unread records.
@@ -384,6 +390,27 @@ impl TopicReader {
             self.omissions.observer.warn(&stall);
         }
     }
+}
+
+async fn list(
+    log: &Log,
+    topic: &TopicName,
+    partitions: &[i32],
+    at: OffsetSpec,
+    level: IsolationLevel,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    if partitions.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let listed = log
+        .tail
+        .client()
+        .list_offsets(topic, partitions, at, level)
+        .await?;
+    listed
+        .into_iter()
+        .map(|(partition, found)| Ok((partition, found?.offset)))
+        .collect()
 }
 
 /// Silence in a mirror's copy may be an outage, so the clock applies only to a topic that is known to be none.

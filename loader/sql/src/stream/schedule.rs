@@ -52,6 +52,7 @@ impl Schedule {
             window.grace,
             within,
             window.max_future,
+            window.max_lead.unwrap_or_default(),
         ];
         let (size_ms, hop_ms) = (millis(window.size), millis(window.hop));
         if size_ms == 0 || durations.iter().any(|duration| *duration > MAX_DURATION) {
@@ -91,12 +92,13 @@ impl Schedule {
         (self.first_start_ms, self.closed_ms) = (stored.first_start_ms, stored.closed_ms);
     }
 
-    /// Makes the first whole window after `start` the first one, and returns the start for a stream's records.
+    /// Makes the first whole window after `start` the first one, and returns the record timestamp from which a stream is
+    /// read. `lead_ms` is the most that its event times are ahead of these timestamps.
     pub(super) fn begin(
         &mut self,
         start: Start,
         margin_ms: i64,
-        has_time_column: bool,
+        lead_ms: i64,
         now_ms: i64,
     ) -> Start {
         let time = match start {
@@ -106,12 +108,6 @@ impl Schedule {
         };
         let next_start = self.pane_of(time + self.hop_ms - 1);
         let first = *self.first_start_ms.get_or_insert(next_start);
-        // The log is searched by record timestamps. A producer's clock may be behind by the grace, and a column's time
-        // may be as far ahead of the timestamp as of the clock.
-        let lead_ms = match start {
-            Start::Time(_) if has_time_column => self.grace_ms.max(self.max_future_ms),
-            _ => self.grace_ms,
-        };
         let records_from = jiff::Timestamp::from_millisecond(first - margin_ms - lead_ms);
         records_from.map_or(Start::Earliest, Start::Time)
     }
