@@ -25,10 +25,10 @@ use datafusion_functions_json::JSON_UNION_DATA_TYPE;
 use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
-use crate::in_subqueries::NullAwareInSubqueries;
+use crate::in_subqueries::NULL_AWARE_IN_SUBQUERIES;
 use crate::json_operators::NestedValuePlanner;
-use crate::overflow::OverflowChecks;
-use crate::short_circuits::{self, PreservedCases};
+use crate::overflow::OVERFLOW_CHECKS;
+use crate::short_circuits::{self, PRESERVED_CASES};
 use crate::{expressions, statement};
 
 /// A session of `DataFusion`. It can read no file, only the tables that are registered with it.
@@ -70,9 +70,9 @@ impl Context {
             .with_config(config)
             .with_runtime_env(Arc::clone(runtime))
             .with_default_features()
-            .with_analyzer_rule(Arc::new(OverflowChecks))
-            .with_analyzer_rule(Arc::new(PreservedCases))
-            .with_analyzer_rule(Arc::new(NullAwareInSubqueries))
+            .with_analyzer_rule(Arc::new(OVERFLOW_CHECKS))
+            .with_analyzer_rule(Arc::new(PRESERVED_CASES))
+            .with_analyzer_rule(Arc::new(NULL_AWARE_IN_SUBQUERIES))
             .build();
         state.register_expr_planner(Arc::new(NestedValuePlanner))?;
         datafusion_functions_json::register_all(&mut state)?;

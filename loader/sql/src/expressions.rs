@@ -2,10 +2,12 @@
 
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursion};
+use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::optimizer::AnalyzerRule;
 
 use crate::error::Error;
 
@@ -38,4 +40,21 @@ pub(crate) fn rewrite_node(
         Expr::GroupingSet(_) => expression.map_children(rewrite_column),
         _ => rewrite_column(expression),
     })
+}
+
+/// A rule of the analyser that rewrites each node of a plan and its subqueries, innermost first.
+#[derive(Debug)]
+pub(crate) struct NodeRule {
+    pub(crate) name: &'static str,
+    pub(crate) rewrite: fn(LogicalPlan) -> EngineResult<Transformed<LogicalPlan>>,
+}
+
+impl AnalyzerRule for NodeRule {
+    fn name(&self) -> &str {
+        self.name
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
+        Ok(plan.transform_up_with_subqueries(self.rewrite)?.data)
+    }
 }

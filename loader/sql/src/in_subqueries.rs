@@ -4,39 +4,31 @@ use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, ScalarValue};
-use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
 use datafusion::logical_expr::{
     BinaryExpr, Expr, ExprSchemable as _, Filter, LogicalPlan, LogicalPlanBuilder, Operator,
     Subquery, lit, when,
 };
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::expressions;
+use crate::expressions::{self, NodeRule};
 
-#[derive(Debug)]
-pub(crate) struct NullAwareInSubqueries;
+pub(crate) const NULL_AWARE_IN_SUBQUERIES: NodeRule = NodeRule {
+    name: "null_aware_in_subqueries",
+    rewrite: in_node,
+};
 
-impl AnalyzerRule for NullAwareInSubqueries {
-    fn name(&self) -> &'static str {
-        "null_aware_in_subqueries"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
-        let rewritten = plan.transform_up_with_subqueries(|node| match node {
-            LogicalPlan::Filter(Filter {
-                predicate, input, ..
-            }) => {
-                let predicate = in_condition(predicate, input.schema(), true)?;
-                Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(
-                    predicate, input,
-                )?)))
-            }
-            other => expressions::rewrite_node(other, with_nulls),
-        })?;
-        Ok(rewritten.data)
-    }
+fn in_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    let LogicalPlan::Filter(Filter {
+        predicate, input, ..
+    }) = node
+    else {
+        return expressions::rewrite_node(node, with_nulls);
+    };
+    let predicate = in_condition(predicate, input.schema(), true)?;
+    Ok(Transformed::yes(LogicalPlan::Filter(Filter::try_new(
+        predicate, input,
+    )?)))
 }
 
 /// Rewrites a part of a filter, for which null and false are the same. `is_required` means that no `or` contains it.

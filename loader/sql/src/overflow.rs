@@ -6,18 +6,16 @@ use datafusion::arrow::compute::kernels::numeric;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, ScalarValue, internal_err};
-use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::{
     BinaryExpr, ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Operator, Projection,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility, cast,
     lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 use datafusion::physical_expr_common::datum;
 
 use crate::error::Error;
-use crate::expressions;
+use crate::expressions::{self, NodeRule};
 
 /// The type in which sums are computed. It holds any 64-bit integer, and has 128 bits.
 const WIDE: DataType = DataType::Decimal128(20, 0);
@@ -25,18 +23,10 @@ const WIDE: DataType = DataType::Decimal128(20, 0);
 /// Checks `+`, `-`, `*` and `sum` of integers, and keeps their types.
 ///
 /// It must follow type coercion. Until then, a `case` or a `union` reports the type of its first branch.
-#[derive(Debug)]
-pub(crate) struct OverflowChecks;
-
-impl AnalyzerRule for OverflowChecks {
-    fn name(&self) -> &'static str {
-        "overflow_checks"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
-        Ok(plan.transform_up_with_subqueries(check_node)?.data)
-    }
-}
+pub(crate) const OVERFLOW_CHECKS: NodeRule = NodeRule {
+    name: "overflow_checks",
+    rewrite: check_node,
+};
 
 fn check_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
     let wanted = Arc::clone(node.schema());

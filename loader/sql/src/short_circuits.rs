@@ -5,31 +5,19 @@
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
-use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
     BinaryExpr, Case, Expr, ExprSchemable as _, LogicalPlan, Operator, cast, lit,
 };
-use datafusion::optimizer::AnalyzerRule;
 
-use crate::expressions;
+use crate::expressions::{self, NodeRule};
 
 /// Computes a boolean `case` that can fail with integers, because the optimiser would turn it into `and` and `or`.
-#[derive(Debug)]
-pub(crate) struct PreservedCases;
-
-impl AnalyzerRule for PreservedCases {
-    fn name(&self) -> &'static str {
-        "preserved_cases"
-    }
-
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> EngineResult<LogicalPlan> {
-        let preserved = plan
-            .transform_up_with_subqueries(|node| expressions::rewrite_node(node, preserve_case))?;
-        Ok(preserved.data)
-    }
-}
+pub(crate) const PRESERVED_CASES: NodeRule = NodeRule {
+    name: "preserved_cases",
+    rewrite: |node| expressions::rewrite_node(node, preserve_case),
+};
 
 fn preserve_case(expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
     let is_boolean = || {

@@ -11,8 +11,8 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::compute::take;
 use datafusion::arrow::datatypes::{Field, SchemaRef};
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use loader_dataset::plan::{Isolation, PlannedPartition, TaskRange};
 use loader_pipeline::job::clients::isolation;
 use loader_pipeline::tail::{Tail, TailRows};
@@ -235,6 +235,19 @@ impl Log {
         buffer_bytes: usize,
     ) -> BoxStream<'static, Result<LogRows, Error>> {
         self.read_rows(range, wanted, self.settings(wanted), buffer_bytes, false)
+    }
+
+    /// Reports the offsets that the `reads` of a range cover as progress. The range begins at `start`.
+    pub(super) fn with_progress(
+        &self,
+        mut start: i64,
+        reads: BoxStream<'static, Result<LogRows, Error>>,
+    ) -> BoxStream<'static, Result<LogRows, Error>> {
+        let observer = Arc::clone(&self.omissions.observer);
+        let count = move |read: &LogRows| {
+            observer.advanced(std::mem::replace(&mut start, read.end).abs_diff(read.end))
+        };
+        reads.inspect_ok(count).boxed()
     }
 
     fn read_rows(

@@ -78,10 +78,12 @@ pub(crate) async fn newest_values(
             .sum(),
     );
     for range in ranges {
-        let (partition, mut position) = (range.partition, range.start);
-        let mut reads = log.read_with_deletions(range, &columns, BUFFER_BYTES);
+        let (partition, start) = (range.partition, range.start);
+        let mut reads = log.with_progress(
+            start,
+            log.read_with_deletions(range, &columns, BUFFER_BYTES),
+        );
         while let Some(read) = reads.try_next().await? {
-            observer.advanced(std::mem::replace(&mut position, read.end).abs_diff(read.end));
             values.add(partition, read)?;
             table.reserve(memory, values.key_bytes + values.row_bytes)?;
         }

@@ -171,7 +171,7 @@ impl TableScan {
     }
 
     fn read_range(&self, log: &Arc<Log>, range: TaskRange) -> Batches {
-        let (observer, mut position) = (Arc::clone(&self.table.omissions.observer), range.start);
+        let start = range.start;
         let buffer_bytes = if self.needs_few_rows {
             SMALL_BUFFER_BYTES
         } else {
@@ -183,11 +183,9 @@ impl TableScan {
             log.settings(&self.columns),
             buffer_bytes,
         );
-        read.map_ok(move |read| {
-            observer.advanced(std::mem::replace(&mut position, read.end).abs_diff(read.end));
-            read.rows
-        })
-        .boxed()
+        log.with_progress(start, read)
+            .map_ok(|read| read.rows)
+            .boxed()
     }
 }
 
