@@ -1,5 +1,6 @@
 //! `logferry cat`
 
+mod decoding;
 mod format;
 mod group;
 mod last;
@@ -9,7 +10,6 @@ mod reading;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
 use std::pin::pin;
 
 use broker_client::Client;
@@ -20,10 +20,11 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
+use self::decoding::RecordDecoder;
 use self::format::OutputFormat;
 use self::printer::Printer;
 use self::reading::{Filter, MAX_OPEN, OpenRange, PartitionRange, added_partitions};
-use super::avro::{Decoder, SchemaSource};
+use super::formats::FormatArguments;
 use super::ranges::RangeArgs;
 use super::topics::topic_name;
 use super::{Brokers, splits};
@@ -61,16 +62,13 @@ pub(super) struct Cat {
     /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
     #[arg(long, short, default_value = "raw")]
     output: OutputFormat,
-    /// Decode Avro values and print them as JSON. --registry, --framing and --schema imply it.
-    #[arg(long)]
+    /// The same as --format avro. Each argument for a format prints the values as JSON.
+    #[arg(long, conflicts_with = "format")]
     avro: bool,
-    /// The Avro schema, for the framings `bare` and `single-object`.
-    #[arg(long, value_name = "FILE")]
-    schema: Option<PathBuf>,
-    #[command(flatten)]
-    schemas: SchemaSource,
     #[command(flatten)]
     membership: group::GroupArguments,
+    #[command(flatten)]
+    records: FormatArguments,
 }
 
 impl Cat {
@@ -84,11 +82,7 @@ impl Cat {
         }
         let client = self.brokers.connect().await?;
         let topics = self.select_topics(&client).await?;
-        let mut decoder = None;
-        if self.avro || self.schema.is_some() || self.schemas.is_given() {
-            decoder =
-                Some(Decoder::open(&self.schemas, &self.brokers, self.schema.as_deref()).await?);
-        }
+        let decoder = RecordDecoder::open(&self.records, self.avro, &self.brokers).await?;
         let mut printer = Printer::new(self.output, filter, self.count, decoder);
         if self.split {
             // A signal ends the process, because a part of a split must not pass for all of it.

@@ -48,6 +48,14 @@ pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }
 
+/// Returns the end of a list of counts that tells the filtered records, if there are any.
+pub(super) fn filtered(records: u64) -> String {
+    match records {
+        0 => String::new(),
+        _ => format!(", {records} filtered"),
+    }
+}
+
 /// Prints one line for each kind of thing that was not taken.
 pub(super) fn print_untaken(untaken: &Untaken) -> std::io::Result<()> {
     untaken

@@ -11,6 +11,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig, Producer, ProducerConfig, ProducerRecord};
 use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
 use broker_registry::server::{DEFAULT_TOPIC, Server};
+use broker_schema::ParsedSchema;
 use broker_server::Broker;
 use clap::Args;
 use loader_pipeline::error::Exit;
@@ -22,8 +23,8 @@ use loader_pipeline::run::targets::at_source;
 use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
-use super::avro::Encoder;
 use super::broker::broker_failure;
+use super::produce::Encoder;
 use super::topics::topic_name;
 use super::{columns, load, out};
 use crate::config;
@@ -254,7 +255,12 @@ async fn avro_encoder(config: &RegistrySettings) -> Result<Encoder, Failure> {
     let schema = SchemaText::new(AVRO_SCHEMA)
         .parse()
         .map_err(Failure::usage)?;
-    Encoder::new(schema, WireFormat::Confluent, Some(id))
+    Encoder::new(
+        ParsedSchema::Avro(schema.into()),
+        None,
+        WireFormat::Confluent,
+        Some(id),
+    )
 }
 
 fn job_text(dir: &Path, address: &str, registry: Option<&str>) -> String {

@@ -10,13 +10,16 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
 use clap::Args;
 use loader_pipeline::columns::TableSchema;
-use loader_pipeline::job::{JobConfig, RecordFormat};
+use loader_pipeline::decode::ValueFormat;
+use loader_pipeline::job::{
+    JobConfig, OutputConfig, RecordFormat, RecordFraming, RecordsConfig, SourceConfig,
+};
 use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
 use self::policies::Policies;
-use super::avro::registry_config;
 use super::columns::{as_toml, quoted};
+use super::formats::{self, FormatArguments, registry_config};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::text::{counted, shell_quoted};
@@ -26,12 +29,6 @@ use crate::text::{counted, shell_quoted};
 pub(super) struct Init {
     /// Topic.
     topic: TopicName,
-    /// Format of the records [default: avro with --registry, otherwise json].
-    #[arg(long, value_parser = ["json", "avro", "text", "raw"])]
-    format: Option<String>,
-    /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
-    #[arg(long, value_name = "URL")]
-    registry: Option<String>,
     /// Directory of the dataset, local or on HDFS [default: warehouse/TOPIC in this directory].
     #[arg(long, value_name = "LOCATION")]
     dataset: Option<String>,
@@ -40,6 +37,8 @@ pub(super) struct Init {
     output: Option<PathBuf>,
     #[command(flatten)]
     brokers: Brokers,
+    #[command(flatten)]
+    records: FormatArguments,
 }
 
 impl Init {
@@ -52,32 +51,62 @@ impl Init {
                 .to_string(),
         };
         let config = self.brokers.config()?;
-        let implied = if self.registry.is_some() {
-            "avro"
+        let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
+        let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
+        let (stated, url) = (
+            self.records.format(),
+            self.records.source.registry.as_deref(),
+        );
+        job.records = self.records.records()?;
+        let needs_registry =
+            |format| matches!(format, Some(RecordFormat::Avro | RecordFormat::Protobuf));
+        let is_bare = job.records.schema_file.is_some()
+            && job
+                .records
+                .framing
+                .is_some_and(|framing| framing != RecordFraming::Registry);
+        if url.is_some()
+            || (needs_registry(stated) && !is_bare)
+            || needs_registry(job.records.key_format)
+        {
+            job.source.registry = registry_config(&self.brokers, url)?;
+        }
+        if stated.is_none() && url.is_some() {
+            job.records.format = RecordFormat::Avro;
         } else {
-            "json"
+            formats::check(&job.records, job.source.registry.as_ref())?;
+        }
+        if url.is_some()
+            && job.records.format.language().is_none()
+            && job.records.key_format.is_none()
+        {
+            return Err(Failure::usage(
+                "--registry needs --format avro, protobuf or json",
+            ));
+        }
+        let (client, topics) = (
+            Client::connect(config.clone()).await?,
+            std::slice::from_ref(&self.topic),
+        );
+        // Text and bytes are no choice: the message about JSON then names the formats that may fit.
+        let has_fields = |found: &RecordsConfig| {
+            stated.is_some() || !matches!(found.format, RecordFormat::Text | RecordFormat::Raw)
         };
-        let format = self.format.as_deref().unwrap_or(implied);
-        let registry = match (format, self.registry.as_deref()) {
-            ("avro", url) => Some(
-                registry_config(&self.brokers, url)?
-                    .ok_or_else(|| Failure::usage("--format avro needs --registry URL"))?,
-            ),
-            (_, Some(_)) => return Err(Failure::usage("--registry needs --format avro")),
-            (_, None) => None,
-        };
-        let mut job: JobConfig = serde_json::from_value(json!({
-            "source": { "brokers": config.bootstrap, "topics": [topic] },
-            "output": { "dataset": dataset },
-            "records": { "format": format },
-        }))?;
-        job.source.registry = registry;
-        let client = Client::connect(config.clone()).await?;
-        let found = infer::propose(&client, &job, std::slice::from_ref(&self.topic)).await?;
-        let policies = Policies::of(&found, jiff::Timestamp::now().as_millisecond());
+        if let Some(detected) = infer::detect(&client, &job, topics, stated)
+            .await?
+            .filter(has_fields)
+        {
+            job.records = detected;
+        }
+        let found = infer::propose(&client, &job, topics).await?;
+        let policies = Policies::of(
+            &found,
+            job.records.envelope,
+            jiff::Timestamp::now().as_millisecond(),
+        );
         policies.warnings.iter().for_each(|warning| warn(warning));
         let schema = found.schema;
-        let text = job_text(&config, &job, format, &schema, &policies);
+        let text = job_text(&config, &job, &schema, &policies);
 
         let file = self
             .output
@@ -104,7 +133,6 @@ impl Init {
 fn job_text(
     config: &ClientConfig,
     job: &JobConfig,
-    format: &str,
     schema: &TableSchema,
     policies: &Policies,
 ) -> String {
@@ -136,8 +164,9 @@ fn job_text(
             + command
             + &registry_tables(job),
         dataset = quoted(&job.output.dataset),
-        schema = schema_text(job.records.format, schema),
-        format = quoted(format),
+        schema = schema_text(job, schema),
+        format = format_keys(&job.records),
+        time_column = policies.time_column,
         window = policies.window,
         records = policies.records,
         bad_records = policies.bad_records,
@@ -147,18 +176,51 @@ fn job_text(
     .to_owned()
 }
 
-fn schema_text(format: RecordFormat, schema: &TableSchema) -> String {
+/// Returns the lines of `[records]` that describe the format.
+fn format_keys(records: &RecordsConfig) -> String {
+    const KEYS: [&str; 8] = [
+        "format",
+        "framing",
+        "schema_file",
+        "envelope",
+        "key_format",
+        "pattern",
+        "fields",
+        "delimiter",
+    ];
+    let settings = json!(records);
+    let line = |key| {
+        let value = match settings.get(key)? {
+            Value::Array(names) => format!(
+                "[{}]",
+                names
+                    .iter()
+                    .filter_map(Value::as_str)
+                    .map(quoted)
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            ),
+            text => quoted(text.as_str()?),
+        };
+        Some(format!("{key} = {value}\n"))
+    };
+    KEYS.into_iter().filter_map(line).collect()
+}
+
+fn schema_text(job: &JobConfig, schema: &TableSchema) -> String {
     const INFERRED: &str = r#"# These columns come from the first and the newest records of every partition. Check the types now,
 # because a published column can only be widened: times look like "string" or "int64" here and may be
 # "timestamp_ms"; amounts may be "decimal(12,2)". The rest column keeps all other fields as JSON.
 # Without this table, new fields become columns by themselves.
 "#;
-    const GOVERNED: &str = "# The columns follow the Avro schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless `subject` in [records] names the schema. To fix today's columns, remove the # below.\n#\n# ";
+    const GOVERNED: &str = "# The columns follow the records' schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless the job has a `subject` or a `schema_file`. To fix today's columns, remove the # below.\n#\n# ";
+    const LINES: &str = "# The columns follow the lines. To fix or to change their types, remove the # below.\n#\n# ";
     let table = as_toml(schema);
-    match format {
-        RecordFormat::Json => format!("{INFERRED}{table}"),
-        RecordFormat::Avro => format!("{GOVERNED}{}", table.replace('\n', "\n# ")),
-        _ => table,
+    match job.records.value_format(job.source.registry.as_ref(), None) {
+        ValueFormat::Json if job.records.schema_file.is_none() => format!("{INFERRED}{table}"),
+        ValueFormat::Text | ValueFormat::Raw => table,
+        ValueFormat::Lines(_) => format!("{LINES}{}", table.replace('\n', "\n# ")),
+        _ => format!("{GOVERNED}{}", table.replace('\n', "\n# ")),
     }
 }
 

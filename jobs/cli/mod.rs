@@ -2,7 +2,6 @@
 
 mod acls;
 mod audit;
-mod avro;
 mod bench;
 mod broker;
 mod cat;
@@ -15,6 +14,7 @@ mod dataset;
 mod demo;
 mod docs;
 mod files;
+mod formats;
 mod groups;
 mod help;
 mod history;

@@ -1,6 +1,8 @@
 //! `logferry produce`
 
+mod csv;
 mod deliveries;
+mod encoder;
 mod input;
 mod rules;
 mod time;
@@ -20,12 +22,14 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
+use self::csv::CsvArguments;
 use self::deliveries::Deliveries;
+pub(super) use self::encoder::Encoder;
+use self::encoder::SchemaArguments;
 use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
 use self::transaction::TransactionArgs;
-use super::avro::{Encoder, SchemaSource};
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
@@ -45,16 +49,17 @@ pub(super) struct Produce {
     /// File to read. Default: standard input.
     #[arg(long, short)]
     file: Option<PathBuf>,
-    /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped.
+    /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped. `csv`: a table with a
+    /// header, whose rows become JSON objects.
     #[arg(long, default_value = "lines")]
     format: InputFormat,
-    /// With `json`: the field whose value is the record's key. Same keys go to the same partition.
+    /// With `json` and `csv`: the field whose value is the record's key. Same keys go to the same partition.
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     key: Option<String>,
     /// With `lines`: text that separates key and value. Understands `\t`, `\0`, `\xHH` and `\\`.
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<Separator>,
-    /// With `json`: the field with the record's timestamp, in milliseconds since the epoch or RFC 3339.
+    /// With `json` and `csv`: the field with the record's timestamp, in milliseconds since the epoch or RFC 3339.
     /// Default: now.
     #[arg(long, value_name = "FIELD")]
     timestamp: Option<String>,
@@ -70,13 +75,8 @@ pub(super) struct Produce {
     /// Codec of the batches: none, gzip, snappy, lz4 or zstd.
     #[arg(long, default_value = "none")]
     compression: Compression,
-    /// Encode each line, which is JSON, as Avro: with the schema in this file, which is registered first, or with
-    /// the latest schema of this subject.
-    #[arg(long, value_name = "FILE|SUBJECT", conflicts_with = "key_separator")]
-    schema: Option<String>,
-    /// The subject under which a schema file is registered [default: TOPIC-value].
-    #[arg(long, requires = "schema")]
-    subject: Option<String>,
+    #[command(flatten)]
+    schemas: SchemaArguments,
     /// Mark and count the records for `logferry audit`.
     #[arg(long)]
     audit: bool,
@@ -89,7 +89,7 @@ pub(super) struct Produce {
     #[command(flatten)]
     transactional: TransactionArgs,
     #[command(flatten)]
-    schemas: SchemaSource,
+    csv: CsvArguments,
     #[arg(skip)]
     encoder: Option<Encoder>,
 }
@@ -98,6 +98,7 @@ pub(super) struct Produce {
 enum InputFormat {
     Lines,
     Json,
+    Csv,
 }
 
 /// Lines that were skipped, or sent with a warning.
@@ -135,12 +136,19 @@ impl LineWarnings {
 
 impl Produce {
     pub(super) async fn run(mut self) -> Outcome {
-        match self.schema {
-            Some(_) => self.format = InputFormat::Json,
-            None if self.schemas.is_given() => {
-                return Err(Failure::usage("--registry and --framing need --schema"));
-            }
-            None => {}
+        let is_csv = self.format == InputFormat::Csv;
+        if is_csv && self.key_separator.is_some() || !is_csv && self.csv.is_given() {
+            return Err(Failure::usage(
+                "--delimiter, --header-line, --fields, --null and --decimal-mark need --format csv, which excludes --key-separator",
+            ));
+        }
+        if is_csv || self.schemas.schema.is_some() {
+            self.format = InputFormat::Json;
+        }
+        if self.schemas.schema.is_none() && self.schemas.source.is_given() {
+            return Err(Failure::usage(
+                "--registry, --framing and --type need --schema",
+            ));
         }
         if self.format == InputFormat::Lines && (self.key.is_some() || self.timestamp.is_some()) {
             return Err(Failure::usage("--key and --timestamp need --format json"));
@@ -149,18 +157,14 @@ impl Produce {
         let topic = topic_name(&self.topic)?;
         let client = self.brokers.connect().await?;
         let mut input = Input::open(self.file.as_deref()).await?;
-        input.skip(self.skip_lines).await?;
-        if let Some(name) = &self.schema {
+        match is_csv {
+            true => input.read_as_csv(&self.csv, self.skip_lines).await?,
+            false => input.skip(self.skip_lines).await?,
+        }
+        if self.schemas.schema.is_some() {
             // A misspelt topic must not leave a subject behind.
             existing(&client, &topic).await?;
-            let encoder = Encoder::open(
-                &self.schemas,
-                &self.brokers,
-                name,
-                self.subject.as_deref(),
-                &topic,
-            );
-            self.encoder = Some(encoder.await?);
+            self.encoder = self.schemas.encoder(&self.brokers, &topic).await?;
         }
         let rules = TopicRules::ask(&client, &topic).await;
         let defaults = ProducerConfig::default();
@@ -300,7 +304,7 @@ impl Produce {
                 // This has advice for arrays and pretty-printed JSON.
                 json_object(value)?;
             }
-            record.value = Some(encoded.map_err(|misfit| bad(misfit.to_string()))?.into());
+            record.value = Some(encoded.map_err(bad)?.into());
             if self.key.is_none() && self.timestamp.is_none() {
                 return Ok(record);
             }

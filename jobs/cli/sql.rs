@@ -14,11 +14,11 @@ use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgGroup, Args, FromArgMatches as _, ValueEnum};
-use loader_pipeline::job::{JobConfig, RecordFormat};
+use loader_pipeline::job::{JobConfig, RecordFormat, RecordsConfig};
 use loader_pipeline::partitioner::{EventTimeSource, TimeUnit};
 use tokio::runtime::Builder;
 
-use super::avro::registry_config;
+use super::formats::{self, FormatArguments, registry_config};
 use super::ranges::Position;
 use super::{Brokers, raise_open_file_limit, refuse_arguments, run_to_exit};
 use crate::failure::{Failure, Outcome};
@@ -45,12 +45,6 @@ pub struct Sql {
     /// Read only the datasets of the jobs, without a broker.
     #[arg(long, requires = "job", conflicts_with = "endless")]
     pub no_tail: bool,
-    /// Format of the topics' records [default: detected].
-    #[arg(long, value_parser = ["json", "avro", "text", "raw"])]
-    format: Option<String>,
-    /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
-    #[arg(long, value_name = "URL")]
-    registry: Option<String>,
     /// Format of the result [default: table on a terminal, otherwise json].
     #[arg(long, short, conflicts_with = "into")]
     pub output: Option<OutputFormat>,
@@ -120,6 +114,8 @@ pub struct Sql {
     pub name: Option<String>,
     #[command(flatten)]
     brokers: Brokers,
+    #[command(flatten)]
+    records: FormatArguments,
 }
 
 /// The format of a result.
@@ -148,6 +144,8 @@ pub struct Sources {
     pub registry: Option<RegistrySettings>,
     /// The format of its topics.
     pub format: Option<RecordFormat>,
+    /// The other settings of that format.
+    pub records: RecordsConfig,
     /// The jobs whose names are tables.
     pub jobs: Vec<JobConfig>,
 }
@@ -169,19 +167,20 @@ impl Sql {
         let jobs = self.job.iter().map(|file| config::read_job_file(file));
         let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
         let mut client = self.brokers.config()?;
-        let mut registry = registry_config(&self.brokers, self.registry.as_deref())?;
+        let mut registry = registry_config(&self.brokers, self.records.source.registry.as_deref())?;
         if let Some(job) = jobs.first().filter(|_| !names_brokers) {
             client = loader_pipeline::job::clients::client_config(job);
             registry = registry.or_else(|| job.source.registry.clone());
         }
-        let format: Option<RecordFormat> = serde_json::from_value(self.format.clone().into())?;
-        if format == Some(RecordFormat::Avro) && registry.is_none() {
-            return Err(Failure::usage("--format avro needs --registry URL"));
+        let (format, records) = (self.records.format(), self.records.records()?);
+        if format.is_some() {
+            formats::check(&records, registry.as_ref())?;
         }
         Ok(Sources {
             client,
             registry,
             format,
+            records,
             jobs,
         })
     }

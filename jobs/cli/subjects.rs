@@ -11,7 +11,7 @@ use loader_pipeline::error::Exit;
 use serde_json::json;
 
 use super::out::{self, ReportFormat, cell};
-use super::{Brokers, avro};
+use super::{Brokers, formats};
 use crate::failure::{Failure, Outcome};
 
 /// List or show a schema registry's subjects, or check a schema's compatibility.
@@ -58,8 +58,8 @@ enum SubjectsSubcommand {
 
 impl Subjects {
     pub(super) async fn run(self) -> Outcome {
-        let config = avro::registry_config(&self.brokers, self.registry.as_deref())?;
-        let registry = config.map(avro::registry_client).ok_or_else(|| {
+        let config = formats::registry_config(&self.brokers, self.registry.as_deref())?;
+        let registry = config.map(formats::registry_client).ok_or_else(|| {
             Failure::usage("no schema registry is named")
                 .try_this("add --registry URL, or `[registry]` to the file of --client-config")
         })?;

@@ -76,7 +76,7 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         false => counted(report.runs, "run"),
     };
     out::line(&format!(
-        "{location}: {runs}, {} pruned, {}, {}: {}, {} rejected, {} skipped, \
+        "{location}: {runs}, {} pruned, {}, {}: {}, {} rejected, {} skipped{}, \
          {} aborted, {} control, {}; {}",
         report.pruned_runs,
         counted(report.files, "file"),
@@ -84,6 +84,7 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         counted(counts.rows, "row"),
         counts.rejected,
         counted(counts.tombstones_skipped, "tombstone"),
+        columns::filtered(counts.filtered),
         counts.aborted,
         counts.control,
         counted(counts.holes, "hole"),

@@ -6,6 +6,7 @@ use loader_sql::{Destination, FollowSettings, IdlePolicy, Settings, Start, Windo
 
 pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
     let mut settings = Settings::new(sources.client, sources.registry);
+    settings.records = sources.records;
     (settings.format, settings.jobs) = (sources.format, sources.jobs);
     settings.reads_tails = !arguments.no_tail;
     (settings.memory, settings.threads) = (arguments.memory, arguments.threads);

@@ -234,6 +234,16 @@ impl From<Decimal> for AnyDecimal {
 }
 
 impl AnyDecimal {
+    /// Returns a decimal of any precision, unless the scale is beyond the limit for one.
+    #[must_use]
+    pub fn with_scale(scale: i32) -> Option<Self> {
+        (scale.unsigned_abs() <= MAX_PRECISION).then_some(Self {
+            precision: MAX_PRECISION,
+            scale,
+            max_digits: MAX_PRECISION,
+        })
+    }
+
     /// Formats an unscaled value exactly. Returns `None` if it is empty or has too many digits.
     #[must_use]
     pub fn text(self, unscaled: &[u8]) -> Option<String> {

@@ -165,6 +165,20 @@ impl Schema {
         self.types.get(id.0).unwrap_or(&NULL)
     }
 
+    /// Adds a type that refers to this schema's others, for a schema that is derived from it.
+    #[doc(hidden)]
+    pub fn add_type(&mut self, added: Type) -> TypeId {
+        self.types.push(added);
+        TypeId(self.types.len() - 1)
+    }
+
+    /// Returns this schema with another of its types as the outermost.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_root(self, root: TypeId) -> Self {
+        Self { root, ..self }
+    }
+
     /// Returns the meaning of a type that has no valid logical type.
     #[must_use]
     pub fn extension(&self, id: TypeId) -> Option<&Extension> {

@@ -7,20 +7,21 @@ mod config;
 mod error;
 mod files;
 mod http;
+mod registering;
 mod subjects;
 
 use std::collections::HashSet;
 
 use broker_avro::framing::SchemaId;
 use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema, SchemaText};
+use broker_schema::{Language, SchemaBundle};
 use futures::future::BoxFuture;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde_json::json;
 
 pub use self::config::{IdType, RegistryKind, RegistrySettings, Timeouts};
 pub use self::error::Error;
-pub use self::files::read_schema_file;
+pub use self::files::{read_bundle_file, read_schema_file};
 use self::http::Http;
 #[doc(hidden)]
 pub use self::http::http_client;
@@ -32,6 +33,9 @@ use crate::{MAX_REFERENCES, Reference};
 
 /// An Avro schema, or the reason that there is none.
 pub type Lookup = Result<SchemaText, String>;
+
+/// The same in any language.
+pub type BundleLookup = Result<SchemaBundle, String>;
 
 /// Parses the result of looking `id` up.
 ///
@@ -84,6 +88,7 @@ struct ApicurioReference {
 
 /// One schema and its references. They are reversed, so that `pop` yields them in order.
 struct FetchedSchema {
+    language: Language,
     text: String,
     references: Vec<PendingReference>,
 }
@@ -138,8 +143,24 @@ impl RegistryClient {
     #[must_use]
     pub fn file(&self, id: SchemaId) -> BoxFuture<'_, Result<Option<SchemaText>, Error>> {
         Box::pin(async move {
+            let found = self.bundle_file(id, Language::Avro).await?;
+            Ok(found.and_then(|bundle| bundle.into_avro().ok()))
+        })
+    }
+
+    /// Like [`Self::file`] for a schema in this language.
+    ///
+    /// # Errors
+    /// Same as [`Self::file`].
+    #[must_use]
+    pub fn bundle_file(
+        &self,
+        id: SchemaId,
+        language: Language,
+    ) -> BoxFuture<'_, Result<Option<SchemaBundle>, Error>> {
+        Box::pin(async move {
             match &self.settings.directory {
-                Some(directory) => files::find(directory, id).await,
+                Some(directory) => files::find(directory, id, language).await,
                 None => Ok(None),
             }
         })
@@ -156,6 +177,22 @@ impl RegistryClient {
         id: SchemaId,
         subjects: &'a [String],
     ) -> BoxFuture<'a, Result<Lookup, Error>> {
+        Box::pin(async move {
+            let found = self.fetch_bundle(id, subjects).await?;
+            Ok(found.and_then(|bundle| bundle.into_avro().map_err(|why| format!("{id}: {why}"))))
+        })
+    }
+
+    /// Like [`Self::fetch`] for a schema in any language.
+    ///
+    /// # Errors
+    /// Same as [`Self::fetch`].
+    #[must_use]
+    pub fn fetch_bundle<'a>(
+        &'a self,
+        id: SchemaId,
+        subjects: &'a [String],
+    ) -> BoxFuture<'a, Result<BundleLookup, Error>> {
         Box::pin(async move {
             let first = self
                 .settings
@@ -255,6 +292,30 @@ impl RegistryClient {
         version: Option<u32>,
     ) -> BoxFuture<'a, Result<SubjectVersion, Error>> {
         Box::pin(async move {
+            let (id, version, bundle) = self.subject_bundle(subject, version).await?;
+            let unusable = |problem| Error::Subject {
+                subject: self.settings.qualified(subject),
+                problem,
+            };
+            Ok(SubjectVersion {
+                id,
+                version,
+                schema: bundle.into_avro().map_err(unusable)?,
+            })
+        })
+    }
+
+    /// Like [`Self::subject`] for a schema in any language. Returns its id, the number of the version, and the schema.
+    ///
+    /// # Errors
+    /// Same as [`Self::subject`].
+    #[must_use]
+    pub fn subject_bundle<'a>(
+        &'a self,
+        subject: &'a str,
+        version: Option<u32>,
+    ) -> BoxFuture<'a, Result<(SchemaId, u32, SchemaBundle), Error>> {
+        Box::pin(async move {
             self.require_confluent()?;
             let subject = &self.settings.qualified(subject);
             let wanted = version.map_or_else(|| "latest".to_owned(), |version| version.to_string());
@@ -279,50 +340,8 @@ impl RegistryClient {
             let (id, version) =
                 numbers.ok_or_else(|| unusable("the registry did not give its id".to_owned()))?;
             let part = stored.into_part(context_of(subject)).map_err(unusable)?;
-            Ok(SubjectVersion {
-                id: SchemaId::Number(id),
-                version,
-                schema: self.resolve_references(part).await?.map_err(unusable)?,
-            })
-        })
-    }
-
-    /// Registers an Avro schema under a subject, unless it is there already, and returns its id.
-    ///
-    /// # Errors
-    /// The registry refuses the schema, or gave no usable answer until the deadline.
-    #[must_use]
-    pub fn register<'a>(
-        &'a self,
-        subject: &'a str,
-        schema: &'a str,
-    ) -> BoxFuture<'a, Result<SchemaId, Error>> {
-        #[derive(Deserialize)]
-        struct Registered {
-            id: i64,
-            subject: Option<String>,
-        }
-        Box::pin(async move {
-            self.require_confluent()?;
-            let subject = &self.settings.qualified(subject);
-            let (path, body) = (
-                format!("/subjects/{}", escaped(subject)),
-                json!({ "schema": schema }),
-            );
-            // Looking up first needs no right to write. It may find a namesake in another context, whose id is no use.
-            let is_own =
-                |found: &Registered| found.subject.as_ref().is_none_or(|found| found == subject);
-            let mut found = self.http().json(&path, Some(&body)).await?.filter(is_own);
-            if found.is_none() {
-                found = self.http().json(&(path + "/versions"), Some(&body)).await?;
-            }
-            if let Some(Registered { id, .. }) = found {
-                return Ok(SchemaId::Number(id));
-            }
-            Err(Error::Subject {
-                subject: subject.to_owned(),
-                problem: "the registry did not register the schema".to_owned(),
-            })
+            let bundle = self.resolve_references(part).await?.map_err(unusable)?;
+            Ok((SchemaId::Number(id), version, bundle))
         })
     }
 
@@ -336,10 +355,10 @@ impl RegistryClient {
     }
 
     /// Fetches the references of `root`, each after its own, in the order of Confluent's resolver.
-    async fn resolve_references(&self, root: FetchedSchema) -> Result<Lookup, Error> {
-        let (mut seen, mut bytes) = (HashSet::new(), root.text.len());
-        let (mut open, mut done) = (vec![root], Vec::new());
-        while let Some(part) = open.last_mut() {
+    async fn resolve_references(&self, root: FetchedSchema) -> Result<BundleLookup, Error> {
+        let (language, mut seen, mut bytes) = (root.language, HashSet::new(), root.text.len());
+        let (mut open, mut done) = (vec![(String::new(), root)], Vec::new());
+        while let Some((_, part)) = open.last_mut() {
             if bytes > MAX_SCHEMA_BYTES || seen.len() > MAX_REFERENCES {
                 return Ok(Err(format!(
                     "the schema has {bytes} bytes and {} references, but the limit is 4 MiB and {MAX_REFERENCES}",
@@ -347,7 +366,7 @@ impl RegistryClient {
                 )));
             }
             match part.references.pop() {
-                None => done.extend(open.pop().map(|part| part.text)),
+                None => done.extend(open.pop().map(|(name, part)| (name, part.text))),
                 Some(PendingReference {
                     name,
                     path,
@@ -358,18 +377,16 @@ impl RegistryClient {
                         Some(Err(why)) => return Ok(Err(format!("its reference {path}: {why}"))),
                         Some(Ok(part)) => {
                             bytes += part.text.len();
-                            open.push(part);
+                            open.push((name, part));
                         }
                     }
                 }
                 Some(_) => {}
             }
         }
-        let schema = SchemaText {
-            text: done.pop().unwrap_or_default(),
-            references: done,
-        };
-        Ok(ambiguity(&schema).map_or(Ok(schema), Err))
+        let (_, text) = done.pop().unwrap_or_default();
+        let bundle = SchemaBundle::new(language, text, done);
+        Ok(bundle_ambiguity(&bundle).map_or(Ok(bundle), Err))
     }
 
     async fn part(&self, path: &str, context: &str) -> FoundPart {
@@ -407,16 +424,22 @@ impl RegistryClient {
             }
         };
         let references = references.iter().rev().map(link).collect();
-        Ok(Some(FetchedSchema { text, references }))
+        Ok(Some(FetchedSchema {
+            language: Language::Avro,
+            text,
+            references,
+        }))
     }
 }
 
 impl ConfluentSchema {
     /// `context` is the schema's own, unless the answer names its subject.
     fn into_part(self, context: &str) -> Result<FetchedSchema, String> {
-        if let Some(other) = self.schema_type.filter(|found| found != "AVRO") {
-            return Err(format!("it is a {other} schema, not Avro"));
-        }
+        let language = match self.schema_type.as_deref() {
+            None => Language::Avro,
+            Some(name) => Language::deserialize(serde_json::Value::from(name))
+                .map_err(|_| format!("it has the unknown type {name}"))?,
+        };
         let context = self.subject.as_deref().map_or(context, context_of);
         let link = |reference: &Reference| {
             let subject = qualified(&reference.subject, context);
@@ -431,6 +454,7 @@ impl ConfluentSchema {
             }
         };
         Ok(FetchedSchema {
+            language,
             text: self.schema,
             references: self.references.iter().flatten().rev().map(link).collect(),
         })
@@ -452,6 +476,12 @@ fn within_limit(found: FoundPart) -> FoundPart {
 pub fn ambiguity(schema: &SchemaText) -> Option<String> {
     let parsed = (schema.references.len() > 1).then(|| schema.parse().ok())??;
     parsed.ambiguous_name().map(crate::defined_twice)
+}
+
+/// Like [`ambiguity`] for a schema in any language.
+#[must_use]
+pub fn bundle_ambiguity(bundle: &SchemaBundle) -> Option<String> {
+    ambiguity(&bundle.clone().into_avro().ok()?)
 }
 
 fn escaped(segment: &str) -> String {

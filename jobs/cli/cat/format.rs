@@ -43,7 +43,7 @@ pub(super) struct JsonRecord<'a> {
     partition: i32,
     offset: i64,
     timestamp: i64,
-    key: Value,
+    key: PrintedValue<'a>,
     headers: Vec<[Value; 2]>,
     value: PrintedValue<'a>,
 }
@@ -57,11 +57,12 @@ enum PrintedValue<'a> {
 }
 
 impl<'a> JsonRecord<'a> {
+    /// The last argument has the key and the value as JSON, if they were decoded.
     pub(super) fn new(
         topic: &'a TopicName,
         partition: i32,
         record: &Record<'_>,
-        decoded: Option<&'a str>,
+        [key, decoded]: [Option<&'a str>; 2],
     ) -> serde_json::Result<Self> {
         let headers = record.headers.iter();
         let value = match decoded {
@@ -76,7 +77,10 @@ impl<'a> JsonRecord<'a> {
             partition,
             offset: record.offset,
             timestamp: record.timestamp,
-            key: text(record.key),
+            key: match key {
+                Some(key) => PrintedValue::Decoded(serde_json::from_str(key)?),
+                None => PrintedValue::Text(text(record.key)),
+            },
             headers: headers
                 .map(|(name, value)| [text(Some(name)), text(value)])
                 .collect(),

@@ -4,11 +4,12 @@ use std::borrow::Cow;
 use std::io::{self, IsTerminal as _};
 
 use broker_client::protocol::record::{Record, RecordBatch, Records};
+use loader_pipeline::decode::RecordPart;
 use loader_pipeline::error::Exit;
 
+use super::decoding::RecordDecoder;
 use super::format::{JsonRecord, OutputFormat, for_terminal};
 use super::reading::{Filter, PartitionRange};
-use crate::cli::avro::Decoder;
 use crate::cli::out::Out;
 use crate::cli::warn;
 use crate::failure::{Failure, Outcome};
@@ -23,7 +24,7 @@ pub(super) struct Printer {
     pub(super) passed_over: u64,
     has_selected: bool,
     left: Option<u64>,
-    decoder: Option<Decoder>,
+    decoder: Option<RecordDecoder>,
     undecodable: u64,
     pub(super) skips_undecodable: bool,
     /// The offset after the last record that [`Self::print`] has written.
@@ -38,7 +39,7 @@ impl Printer {
         output: OutputFormat,
         filter: Filter,
         count: Option<u64>,
-        decoder: Option<Decoder>,
+        decoder: Option<RecordDecoder>,
     ) -> Self {
         Self {
             out: Out::new(),
@@ -142,7 +143,7 @@ impl Printer {
                 counted(self.undecodable, "record")
             );
             return Err(Failure::new(Exit::Data, error)
-                .try_this("print the bytes with --output json and no Avro option"));
+                .try_this("print the bytes with --output json and no argument for a format"));
         }
         Ok(None)
     }
@@ -169,10 +170,13 @@ impl Printer {
         let PartitionRange {
             topic, partition, ..
         } = part;
-        let avro = self.decoder.as_ref().zip(record.value);
-        let decoded = match avro
-            .map(|(decoder, value)| decoder.decode(topic, value, record.headers))
-            .transpose()
+        let mut decode = |part| {
+            self.decoder
+                .as_mut()
+                .map_or(Ok(None), |decoder| decoder.decode(topic, part, record))
+        };
+        let (decoded, key) = match decode(RecordPart::Value)
+            .and_then(|value| Ok((value, decode(RecordPart::Key)?)))
         {
             Ok(decoded) => decoded,
             Err(reason) => {
@@ -188,7 +192,12 @@ impl Printer {
             (OutputFormat::Raw, Some(decoded)) => decoded.into_bytes().into(),
             (OutputFormat::Raw, None) => record.value.unwrap_or_default().into(),
             (OutputFormat::Json, decoded) => {
-                let json = JsonRecord::new(topic, *partition, record, decoded.as_deref())?;
+                let json = JsonRecord::new(
+                    topic,
+                    *partition,
+                    record,
+                    [key.as_deref(), decoded.as_deref()],
+                )?;
                 serde_json::to_vec(&json)?.into()
             }
         };

@@ -45,7 +45,7 @@ pub(super) async fn registry(job: &JobConfig) -> Result<CheckResult, Failure> {
         },
     );
     // An unknown id is an answer too.
-    drop(registry.fetch(SchemaId::Number(1), &[]).await?);
+    drop(registry.fetch_bundle(SchemaId::Number(1), &[]).await?);
     Ok(CheckResult::Fine("the registry responds".to_owned()))
 }
 

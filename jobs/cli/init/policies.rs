@@ -1,5 +1,6 @@
 //! The policies that a new job needs in order to load the records that `init` saw.
 
+use loader_pipeline::decode::Envelope;
 use loader_pipeline::source::infer::JobProposal;
 
 use crate::cli::columns::quoted;
@@ -17,6 +18,8 @@ const SPARE_DAYS: i64 = 7;
 /// Lines of the job file, and a warning for each that differs from the default.
 #[derive(Debug, Default)]
 pub(super) struct Policies {
+    /// The start of the list `event_time`.
+    pub(super) time_column: String,
     /// The keys of `[grouping]` that bound the event time.
     pub(super) window: String,
     /// More keys of `[records]`.
@@ -28,14 +31,19 @@ pub(super) struct Policies {
 }
 
 impl Policies {
-    pub(super) fn of(found: &JobProposal, now_ms: i64) -> Self {
+    pub(super) fn of(found: &JobProposal, envelope: Option<Envelope>, now_ms: i64) -> Self {
         let mut policies = Self {
             window: format!("max_past = \"{MAX_PAST_DAYS}d\""),
+            time_column: found
+                .time_column
+                .iter()
+                .map(|column| quoted(column) + ", ")
+                .collect(),
             bad_records: "fail",
             warnings: found.warnings.clone(),
             ..Self::default()
         };
-        policies.choose_for_records(found);
+        policies.choose_for_records(found, envelope);
         let percent = (found.bad_records * 100)
             .div_ceil(found.records.max(1))
             .max(1);
@@ -58,14 +66,17 @@ impl Policies {
         policies
     }
 
-    fn choose_for_records(&mut self, found: &JobProposal) {
+    fn choose_for_records(&mut self, found: &JobProposal, envelope: Option<Envelope>) {
         if !found.types.is_empty() {
             let types: Vec<_> = found.types.iter().map(|name| quoted(name)).collect();
             self.records +=
                 "# The column _type holds each row's type. A record of another type is bad.\n";
             self.records += &format!("types = [{}]\n", types.join(", "));
         }
-        if found.tombstones > 0 {
+        if envelope.is_some_and(|envelope| envelope != Envelope::None) {
+            self.warnings.push("the job takes each row out of its envelope; --envelope none loads the records whole".to_owned());
+        }
+        if found.tombstones > 0 && envelope != Some(Envelope::Debezium) {
             self.records += "# \"skip\" counts the records without a value; \"write\" stores their keys in rows of nulls.\n";
             self.records += "tombstones = \"skip\"\n";
             let tombstones = counted(found.tombstones, "tombstone");

@@ -73,12 +73,13 @@ pub(super) fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> 
         Loaded::Published(manifest) => {
             let counts = manifest.counts();
             out::line(&format!(
-                "{location}/{}: {} in {}, {} rejected, {} skipped",
+                "{location}/{}: {} in {}, {} rejected, {} skipped{}",
                 manifest.number.directory(),
                 counted(counts.rows, "row"),
                 counted(manifest.files.len(), "file"),
                 counts.rejected,
-                counted(counts.tombstones_skipped, "tombstone")
+                counted(counts.tombstones_skipped, "tombstone"),
+                columns::filtered(counts.filtered)
             ))?;
             columns::print_untaken(&manifest.untaken)?;
             for gap in &manifest.accepted_gaps {

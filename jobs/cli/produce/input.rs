@@ -8,11 +8,12 @@ use loader_pipeline::error::Exit;
 use serde_json::{Map, Value};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
+use super::csv::{CsvArguments, CsvReader};
 use crate::failure::Failure;
 use crate::text::{counted, shell_quoted};
 
 /// The length limit of a line.
-const MAX_LINE_BYTES: usize = 64 << 20;
+pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// First bytes of files that are not UTF-8 text, their kind, and a command that turns them into it.
 const PACKED: [(&[u8], &str, &str); 9] = [
@@ -53,6 +54,8 @@ impl BadLine {
 pub(super) struct Input {
     reader: BufReader<Box<dyn AsyncRead + Unpin>>,
     line_number: u64,
+    /// Set if the lines are those of a table, which is read one row at a time.
+    csv: Option<Box<CsvReader>>,
 }
 
 impl Input {
@@ -83,12 +86,25 @@ impl Input {
         Ok(Self {
             reader,
             line_number: 0,
+            csv: None,
         })
     }
 
     /// The number of the line read last, from 1.
     pub(super) const fn line_number(&self) -> u64 {
         self.line_number
+    }
+
+    /// Makes each row of a table after its first `skipped` lines one line of JSON.
+    pub(super) async fn read_as_csv(
+        &mut self,
+        arguments: &CsvArguments,
+        skipped: u64,
+    ) -> Result<(), Failure> {
+        self.csv = Some(Box::new(
+            CsvReader::open(&mut self.reader, arguments, skipped).await?,
+        ));
+        Ok(())
     }
 
     /// Leaves out the first `lines` lines, however long they are.
@@ -111,6 +127,11 @@ impl Input {
 
     /// Reads a line without its end; false at the end of the input.
     pub(super) async fn read_line(&mut self, line: &mut Vec<u8>) -> Result<bool, Failure> {
+        if let Some(csv) = &mut self.csv {
+            let read = csv.read_row(&mut self.reader, line).await;
+            self.line_number = csv.row_line();
+            return read;
+        }
         self.line_number += 1;
         if !self.read_piece(line).await? {
             let problem = format!("is longer than {MAX_LINE_BYTES} bytes");

@@ -33,6 +33,13 @@ pub trait Document: Serialize + DeserializeOwned {
 /// The oldest version of the documents that can describe these columns and this grouping.
 pub(crate) fn version_for(schema: &TableSchema, grouping: &Grouping) -> u32 {
     use ColumnType as C;
+    if !schema.paths.is_empty()
+        || !schema.filter.is_empty()
+        || schema.privacy.is_some()
+        || grouping.has_paths(schema)
+    {
+        return 5;
+    }
     if !schema.key
         || schema.cluster
         || schema.inferred_despite_table

@@ -140,6 +140,9 @@ pub struct OffsetCounts {
     /// Offsets that the operator skipped. Since version 2.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub skipped: u64,
+    /// Records that the job's filter left out. Since version 5.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub filtered: u64,
 }
 
 const fn is_zero(count: &u64) -> bool {
@@ -150,20 +153,19 @@ impl OffsetCounts {
     /// Returns the sum of all counts. It saturates, because a stored manifest may contain any values.
     #[must_use]
     pub const fn total(&self) -> u64 {
-        self.rows
-            .saturating_add(self.rejected)
-            .saturating_add(self.tombstones_skipped)
+        self.records()
             .saturating_add(self.aborted)
             .saturating_add(self.control)
             .saturating_add(self.holes)
             .saturating_add(self.skipped)
     }
 
-    /// Returns the records that a task read: rows, rejected records and skipped tombstones.
+    /// Returns the records that a task read: rows, rejected and filtered records, and skipped tombstones.
     #[must_use]
     pub const fn records(&self) -> u64 {
         self.rows
             .saturating_add(self.rejected)
+            .saturating_add(self.filtered)
             .saturating_add(self.tombstones_skipped)
     }
 
@@ -177,6 +179,7 @@ impl OffsetCounts {
         self.aborted = self.aborted.saturating_add(other.aborted);
         self.control = self.control.saturating_add(other.control);
         self.holes = self.holes.saturating_add(other.holes);
+        self.filtered = self.filtered.saturating_add(other.filtered);
         self.skipped = self.skipped.saturating_add(other.skipped);
     }
 }
@@ -438,10 +441,11 @@ pub struct Manifest {
 
 impl Document for Manifest {
     const FORMAT: &'static str = "logferry-manifest";
-    const VERSION: u32 = 4;
+    const VERSION: u32 = 5;
 
     fn version(&self) -> u32 {
         let own = match self.file_format {
+            _ if self.untaken.total(Kind::RoundedTimes) > 0 => 5,
             _ if !self.compatibility.is_standard() => 4,
             FileFormat::Avro => 3,
             FileFormat::Parquet if self.untaken.is_empty() && self.rewind.is_none() => 1,

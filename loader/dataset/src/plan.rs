@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use broker_protocol::ids::{TopicId, TopicName};
 use loader_rows::columns::TableSchema;
-use loader_rows::decode::ValueFormat;
+use loader_rows::decode::{RecordPart, ValueFormat};
 use loader_rows::encode::avro::AvroSettings;
 use loader_rows::encode::parquet::ParquetSettings;
 use loader_rows::partitioner::Grouping;
@@ -75,14 +75,26 @@ pub struct Plan {
     /// The value of the column `_cluster`, by topic. Since version 4.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clusters: BTreeMap<String, String>,
+    /// The format of the keys, if they are decoded. Since version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_format: Option<ValueFormat>,
+    /// The place from which a task reads the secret for masking. It is opaque to this crate. Since version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mask_secret: Option<serde_json::Value>,
 }
 
 impl Document for Plan {
     const FORMAT: &'static str = "logferry-plan";
-    const VERSION: u32 = 4;
+    const VERSION: u32 = 5;
 
     fn version(&self) -> u32 {
-        let own = if !self.source.writer_subjects.is_empty()
+        let has_old_format = matches!(
+            self.format,
+            ValueFormat::Json | ValueFormat::Avro { .. } | ValueFormat::Text | ValueFormat::Raw
+        );
+        let own = if !has_old_format || self.key_format.is_some() {
+            5
+        } else if !self.source.writer_subjects.is_empty()
             || !self.source.original_names.is_empty()
             || self.partitions.iter().any(PlannedPartition::is_renamed)
             || !self.parquet.compatibility.is_standard()
@@ -125,7 +137,7 @@ pub struct PlannedSource {
     pub request_timeout_ms: i64,
     /// Retry deadline in milliseconds.
     pub retry_deadline_ms: i64,
-    /// The source of Avro schemas, without its password. Since version 3.
+    /// The source of schemas, without its password. Since version 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<serde_json::Value>,
     /// The subjects that schema ids are looked up under; `{topic}` is the record's topic. Empty means `{topic}-value`.
@@ -320,6 +332,8 @@ impl Plan {
             format: ValueFormat::Json,
             avro_files: None,
             clusters: BTreeMap::new(),
+            key_format: None,
+            mask_secret: None,
         }
     }
 
@@ -333,7 +347,15 @@ impl Plan {
         );
         settings.policy = self.policy;
         settings.clusters.clone_from(&self.clusters);
+        settings.key_format.clone_from(&self.key_format);
         settings
+    }
+
+    /// Returns the format of one part of the records.
+    #[must_use]
+    pub fn format_of(&self, part: RecordPart) -> &ValueFormat {
+        let of_keys = self.key_format.as_ref().filter(|_| part == RecordPart::Key);
+        of_keys.unwrap_or(&self.format)
     }
 
     /// The key of a partition of this plan's cluster.

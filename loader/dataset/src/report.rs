@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_protocol::ids::TopicName;
 use broker_protocol::record::RecordFingerprint;
-use loader_rows::untaken::Untaken;
+use loader_rows::untaken::{Kind, Untaken};
 use serde::{Deserialize, Serialize};
 
 use crate::envelope::Document;
@@ -78,10 +78,13 @@ impl AttemptReport {
 
 impl Document for AttemptReport {
     const FORMAT: &'static str = "logferry-attempt";
-    const VERSION: u32 = 3;
+    const VERSION: u32 = 4;
 
     fn version(&self) -> u32 {
-        if !self.last_records.is_empty() || !self.last_aborts.is_empty() {
+        let has_filtered = self.ranges.iter().any(|range| range.counts.filtered > 0);
+        if has_filtered || self.untaken.total(Kind::RoundedTimes) > 0 {
+            4
+        } else if !self.last_records.is_empty() || !self.last_aborts.is_empty() {
             3
         } else if self.untaken.is_empty() {
             1

@@ -7,6 +7,7 @@ use loader_dataset::plan::Moved;
 use loader_dataset::skip::Skip;
 use loader_store::StorePath;
 
+use crate::decode::UnusableFormat;
 use crate::encode::EncodeError;
 use crate::transform::TransformError;
 
@@ -651,6 +652,7 @@ fn transform_exit(error: &TransformError) -> Exit {
         | TransformError::Tombstone { .. }
         | TransformError::Undecodable { .. }
         | TransformError::TooLarge { .. } => Exit::Data,
+        TransformError::Secret | TransformError::Format(UnusableFormat::Setting(_)) => Exit::Usage,
         _ => Exit::Failed,
     }
 }
@@ -671,6 +673,12 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
         TransformError::Undecodable { .. } => {
             "the broker's copy of the batch is corrupt or uses an unknown codec; check it with \
              kafka-dump-log"
+        }
+        TransformError::Secret => {
+            "give every machine that runs tasks the same secret, and load again"
+        }
+        TransformError::Format(UnusableFormat::Setting(_)) => {
+            "correct the settings of the format; see `logferry docs formats`"
         }
         TransformError::TooLarge { .. } => "configure the producer to send smaller batches",
         _ => "this is a bug in logferry; please report it",

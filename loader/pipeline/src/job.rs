@@ -5,6 +5,7 @@
 mod audit;
 pub mod clients;
 pub mod placeholders;
+mod privacy;
 mod records;
 mod services;
 
@@ -21,6 +22,7 @@ use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
+pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 use crate::columns::TableSchema;
@@ -58,6 +60,9 @@ pub struct JobConfig {
     /// The format of the records, and the policy for tombstones and bad records.
     #[serde(default)]
     pub records: RecordsConfig,
+    /// The fields that are hashed or left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub privacy: Option<PrivacyConfig>,
     /// The rule for claiming an hour as complete. Without it no hour is claimed.
     #[serde(default)]
     pub completeness: Option<CompletenessConfig>,
@@ -100,7 +105,7 @@ pub struct SourceConfig {
     /// SASL credentials for the brokers. Without the table: no authentication (`security.protocol`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
-    /// The source of Avro schemas.
+    /// The source of schemas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistrySettings>,
     /// Names of the topics to load, and patterns with `*` and `?`.
@@ -112,6 +117,10 @@ pub struct SourceConfig {
     /// starts at its earliest offset.
     #[serde(default)]
     pub start: StartAt,
+    /// Ends each partition before its first record with this timestamp or a later one, which is where a `start` with the
+    /// same time begins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<jiff::Timestamp>,
     /// The `logs.dir` of the sink that [`StartAt::Connect`] takes over from. Default: `logs` in a directory above its files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_logs: Option<String>,
@@ -326,6 +335,7 @@ impl SourceConfig {
             topics,
             exclude: Vec::new(),
             start: StartAt::default(),
+            end: None,
             connect_logs: None,
             isolation: Isolation::default(),
             allow_holes: false,
@@ -396,6 +406,7 @@ impl JobConfig {
             schema_omits_columns: false,
             grouping: Grouping::default(),
             records: RecordsConfig::default(),
+            privacy: None,
             completeness: None,
             limits: LimitsConfig::default(),
             hadoop: Login::default(),
@@ -441,6 +452,20 @@ impl JobConfig {
                 source.connect_logs.is_some() && !matches!(source.start, StartAt::Connect(_)),
                 "`source.connect_logs` needs `source.start = \"connect:…\"`",
             ),
+            (
+                matches!((&source.start, source.end), (StartAt::Time(start), Some(end)) if end <= *start),
+                "`source.end` must be after `source.start`",
+            ),
+            (
+                source.end.is_some() && self.completeness.is_some(),
+                "`completeness` claims the hours before the present, which a job with `source.end` does not load",
+            ),
+            (
+                self.schema
+                    .as_ref()
+                    .is_some_and(|schema| !schema.filter.is_empty() || schema.privacy.is_some()),
+                "`filter` belongs into `[records]`, and `[privacy]` is a table of its own",
+            ),
         ];
         rules
             .into_iter()
@@ -455,6 +480,7 @@ impl JobConfig {
         let mut problems = self.records.problems(self.source.registry.as_ref());
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
+        problems.extend(privacy::problems(self));
         problems.extend(self.schema_problem());
         problems.extend(self.ineffective_keys().map(str::to_owned));
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
@@ -487,9 +513,9 @@ impl JobConfig {
         );
         check(!self.output.dataset.is_empty(), "`output.dataset` is empty");
         check(
-            self.records.format != RecordFormat::Avro
+            self.records.has_plain_json(source.registry.as_ref())
                 || !self.audit.as_ref().is_some_and(AuditConfig::has_fields),
-            "`audit` cannot read fields of Avro records; use the headers and the record timestamp",
+            "`audit` reads only fields of plain JSON, not of Avro or other formats; use the headers and the record timestamp",
         );
         let percent = limits.max_rejected_percent;
         let is_share = (0.0..=100.0).contains(&percent);

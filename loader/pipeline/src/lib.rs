@@ -37,7 +37,7 @@ pub mod source;
 pub mod tail;
 
 pub use loader_rows::{
-    columns, decode, encode, partitioner, quantity, rejected, transform, untaken,
+    columns, decode, encode, filter, partitioner, privacy, quantity, rejected, transform, untaken,
 };
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use released::{

@@ -105,7 +105,7 @@ pub mod config {
     pub use crate::job::{Isolation, OWN_TIERS, RecordFraming, StartAt, SubjectStrategy};
     use crate::transform::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
-    released_enum!(RecordFormat => job::RecordFormat { Json, Avro, Text, Raw });
+    released_enum!(RecordFormat => job::RecordFormat { Json, Avro, Text, Raw } else Raw);
     released_enum!(FileFormat => job::FileFormat { Parquet, Avro } else Parquet);
 
     released_struct! {

@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 
 use self::progress::{Stage, StageClock};
 use self::range::{RangeCounts, RangeReader};
-use crate::decode::WriterSchema;
+use crate::decode::{FoundSchema, RecordPart};
 use crate::error::Error;
 use crate::job::clients::isolation;
 use crate::transform::{RecordTransform, TransformError};
@@ -96,10 +96,10 @@ pub(crate) struct Scan<'a, S> {
 
 impl<S: ScanSink> Scan<'_, S> {
     /// Decodes a range and returns its counts. Its last rows reach the sink with the next range or [`Self::drain`].
-    pub(crate) async fn read<F: Future<Output = Result<WriterSchema, Error>>>(
+    pub(crate) async fn read<F: Future<Output = Result<FoundSchema, Error>>>(
         &mut self,
         range: &TaskRange,
-        writer_schema: impl Fn(SchemaId) -> F,
+        writer_schema: impl Fn(RecordPart, SchemaId) -> F,
     ) -> Result<RangeCounts, Error> {
         let (topic, partition) = (range.topic.as_str(), range.partition);
         let mut reader = RangeReader::new(self.source, range);
@@ -119,7 +119,10 @@ impl<S: ScanSink> Scan<'_, S> {
             {
                 self.clock.lap(Stage::Decode);
                 match self.transform.needed_schema() {
-                    Some(id) => self.transform.learn(id, writer_schema(id).await?),
+                    Some(id) => {
+                        let schema = writer_schema(self.transform.needy_part(), id).await?;
+                        self.transform.learn_schema(id, schema);
+                    }
                     None => self.drain().await?,
                 }
                 if self.transform.needs_memory() {
@@ -138,7 +141,9 @@ impl<S: ScanSink> Scan<'_, S> {
                 self.drain().await?;
             }
         }
-        reader.finish()
+        let mut counts = reader.finish()?;
+        counts.loaded.counts.filtered = self.transform.take_filtered();
+        Ok(counts)
     }
 
     /// Passes the decoded rows to the sink.

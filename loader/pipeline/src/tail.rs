@@ -24,22 +24,24 @@ use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::{Plan, TaskRange};
 use loader_store::Patience;
 
-use crate::decode::WriterSchema;
+use crate::decode::{FoundSchema, RecordPart};
 use crate::error::Error;
 use crate::job::{JobConfig, RecordFormat};
 use crate::partitioner::Grouping;
+use crate::privacy::MaskKey;
 use crate::run::load::Load;
 use crate::run::planner::{PlanRequest, plan};
 use crate::run::session::Session;
 use crate::run::targets::Target;
 use crate::scan::progress::{Quiet, StageClock};
 use crate::scan::{Scan, ScanSink, ScanSource};
+use crate::source::connection::mask_key;
 use crate::source::schemas::SchemaResolver;
 use crate::source::{infer, snapshot};
 use crate::transform::{OrderedRows, RecordTransform, TransformError, TransformSettings};
 use crate::untaken::Untaken;
 
-/// The number of Avro schemas that a tail keeps.
+/// The number of schemas that a tail keeps.
 const MAX_KNOWN_SCHEMAS: usize = 1_000;
 
 /// The unloaded part of some topics, and the way in which their records become rows.
@@ -51,7 +53,8 @@ pub struct Tail {
     /// The dataset, for its stored schemas.
     place: Option<DatasetLocation>,
     /// The schemas that earlier reads have looked up.
-    schemas: Mutex<HashMap<(TopicName, SchemaId), WriterSchema>>,
+    schemas: Mutex<HashMap<(TopicName, RecordPart, SchemaId), FoundSchema>>,
+    mask_key: Option<MaskKey>,
 }
 
 /// The rows of consecutive offsets of one partition.
@@ -91,12 +94,12 @@ impl Tail {
             let place = session.locate(&target.location).await?;
             let load = Load::new(job, target, now_ms);
             let plan = load.plan_after(session, place.clone(), newest).await?;
-            Ok(Self::new(plan, session.client().await?, job, Some(place)))
+            Self::new(plan, session.client().await?, job, Some(place)).await
         })
     }
 
     /// Returns a whole topic of the session's source, without directories. Samples give its columns, and its format
-    /// unless `format` is set. No inferred type makes a record bad.
+    /// unless `format` is set; the session's `[records]` has the format's other settings. No inferred type makes a record bad.
     ///
     /// # Errors
     /// The topic does not exist, the source or the registry cannot be read, or no record has the format.
@@ -114,11 +117,13 @@ impl Tail {
                 given.source.clone(),
                 given.output.clone(),
             );
+            job.records = given.records.clone();
             (job.grouping, job.source.allow_holes) = (Grouping::none(), true);
             (job.records.headers, job.records.cluster) = (Some(true), Some(false));
             let source = snapshot::take(&client, &job, std::slice::from_ref(topic), None, None);
             let source = source.await?.without_missing()?;
-            let found = infer::describe_unknown(&client, &job, &source, format).await?;
+            let (records, found) = infer::describe_unknown(&client, &job, &source, format).await?;
+            job.records = records;
             let mut plan = plan(&PlanRequest {
                 job: &job,
                 schema: &found.schema,
@@ -128,18 +133,24 @@ impl Tail {
                 now_ms,
             })?;
             (plan.format, plan.guessed_columns) = (found.format, found.guessed);
-            Ok(Self::new(plan, client, &job, None))
+            Self::new(plan, client, &job, None).await
         })
     }
 
-    fn new(plan: Plan, client: Client, job: &JobConfig, place: Option<DatasetLocation>) -> Self {
-        Self {
+    async fn new(
+        plan: Plan,
+        client: Client,
+        job: &JobConfig,
+        place: Option<DatasetLocation>,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            mask_key: mask_key(&plan).await?,
             plan,
             client,
             registry: job.source.registry.clone(),
             place,
             schemas: Mutex::default(),
-        }
+        })
     }
 
     /// The tail's ranges, columns and policies.
@@ -189,6 +200,7 @@ impl Tail {
         sink: ChannelSink,
     ) -> Result<(), Error> {
         let transform = RecordTransform::with_settings(Arc::new(settings), &self.plan.format)?
+            .with_mask_key(self.mask_key.clone())?
             .with_guessed(&self.plan.guessed_columns)
             .with_max_pending(2 * buffer_bytes);
         let mut scan = Scan {
@@ -199,20 +211,27 @@ impl Tail {
             oversize: &tokio::sync::Mutex::default(),
             clock: StageClock::start(&Quiet),
         };
-        scan.read(range, |id| self.writer_schema(&range.topic, id))
+        scan.read(range, |part, id| self.writer_schema(&range.topic, part, id))
             .await?;
         scan.sink.end = range.end;
         scan.drain().await
     }
 
-    async fn writer_schema(&self, topic: &TopicName, id: SchemaId) -> Result<WriterSchema, Error> {
-        let key = (topic.clone(), id);
+    async fn writer_schema(
+        &self,
+        topic: &TopicName,
+        part: RecordPart,
+        id: SchemaId,
+    ) -> Result<FoundSchema, Error> {
+        let key = (topic.clone(), part, id);
         if let Some(known) = self.schemas.lock().get(&key) {
             return Ok(known.clone());
         }
         let (registry, place) = (self.registry.as_ref(), self.place.as_ref());
         let resolver = SchemaResolver::new(&self.plan.source, registry, place, None);
-        let found = resolver.writer(&self.plan.format, topic, id).await?;
+        let found = resolver
+            .writer(self.plan.format_of(part), topic, part, id)
+            .await?;
         let mut known = self.schemas.lock();
         if known.len() >= MAX_KNOWN_SCHEMAS {
             known.clear();

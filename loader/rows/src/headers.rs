@@ -6,7 +6,7 @@ use arrow_array::builder::{BinaryBuilder, StringBuilder};
 use arrow_array::{ArrayRef, ListArray, StructArray};
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::{ArrowError, DataType, Field, Fields};
-use broker_protocol::record::Headers;
+use broker_avro::framing::Header;
 
 use crate::columns::ELEMENT;
 
@@ -36,14 +36,15 @@ pub(crate) struct HeadersBuilder {
 
 impl HeadersBuilder {
     /// Appends one row and returns its size. A name that is not UTF-8 gets replacement characters.
-    pub(crate) fn push(&mut self, headers: Headers<'_>) -> usize {
-        let mut bytes = size_of::<usize>();
+    pub(crate) fn push<'a>(&mut self, headers: impl IntoIterator<Item = Header<'a>>) -> usize {
+        let (mut bytes, mut count) = (size_of::<usize>(), 0);
         for (name, value) in headers {
             self.names.append_value(String::from_utf8_lossy(name));
             self.values.append_option(value);
             bytes += name.len() + value.map_or(0, <[u8]>::len) + 2 * size_of::<i32>();
+            count += 1;
         }
-        self.counts.push(headers.len());
+        self.counts.push(count);
         bytes
     }
 

@@ -5,7 +5,7 @@
 //!                              └───────────┴────────► rejected
 //! ```
 //! [`columns`] describes the columns, infers them from records and says how they may change.
-//! [`untaken`] counts everything in the records that did not reach a column.
+//! [`filter`] leaves records out, and [`privacy`] fields. [`untaken`] counts everything in the records that did not reach a column.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
 //! records and settings always give the same bytes.
@@ -18,8 +18,10 @@
 pub mod columns;
 pub mod decode;
 pub mod encode;
+pub mod filter;
 mod headers;
 pub mod partitioner;
+pub mod privacy;
 pub mod rejected;
 mod released;
 pub mod transform;

@@ -1,4 +1,4 @@
-//! Rejected records, stored unchanged with their coordinates and reason in a fixed schema.
+//! Rejected records, stored with their coordinates and reason in a fixed schema: unchanged, or without their data.
 
 use std::sync::{Arc, LazyLock};
 
@@ -10,6 +10,9 @@ use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 use broker_protocol::record::Record;
 
 use crate::headers::{self, HeadersBuilder};
+
+/// The start of the names of the audit's headers, which hold nothing of a record's data.
+const AUDIT_PREFIX: &[u8] = b"logferry.";
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
     let timestamp = DataType::Timestamp(TimeUnit::Millisecond, Some(Arc::from("UTC")));
@@ -44,11 +47,14 @@ pub(crate) struct RejectedBuilder {
     value: BinaryBuilder,
     headers: HeadersBuilder,
     reason: StringBuilder,
+    withholds_data: bool,
 }
 
 impl RejectedBuilder {
-    pub(crate) fn new() -> Self {
+    /// With `withholds_data`, a record has no key, only the audit's headers, and an empty value unless it is a tombstone.
+    pub(crate) fn new(withholds_data: bool) -> Self {
         Self {
+            withholds_data,
             topic: StringBuilder::new(),
             partition: Int32Builder::new(),
             offset: Int64Builder::new(),
@@ -66,9 +72,16 @@ impl RejectedBuilder {
         self.offset.append_value(record.offset);
         self.timestamp
             .append_option((record.timestamp != -1).then_some(record.timestamp));
-        self.key.append_option(record.key);
-        self.value.append_option(record.value);
-        self.headers.push(record.headers);
+        let is_whole = !self.withholds_data;
+        self.key.append_option(record.key.filter(|_| is_whole));
+        self.value
+            .append_option(record.value.map(|value| if is_whole { value } else { &[] }));
+        self.headers.push(
+            record
+                .headers
+                .iter()
+                .filter(|(name, _)| is_whole || name.starts_with(AUDIT_PREFIX)),
+        );
         self.reason.append_value(reason);
     }
 

@@ -346,7 +346,7 @@ impl Released for Format {
                 reader,
             },
             ValueFormat::Text => Self::Text,
-            ValueFormat::Raw => Self::Raw,
+            _ => Self::Raw,
         }
     }
 }

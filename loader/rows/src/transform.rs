@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! push(topic, partition, records, wanted)            drain()
-//!   ├─ value ─► Decoder ─► row ─────────────────────► Partitioner ─► rows in order of directories
+//!   ├─ filter ─► Decoder ─► row ─► privacy ─────────► Partitioner ─► rows in order of directories
 //!   ├─ bad, or a tombstone by policy ───────────────► rejected batch, in input order
 //!   └─ offset, timestamp, key, headers ─► their columns
 //! ```
@@ -10,35 +10,40 @@
 //! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
 
 mod column_stats;
+mod coordinates;
 mod error;
 mod groups;
 mod ordered;
 mod policy;
+mod reader;
 mod rejects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow_array::builder::StringBuilder;
-use arrow_array::{ArrayRef, Int32Array, Int64Array, RecordBatch, TimestampMillisecondArray};
+use arrow_array::RecordBatch;
 use arrow_buffer::ScalarBuffer;
-use arrow_schema::{ArrowError, Schema, SchemaRef};
+use arrow_schema::{Schema, SchemaRef};
 use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
 use serde::{Deserialize, Serialize};
 
 use column_stats::{ColumnStats, DecodedRows, record_name};
+use coordinates::clusters;
+pub use coordinates::coordinates;
 pub use error::TransformError;
 pub use groups::{GroupRows, PartitionSpan};
 pub use ordered::OrderedRows;
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
+use reader::RecordReader;
 
 use crate::columns::{ColumnType, TableSchema};
 use crate::decode::builder::{ColumnBuilder, take_with_room};
-use crate::decode::{Decoder, Refusal, ValueFormat, WriterSchema};
+use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, WriterSchema};
 use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, Grouping, Partitioner};
+use crate::privacy::MaskKey;
 use crate::untaken::Untaken;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -69,6 +74,9 @@ pub struct TransformSettings {
     /// The value of the column `_cluster`, by topic.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub clusters: BTreeMap<String, String>,
+    /// The format of the keys, if they are decoded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_format: Option<ValueFormat>,
 }
 
 impl TransformSettings {
@@ -81,6 +89,7 @@ impl TransformSettings {
             policy: RecordPolicy::default(),
             plan_time_ms,
             clusters: BTreeMap::new(),
+            key_format: None,
         }
     }
 }
@@ -175,7 +184,7 @@ pub struct RecordTransform {
     /// The same fields in the order in which they are built, and the positions there of a file's columns.
     decoded_schema: SchemaRef,
     file_positions: Vec<usize>,
-    decoder: Decoder,
+    reader: RecordReader,
     needed: Option<SchemaId>,
     needs_memory: bool,
     partitioner: Partitioner,
@@ -184,6 +193,8 @@ pub struct RecordTransform {
     topic: Arc<str>,
     pieces: Vec<PushedBatch>,
     counts: BTreeMap<(Arc<str>, i32), Counts>,
+    /// The records that the filter has left out since they were last taken.
+    filtered: u64,
     rows: RowCoordinates,
     rejects: Vec<PendingReject>,
     pending: PendingBytes,
@@ -213,18 +224,6 @@ struct AssignedRows {
     offsets: ScalarBuffer<i64>,
     rejects: Vec<PendingReject>,
     counts: BTreeMap<(Arc<str>, i32), Counts>,
-}
-
-/// Builds the column `_cluster`.
-fn clusters(pieces: &[PushedBatch], by_topic: &BTreeMap<String, String>) -> ArrayRef {
-    let mut column = StringBuilder::new();
-    for piece in pieces {
-        match by_topic.get(&*piece.topic) {
-            Some(cluster) => column.append_value_n(cluster, piece.rows.len()),
-            None => column.append_nulls(piece.rows.len()),
-        }
-    }
-    Arc::new(column.finish())
 }
 
 #[derive(Debug)]
@@ -272,7 +271,7 @@ impl RecordTransform {
             schema: spec.schema.to_arrow(),
             decoded_schema: Arc::new(Schema::new(spec.schema.decoded_fields())),
             file_positions: spec.schema.file_positions(),
-            decoder: Decoder::for_format(format, &spec.schema)?.in_zone(partitioner.zone.clone()),
+            reader: RecordReader::new(&spec, format, partitioner.zone.clone())?,
             needed: None,
             needs_memory: false,
             partitioner,
@@ -281,6 +280,7 @@ impl RecordTransform {
             topic: Arc::from(""),
             pieces: Vec::new(),
             counts: BTreeMap::new(),
+            filtered: 0,
             rows: RowCoordinates {
                 offsets: Vec::new(),
                 timestamps: Vec::new(),
@@ -307,16 +307,35 @@ impl RecordTransform {
     /// to the rest column and does not make its record bad.
     #[must_use]
     pub fn with_guessed(mut self, names: &BTreeSet<String>) -> Self {
-        self.decoder.mark_guessed(&self.spec.schema, names);
+        self.reader.values.mark_guessed(&self.spec.schema, names);
         self
+    }
+
+    /// Supplies the secret of the schema's privacy rules. Without it, masked fields are null.
+    ///
+    /// # Errors
+    /// The rules were made for another secret.
+    pub fn with_mask_key(mut self, key: Option<MaskKey>) -> Result<Self, TransformError> {
+        if let Some(redactor) = &mut self.reader.redactor {
+            if redactor.privacy.secret_check != key.as_ref().map(MaskKey::check) {
+                return Err(TransformError::Secret);
+            }
+            redactor.key = key;
+        }
+        Ok(self)
     }
 
     /// Returns the untaken data of all records so far; complete after a drain.
     #[must_use]
     pub fn untaken(&self) -> Untaken {
         let mut account = self.audit.account(&self.spec.schema.columns);
-        self.decoder.report(&mut account);
+        self.reader.report(&self.spec.schema, &mut account);
         account
+    }
+
+    /// Returns the number of records that the filter has left out since the last call.
+    pub fn take_filtered(&mut self) -> u64 {
+        std::mem::take(&mut self.filtered)
     }
 
     /// The schema of data batches.
@@ -331,15 +350,26 @@ impl RecordTransform {
         self.needed
     }
 
-    /// Supplies the [needed schema](Self::needed_schema).
+    /// Returns the part of the record that names the [needed schema](Self::needed_schema).
+    #[must_use]
+    pub const fn needy_part(&self) -> RecordPart {
+        self.reader.needy_part
+    }
+
+    /// Like [`Self::learn_schema`] for Avro.
     pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
-        self.decoder.learn(id, writer);
+        self.learn_schema(id, writer.map(ParsedSchema::Avro));
+    }
+
+    /// Supplies the [needed schema](Self::needed_schema).
+    pub fn learn_schema(&mut self, id: SchemaId, schema: FoundSchema) {
+        self.reader.learn(id, schema);
         self.needed = None;
     }
 
     /// Makes [`Self::push`] stop at a record whose row exceeds it by more than `bytes`. By default it never does.
     pub const fn reserve_for_row(&mut self, bytes: usize) {
-        self.decoder.reserve(bytes);
+        self.reader.values.reserve(bytes);
         self.needs_memory = false;
     }
 
@@ -365,7 +395,7 @@ impl RecordTransform {
         if *topic != *self.topic {
             // An id may stand for another schema in another topic.
             if !self.topic.is_empty() {
-                self.decoder.forget_schemas();
+                self.reader.forget_schemas();
             }
             self.topic = Arc::from(topic);
         }
@@ -378,7 +408,7 @@ impl RecordTransform {
                 bytes,
             });
         }
-        let first_row = self.decoder.rows();
+        let first_row = self.reader.values.rows();
         let first_reject = self.rejects.len();
         self.pending.payloads += bytes;
         let mut counts = Counts::default();
@@ -402,7 +432,7 @@ impl RecordTransform {
                 break;
             }
         }
-        let rows = first_row..self.decoder.rows();
+        let rows = first_row..self.reader.values.rows();
         if rows.is_empty() && self.rejects.len() == first_reject {
             self.pending.payloads -= bytes;
         } else {
@@ -435,15 +465,30 @@ impl RecordTransform {
         partition: i32,
         counts: &mut Counts,
     ) -> Result<(), TransformError> {
-        let Some(value) = record.value else {
-            return self.take_tombstone(record, partition, counts);
+        let value = RecordPart::Value.of(record);
+        let decoded = match (self.reader.select(record), value) {
+            (Ok(true), Some(value)) => self.reader.values.decode_payload(value),
+            (Ok(true), None) if self.spec.policy.tombstones == TombstonePolicy::Write => self
+                .reader
+                .values
+                .push_tombstone()
+                .inspect(|_| counts.tombstones_written += 1),
+            (Ok(true), None) => return self.take_tombstone(record, partition, counts),
+            (Ok(false), _) => {
+                self.filtered += 1;
+                return Ok(());
+            }
+            (Err(refusal), _) => Err(refusal),
         };
-        match self.decoder.decode(value, record.headers) {
+        match decoded {
             Ok(unknown_fields) => {
                 counts.unknown_fields += unknown_fields;
-                self.decoder
+                self.reader
+                    .values
                     .count_leftovers(|| record_name(&self.topic, partition, record.offset));
-                self.count_bytes(value.len() + self.decoder.expansion());
+                self.count_bytes(
+                    record.value.map_or(0, <[u8]>::len) + self.reader.values.expansion(),
+                );
                 self.end_row(record);
                 Ok(())
             }
@@ -451,7 +496,7 @@ impl RecordTransform {
                 self.needed = Some(id);
                 Ok(())
             }
-            Err(Refusal::Bad(_)) if self.decoder.exceeds_reserved() => {
+            Err(Refusal::Bad(_)) if self.reader.values.exceeds_reserved() => {
                 self.needs_memory = true;
                 Ok(())
             }
@@ -471,6 +516,7 @@ impl RecordTransform {
         }
     }
 
+    /// Applies a policy that gives a tombstone no row.
     fn take_tombstone(
         &mut self,
         record: &Record<'_>,
@@ -488,15 +534,9 @@ impl RecordTransform {
                 });
             }
             TombstonePolicy::Skip => counts.tombstones_skipped += 1,
-            TombstonePolicy::Reject => {
+            TombstonePolicy::Reject | TombstonePolicy::Write => {
                 counts.rejected += 1;
                 self.set_aside(offset, "tombstone (null value)".to_owned());
-            }
-            TombstonePolicy::Write => {
-                counts.tombstones_written += 1;
-                self.decoder.push_nulls();
-                self.count_bytes(self.decoder.expansion());
-                self.end_row(record);
             }
         }
         Ok(())
@@ -507,8 +547,14 @@ impl RecordTransform {
         self.rows.offsets.push(record.offset);
         self.rows.timestamps.push(record.timestamp);
         if let Some(keys) = &mut self.rows.keys {
-            keys.push_bytes(record.key);
-            self.pending.decoded += record.key.map_or(0, <[u8]>::len);
+            let hashed = self
+                .reader
+                .redactor
+                .as_ref()
+                .and_then(|redactor| redactor.hashed_key(record.key?));
+            let key = hashed.as_ref().map(String::as_bytes).or(record.key);
+            keys.push_bytes(key);
+            self.pending.decoded += key.map_or(0, <[u8]>::len);
         }
         if let Some(headers) = &mut self.rows.headers {
             self.pending.headers += headers.push(record.headers);
@@ -519,10 +565,10 @@ impl RecordTransform {
     /// take more memory than their text.
     #[inline]
     fn count_bytes(&mut self, value_bytes: usize) {
-        let rows = self.decoder.rows();
+        let rows = self.reader.values.rows();
         if rows.is_multiple_of(COUNT_EVERY) || value_bytes > 1 << 16 {
             let keys = self.rows.keys.as_ref().map_or(0, ColumnBuilder::bytes);
-            self.pending.decoded = self.decoder.bytes() + keys;
+            self.pending.decoded = self.reader.values.bytes() + keys;
         } else {
             self.pending.decoded += value_bytes;
         }
@@ -541,7 +587,7 @@ impl RecordTransform {
     /// Rows decoded since the last drain.
     #[must_use]
     pub const fn rows_pending(&self) -> usize {
-        self.decoder.rows()
+        self.reader.values.rows()
     }
 
     /// An estimate of the bytes held since the last drain, payloads of the pushed batches included.
@@ -566,7 +612,11 @@ impl RecordTransform {
         let spans = groups::Spans::new(&decoded.pieces, &decoded.offsets);
         let (rows, groups) = groups::sort(decoded.batch, &decoded.assignment, &spans)?;
         self.audit.note_filled(rows.columns());
-        let (rejected, samples) = rejects::collect(&decoded.pieces, decoded.rejects)?;
+        let (rejected, samples) = rejects::collect(
+            &decoded.pieces,
+            decoded.rejects,
+            self.reader.redactor.is_some(),
+        )?;
         Ok(Chunk {
             rows: rows.project(&self.file_positions)?,
             groups,
@@ -578,7 +628,7 @@ impl RecordTransform {
 
     /// Completes the pending rows with their coordinates, and assigns them to directories.
     fn take_pending(&mut self) -> Result<AssignedRows, TransformError> {
-        let mut columns = self.decoder.finish()?;
+        let mut columns = self.reader.finish(&self.spec.schema.columns)?;
         let pieces = std::mem::take(&mut self.pieces);
         let offsets = ScalarBuffer::from(take_with_room(&mut self.rows.offsets));
         let timestamps = take_with_room(&mut self.rows.timestamps);
@@ -586,14 +636,12 @@ impl RecordTransform {
         let mut counts = std::mem::take(&mut self.counts);
         self.pending = PendingBytes::default();
 
-        let assignment = self
-            .partitioner
-            .assign(&self.spec.schema, &columns, &timestamps);
+        let assignment = self.partitioner.assign(&columns, &timestamps);
         self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
         self.count_rows(&assignment, &pieces, &mut counts);
         if self.partitioner.by_time {
             self.audit.note_times(&DecodedRows {
-                schema: &self.spec.schema.columns,
+                partitioner: &self.partitioner,
                 columns: &columns,
                 assignment: &assignment,
                 pieces: &pieces,
@@ -696,48 +744,6 @@ impl RecordTransform {
                 .add(&found);
         }
     }
-}
-
-/// Topic, partition, offset and timestamp columns of runs of rows, each of one topic and partition; the key
-/// follows.
-///
-/// # Errors
-/// The topic names together exceed the 2 GiB of one array.
-pub fn coordinates(
-    runs: &[(&str, i32, usize)],
-    offsets: ScalarBuffer<i64>,
-    timestamps: Vec<i64>,
-) -> Result<Vec<ArrayRef>, ArrowError> {
-    let rows = offsets.len();
-    let bytes = runs.iter().map(|(topic, _, rows)| topic.len() * rows).sum();
-    if i32::try_from(bytes).is_err() {
-        return Err(ArrowError::OffsetOverflowError(bytes));
-    }
-    let mut topics = StringBuilder::with_capacity(rows, bytes);
-    let mut partitions: Vec<i32> = Vec::with_capacity(rows);
-    for (topic, partition, rows) in runs {
-        topics.append_value_n(topic, *rows);
-        partitions.extend(std::iter::repeat_n(*partition, *rows));
-    }
-    Ok(vec![
-        Arc::new(topics.finish()),
-        Arc::new(Int32Array::from(partitions)),
-        Arc::new(Int64Array::new(offsets, None)),
-        Arc::new(record_timestamps(timestamps)),
-    ])
-}
-
-/// Milliseconds since 1970; null for -1, which is none.
-fn record_timestamps(timestamps: Vec<i64>) -> TimestampMillisecondArray {
-    let timestamps = if timestamps.contains(&-1) {
-        timestamps
-            .into_iter()
-            .map(|time| (time != -1).then_some(time))
-            .collect()
-    } else {
-        TimestampMillisecondArray::from(timestamps)
-    };
-    timestamps.with_timezone("UTC")
 }
 
 #[cfg(test)]

@@ -35,6 +35,8 @@ pub enum Kind {
     RowsWithoutTime,
     /// Offsets that the operator skipped. Named by range.
     SkippedOffsets,
+    /// Times that an inferred column holds only to the microsecond. Named by path. Since version 5.
+    RoundedTimes,
 }
 
 impl Kind {
@@ -55,6 +57,7 @@ impl fmt::Display for Kind {
             Self::UnreadableTimes => "event times that cannot be read",
             Self::RowsWithoutTime => "rows without an event time",
             Self::SkippedOffsets => "offsets skipped",
+            Self::RoundedTimes => "times cut to microseconds, kept exactly in the rest column",
         })
     }
 }
@@ -105,6 +108,14 @@ impl Untaken {
             let sample = sample();
             names.insert(name.to_owned(), Tally { count, sample });
         }
+    }
+
+    /// Keeps only the names for which `keep` holds.
+    pub(crate) fn retain(&mut self, keep: impl Fn(Kind, &str) -> bool) {
+        self.0.retain(|kind, names| {
+            names.retain(|name, _| keep(*kind, name));
+            !names.is_empty()
+        });
     }
 
     /// Adds another account.

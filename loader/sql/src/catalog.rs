@@ -58,12 +58,10 @@ pub(crate) struct Catalog {
 impl Catalog {
     pub(crate) fn new(settings: &Settings) -> Self {
         let output = OutputConfig::new(String::new());
+        let mut of_topics = JobConfig::new("sql".to_owned(), settings.source.clone(), output);
+        of_topics.records = settings.records.clone();
         Self {
-            topics: tail::session(&JobConfig::new(
-                "sql".to_owned(),
-                settings.source.clone(),
-                output,
-            )),
+            topics: tail::session(&of_topics),
             format: settings.format,
             jobs: settings.jobs.iter().map(tail::session).collect(),
             reads_tails: settings.reads_tails,
@@ -239,7 +237,7 @@ impl Catalog {
                 Some(format!("has no fields yet; later ones are in `{REST}`"))
             }
             ValueFormat::Raw if self.format.is_none() => Some(
-                "is neither JSON nor text, so `value` holds its bytes; Avro needs --registry"
+                "is neither JSON nor text, so `value` holds its bytes; Avro and Protobuf need --registry or --schema"
                     .to_owned(),
             ),
             _ => None,

@@ -9,7 +9,7 @@ use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
-use loader_pipeline::job::{JobConfig, RecordFormat, SourceConfig};
+use loader_pipeline::job::{JobConfig, RecordFormat, RecordsConfig, SourceConfig};
 use loader_rows::partitioner::EventTimeSource;
 
 use crate::observer::{LoggingObserver, Observer};
@@ -22,6 +22,8 @@ pub struct Settings {
     pub source: SourceConfig,
     /// The format of those topics. Default: the one that each topic's records suggest.
     pub format: Option<RecordFormat>,
+    /// The other settings of that format, as in a job file. Its `format` is ignored.
+    pub records: RecordsConfig,
     /// The jobs whose names are tables. A job hides a topic of the same name.
     pub jobs: Vec<JobConfig>,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
@@ -45,6 +47,7 @@ impl Settings {
         Self {
             source,
             format: None,
+            records: RecordsConfig::default(),
             jobs: Vec::new(),
             reads_tails: true,
             memory: ByteSize::gib(1),

@@ -18,6 +18,8 @@ pub enum Extension {
     Decimal(AnyDecimal),
     /// A `logicalType` without effect: its name and the reason.
     Ignored(String),
+    /// Debezium's instant as text in ISO 8601.
+    ZonedTimestamp,
 }
 
 impl Extension {
@@ -27,6 +29,9 @@ impl Extension {
         let connect_name = text("connect.name").unwrap_or_default();
         if let Some(time) = connect_time(connect_name, kind) {
             return Some(Self::Time(time));
+        }
+        if connect_name == "io.debezium.time.ZonedTimestamp" && matches!(kind, Kind::String) {
+            return Some(Self::ZonedTimestamp);
         }
         let is_decimal = text("logicalType") == Some("decimal") || connect_name == CONNECT_DECIMAL;
         if is_decimal && matches!(kind, Kind::Bytes | Kind::Fixed(..)) {

@@ -17,7 +17,7 @@ pub enum Error {
         /// The cause.
         problem: String,
     },
-    /// A subject has no Avro schema of the wanted version.
+    /// A subject has no usable schema of the wanted version.
     #[error("cannot use the subject `{subject}`: {problem}")]
     Subject {
         /// The subject.
@@ -93,7 +93,7 @@ impl Error {
         match self {
             Self::Config(_) => "correct the registry's settings; see `logferry docs avro`",
             Self::File { .. } => {
-                "correct the file or its path; a schema file holds one Avro schema as JSON"
+                "correct the file or its path; a schema file holds one schema in the language of the format"
             }
             Self::Subject { .. } => {
                 "check the name and the version; `logferry subjects` lists the subjects"

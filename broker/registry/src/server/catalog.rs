@@ -5,7 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use broker_avro::budget::Budget;
-use broker_avro::schema::{MAX_SCHEMA_BYTES, SchemaText};
+use broker_avro::schema::MAX_SCHEMA_BYTES;
+use broker_schema::SchemaBundle;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -259,16 +260,16 @@ impl Catalog {
     }
 
     /// Collects a schema of `context` and everything that it refers to. Of all references with one name, the first counts.
-    pub(super) fn text(
+    pub(super) fn bundle(
         &self,
         content: &SchemaContent,
         context: &str,
         budget: &mut Budget,
-    ) -> Result<SchemaText, String> {
+    ) -> Result<SchemaBundle, String> {
         let (mut seen, mut references, mut bytes) =
             (HashSet::new(), Vec::new(), content.schema.len());
-        let mut open = vec![(content, context, content.references.iter())];
-        while let Some((_, context, next)) = open.last_mut() {
+        let mut open = vec![("", content, context, content.references.iter())];
+        while let Some((.., context, next)) = open.last_mut() {
             budget.spend(1).map_err(|over| over.to_string())?;
             if bytes > MAX_SCHEMA_BYTES || seen.len() > MAX_REFERENCES {
                 return Err(format!(
@@ -276,7 +277,10 @@ impl Catalog {
                 ));
             }
             let Some(reference) = next.next() else {
-                references.extend(open.pop().map(|(done, ..)| done.schema.clone()));
+                references.extend(
+                    open.pop()
+                        .map(|(name, done, ..)| (name.to_owned(), done.schema.clone())),
+                );
                 continue;
             };
             if seen.insert(&reference.name) {
@@ -286,6 +290,7 @@ impl Catalog {
                     found.ok_or_else(|| format!("subject `{subject}` has no version {number}"))?;
                 bytes += found.content.schema.len();
                 open.push((
+                    &reference.name,
                     &found.content,
                     context_of(&found.subject),
                     found.content.references.iter(),
@@ -293,8 +298,8 @@ impl Catalog {
             }
         }
         budget.spend_bytes(bytes).map_err(|over| over.to_string())?;
-        let text = references.pop().unwrap_or_default();
-        Ok(SchemaText { text, references })
+        let (_, text) = references.pop().unwrap_or_default();
+        Ok(SchemaBundle::new(content.language, text, references))
     }
 }
 

@@ -3,23 +3,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_avro::schema::{normalised, parse_json};
+pub(super) use broker_schema::Language;
 use md5::{Digest as _, Md5};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::contract::Contract;
 use crate::Reference;
-
-/// The language of a schema.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "UPPERCASE")]
-pub(super) enum Language {
-    #[default]
-    Avro,
-    Json,
-    Protobuf,
-}
 
 /// The things that an id stands for.
 #[derive(Debug, Clone)]
@@ -57,7 +48,7 @@ impl SchemaContent {
                     json.sort_all_objects();
                     json.to_string()
                 }),
-            Language::Protobuf => None,
+            _ => None,
         };
         let mut content = Self {
             language,

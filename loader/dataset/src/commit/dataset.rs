@@ -36,7 +36,7 @@ pub struct Dataset {
 
 impl Document for Dataset {
     const FORMAT: &'static str = "logferry-dataset";
-    const VERSION: u32 = 4;
+    const VERSION: u32 = 5;
 
     fn version(&self) -> u32 {
         envelope::version_for(&self.schema, &self.grouping)

@@ -1,15 +1,19 @@
 //! `[records]`: the format of record values, and the policy for records that cannot become rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use broker_avro::framing::WireFormat;
 use broker_client::protocol::ids::TopicName;
-use broker_registry::client::RegistrySettings;
+use broker_registry::client::{RegistryKind, RegistrySettings};
 use serde::{Deserialize, Serialize};
 
 use crate::columns::TableSchema;
-use crate::decode::ValueFormat;
+use crate::decode::{
+    Envelope, Language, LineFormat, LineSyntax, ProtobufFormat, ReadyPattern, SchemaBundle,
+    ValueFormat,
+};
+use crate::filter::{Condition, is_of_key};
 use crate::transform::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
 /// `[records]`
@@ -31,7 +35,7 @@ pub struct RecordsConfig {
     /// Adds the column `_cluster`. Default: as in the newest run; true for a new dataset with coordinates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<bool>,
-    /// The way in which an Avro record names its schema. Default `registry`.
+    /// The way in which a record names its schema. Default: `registry` for Avro, and for JSON and Protobuf if there is one.
     pub framing: Option<RecordFraming>,
     /// A file with the reader schema. With the framing `bare` it is the writer schema too.
     pub schema_file: Option<PathBuf>,
@@ -41,8 +45,35 @@ pub struct RecordsConfig {
     pub subject_strategy: Option<SubjectStrategy>,
     /// The version of that subject. Default: the latest at each run.
     pub subject_version: Option<u32>,
-    /// The Avro record types that become rows. Default: the reader's, or the one that the first run finds.
+    /// The record or message types that become rows. Default: the reader's, or the one that the first run finds.
     pub types: Vec<String>,
+    /// The structure around each row. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub envelope: Option<Envelope>,
+    /// Decodes the keys in this format, into the column with the field `@key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key_format: Option<RecordFormat>,
+    /// For `regex`: a regular expression for the whole line, whose named groups are the fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pattern: Option<String>,
+    /// For `csv`: the names of the values, in order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+    /// For `csv`: the separator. Default: a comma.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delimiter: Option<char>,
+    /// For `csv` and `regex`: the texts that stand for null.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nulls: Vec<String>,
+    /// For `csv` and `regex`: the `strptime` format of each field that holds a date or a time.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub times: BTreeMap<String, String>,
+    /// The conditions that a record must meet to be loaded.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub filter: Vec<Condition>,
+    /// The fields in `filter` and `[privacy]` that the samples need not have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rare_fields: Vec<String>,
 }
 
 /// The encoding of record values.
@@ -59,6 +90,39 @@ pub enum RecordFormat {
     Text,
     /// Any bytes.
     Raw,
+    /// One Protobuf message.
+    Protobuf,
+    /// One line of delimited values.
+    Csv,
+    /// One line that matches a regular expression.
+    Regex,
+    /// One line of a common access log.
+    CommonLog,
+    /// One line of a combined access log.
+    CombinedLog,
+    /// One message of syslog by RFC 5424.
+    Syslog,
+    /// One message of syslog by RFC 3164.
+    BsdSyslog,
+}
+
+impl RecordFormat {
+    /// The language of the format's schemas, if it can have any.
+    #[must_use]
+    pub const fn language(self) -> Option<Language> {
+        match self {
+            Self::Json => Some(Language::Json),
+            Self::Avro => Some(Language::Avro),
+            Self::Protobuf => Some(Language::Protobuf),
+            _ => None,
+        }
+    }
+
+    /// Returns the format with this name in a job file.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        serde_json::from_value(name.into()).ok()
+    }
 }
 
 /// See [`RecordsConfig::framing`].
@@ -105,7 +169,11 @@ impl RecordsConfig {
     #[must_use]
     pub const fn policy(&self) -> RecordPolicy {
         RecordPolicy {
-            tombstones: self.tombstones,
+            tombstones: match (self.tombstones, self.envelope) {
+                // Debezium follows each delete with a tombstone.
+                (TombstonePolicy::Fail, Some(Envelope::Debezium)) => TombstonePolicy::Skip,
+                (stated, _) => stated,
+            },
             bad_records: self.bad_records,
         }
     }
@@ -123,8 +191,85 @@ impl RecordsConfig {
         match self.format {
             RecordFormat::Text => Some(ValueFormat::Text),
             RecordFormat::Raw => Some(ValueFormat::Raw),
-            RecordFormat::Json | RecordFormat::Avro => None,
+            _ => None,
         }
+    }
+
+    /// Returns true if the audit can read the fields of a value.
+    pub(super) fn has_plain_json(&self, registry: Option<&RegistrySettings>) -> bool {
+        matches!(
+            self.value_format(registry, None),
+            ValueFormat::Json | ValueFormat::Text | ValueFormat::Raw
+        )
+    }
+
+    /// Returns the way in which a value names its schema.
+    pub(crate) fn wire_format(&self, registry: Option<&RegistrySettings>) -> WireFormat {
+        let usual = match (self.format, registry) {
+            (RecordFormat::Avro, _) | (_, Some(_)) => RecordFraming::Registry,
+            (_, None) => RecordFraming::Bare,
+        };
+        self.framing.unwrap_or(usual).wire_format(registry)
+    }
+
+    /// Returns the format of the values. `reader` is the schema of `schema_file` or of the subject.
+    #[must_use]
+    pub fn value_format(
+        &self,
+        registry: Option<&RegistrySettings>,
+        reader: Option<SchemaBundle>,
+    ) -> ValueFormat {
+        let framing = self.wire_format(registry);
+        let lines = |syntax| {
+            let mut format = LineFormat::new(syntax);
+            (format.nulls, format.times) = (self.nulls.clone(), self.times.clone());
+            ValueFormat::Lines(format)
+        };
+        let format = match self.format {
+            RecordFormat::Json if framing == WireFormat::Bare => ValueFormat::Json,
+            RecordFormat::Json => ValueFormat::framed_json(framing),
+            RecordFormat::Avro => ValueFormat::Avro {
+                framing,
+                reader: reader.and_then(|reader| reader.into_avro().ok()),
+            },
+            RecordFormat::Protobuf => {
+                let mut protobuf = ProtobufFormat::default();
+                (protobuf.is_framed, protobuf.reader) = (framing != WireFormat::Bare, reader);
+                protobuf.message = self.types.first().cloned();
+                ValueFormat::Protobuf(protobuf)
+            }
+            RecordFormat::Text => ValueFormat::Text,
+            RecordFormat::Raw => ValueFormat::Raw,
+            RecordFormat::Csv => lines(LineSyntax::Delimited {
+                delimiter: self.delimiter.unwrap_or(','),
+                fields: self.fields.clone(),
+            }),
+            RecordFormat::Regex => lines(LineSyntax::Pattern(
+                self.pattern.clone().unwrap_or_default(),
+            )),
+            RecordFormat::CommonLog => lines(LineSyntax::Ready(ReadyPattern::CommonLog)),
+            RecordFormat::CombinedLog => lines(LineSyntax::Ready(ReadyPattern::CombinedLog)),
+            RecordFormat::Syslog => lines(LineSyntax::Ready(ReadyPattern::Syslog)),
+            RecordFormat::BsdSyslog => lines(LineSyntax::Ready(ReadyPattern::BsdSyslog)),
+        };
+        format.inside(self.envelope.unwrap_or(Envelope::None))
+    }
+
+    /// Returns the format of the keys, if they are decoded.
+    #[must_use]
+    pub fn decoded_key_format(&self, registry: Option<&RegistrySettings>) -> Option<ValueFormat> {
+        let mut keys = Self {
+            format: self.key_format?,
+            ..Self::default()
+        };
+        if keys.format == RecordFormat::Json {
+            keys.framing = Some(RecordFraming::Bare);
+            keys.envelope = self
+                .envelope
+                .filter(|envelope| *envelope != Envelope::None)
+                .map(|_| Envelope::Connect);
+        }
+        Some(keys.value_format(registry, None))
     }
 
     pub(crate) fn has_headers(&self) -> bool {
@@ -164,39 +309,146 @@ impl RecordsConfig {
     }
 
     /// Lists the keys that are missing or contradict each other.
-    pub(super) fn problems(&self, registry: Option<&RegistrySettings>) -> Vec<String> {
+    #[must_use]
+    pub fn problems(&self, registry: Option<&RegistrySettings>) -> Vec<String> {
+        let rules = self
+            .schema_rules(registry)
+            .into_iter()
+            .chain(self.other_rules(registry));
+        let mut problems: Vec<_> = rules
+            .filter(|(is_broken, _)| *is_broken)
+            .map(|(_, problem)| problem.to_owned())
+            .collect();
+        if let (true, ValueFormat::Lines(lines)) =
+            (problems.is_empty(), self.value_format(registry, None))
+        {
+            problems.extend(
+                lines
+                    .fields()
+                    .err()
+                    .map(|problem| format!("`records`: {problem}")),
+            );
+        }
+        let of_filter = self
+            .filter
+            .iter()
+            .filter_map(|condition| condition.check().err());
+        problems.extend(of_filter.map(|problem| format!("`records.filter`: {problem}")));
+        let of_registry = registry.into_iter().flat_map(RegistrySettings::problems);
+        problems.extend(of_registry.map(|problem| format!("`source.registry` {problem}")));
+        problems
+    }
+
+    /// Returns each rule on lines, envelopes and keys, with whether it is broken.
+    fn other_rules(&self, registry: Option<&RegistrySettings>) -> Vec<(bool, &'static str)> {
+        use RecordFormat::{Avro, Csv, Json, Protobuf, Regex, Text};
+        let (format, envelope) = (self.format, self.envelope.unwrap_or(Envelope::None));
+        let mut filtered = self
+            .filter
+            .iter()
+            .filter_map(|condition| condition.field.as_deref());
+        vec![
+            (
+                (format == Regex) != self.pattern.is_some(),
+                "`records.format = \"regex\"` and `records.pattern` need each other",
+            ),
+            (
+                (format == Csv) == self.fields.is_empty(),
+                "`records.format = \"csv\"` and `records.fields` need each other",
+            ),
+            (
+                format != Csv && self.delimiter.is_some(),
+                "`records.delimiter` needs the format \"csv\"",
+            ),
+            (
+                !matches!(format, Csv | Regex) && !(self.nulls.is_empty() && self.times.is_empty()),
+                "`records.nulls` and `records.times` need the format \"csv\" or \"regex\"",
+            ),
+            (
+                !matches!(
+                    (envelope, format),
+                    (Envelope::None, _) | (_, Json) | (Envelope::Debezium, Avro)
+                ),
+                "`records.envelope` needs the format \"json\", or for Debezium \"avro\"",
+            ),
+            (
+                envelope != Envelope::None
+                    && (!self.types.is_empty()
+                        || (self.has_reader_schema()
+                            && self.wire_format(registry) != WireFormat::Bare)),
+                "a row in an envelope has its writer's schema: `records.envelope` excludes `types`, subjects and `schema_file`",
+            ),
+            (
+                !matches!(
+                    (self.key_format, registry),
+                    (None | Some(Json | Text), _) | (Some(Avro | Protobuf), Some(_))
+                ),
+                "`records.key_format` is \"json\" or \"text\", or with `source.registry` \"avro\" or \"protobuf\"",
+            ),
+            (
+                self.key_format.is_none() && filtered.clone().any(is_of_key),
+                "a filter on `@key` needs `records.key_format`",
+            ),
+            (
+                self.whole_format().is_some() && !filtered.all(is_of_key),
+                "text and raw values have no fields to filter; give them some with the format \"regex\"",
+            ),
+        ]
+    }
+
+    /// Returns each rule on schemas and framings, with whether it is broken.
+    fn schema_rules(&self, registry: Option<&RegistrySettings>) -> Vec<(bool, &'static str)> {
         let readers = [
             self.schema_file.is_some(),
             self.subject.is_some(),
             self.subject_strategy.is_some(),
         ];
         let readers = readers.into_iter().filter(|is_set| *is_set).count();
-        if self.format != RecordFormat::Avro {
-            let is_for_avro =
-                readers > 0 || self.framing.is_some() || self.subject_version.is_some();
-            let problem =
-                "`source.registry` and the Avro keys of `records` need `records.format = \"avro\"`";
-            let is_wrong = is_for_avro || registry.is_some() || !self.types.is_empty();
-            return is_wrong.then(|| problem.to_owned()).into_iter().collect();
+        if self.format.language().is_none() {
+            let has_keys = readers > 0
+                || self.framing.is_some()
+                || self.subject_version.is_some()
+                || !self.types.is_empty();
+            return vec![(
+                has_keys || (registry.is_some() && self.key_format.is_none()),
+                "`source.registry` and the keys for schemas in `records` need the format \"avro\", \"protobuf\" or \"json\"",
+            )];
         }
         let has_subject = self.subject.is_some() || self.subject_strategy.is_some();
         let has_directory = registry.is_some_and(|registry| registry.directory.is_some());
-        let source = match self.framing.unwrap_or_default() {
-            RecordFraming::Registry => (
-                registry.is_none(),
-                "`records.format = \"avro\"` needs `source.registry.url`, or another `records.framing`",
-            ),
-            RecordFraming::SingleObject => (
+        let source = match (self.wire_format(registry), self.format) {
+            (WireFormat::SingleObject, RecordFormat::Avro) => (
                 !has_directory && readers == 0,
                 "`records.framing = \"single_object\"` needs `records.schema_file` or `source.registry.directory`",
             ),
-            RecordFraming::Bare => (
+            (WireFormat::SingleObject, _) => (
+                true,
+                "`records.framing = \"single_object\"` needs the format \"avro\"",
+            ),
+            (WireFormat::Bare, RecordFormat::Json) => (false, ""),
+            (WireFormat::Bare, RecordFormat::Avro) => (
                 self.schema_file.is_none(),
                 "`records.framing = \"bare\"` needs `records.schema_file`",
             ),
+            (WireFormat::Bare, _) => (
+                readers == 0 || self.types.len() > 1,
+                "Protobuf needs `source.registry.url`, or without a framing `records.schema_file` and at most one of `records.types`",
+            ),
+            (_, RecordFormat::Avro) => (
+                registry.is_none(),
+                "`records.format = \"avro\"` needs `source.registry.url`, or another `records.framing`",
+            ),
+            _ => (
+                registry.is_none_or(|registry| registry.kind != RegistryKind::Confluent),
+                "framed JSON and Protobuf need a `source.registry` of the kind \"confluent\"",
+            ),
         };
-        let rules = [
+        vec![
             source,
+            (
+                self.format == RecordFormat::Json && !self.types.is_empty(),
+                "`records.types` needs the format \"avro\" or \"protobuf\"",
+            ),
             (
                 readers > 1,
                 "`records` may set only one of `schema_file`, `subject` and `subject_strategy`",
@@ -217,13 +469,6 @@ impl RecordsConfig {
                         .is_some_and(|rule| rule != SubjectStrategy::Topic),
                 "this `records.subject_strategy` needs the full names of the records in `records.types`",
             ),
-        ];
-        let broken = rules.into_iter().filter(|(is_broken, _)| *is_broken);
-        let of_registry = registry.into_iter().flat_map(RegistrySettings::problems);
-        let of_registry = of_registry.map(|problem| format!("`source.registry` {problem}"));
-        broken
-            .map(|(_, problem)| problem.to_owned())
-            .chain(of_registry)
-            .collect()
+        ]
     }
 }

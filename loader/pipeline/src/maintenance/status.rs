@@ -274,7 +274,7 @@ fn partitions(
             end: Some(state.end),
             log_start: log.map(|log| log.earliest),
             log_end: log.map(|log| log.end),
-            lag: log.map(|log| log.end - state.end),
+            lag: log.map(|log| log.lag_after(state.end)),
         });
     }
     for ((topic, partition), log) in new_logs {
@@ -286,7 +286,7 @@ fn partitions(
             end: None,
             log_start: Some(log.earliest),
             log_end: Some(log.end),
-            lag: Some(log.end - start.unwrap_or(log.earliest)),
+            lag: Some(log.lag_after(start.unwrap_or(log.earliest))),
         });
     }
     all

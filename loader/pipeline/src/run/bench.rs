@@ -22,7 +22,7 @@ use loader_store::Patience;
 use rustix::time::ClockId;
 use serde::Serialize;
 
-use crate::decode::{Decoder, Refusal, ValueFormat};
+use crate::decode::{Decoder, RecordPart, Refusal};
 use crate::encode::parquet::ParquetEncoder;
 use crate::error::Error;
 use crate::job::clients::{client_config, isolation};
@@ -165,8 +165,7 @@ async fn decoder_for(load: &Load, plan: &Plan, samples: &[FetchedRange]) -> Resu
     let mut decoder =
         Decoder::for_format(&plan.format, &plan.schema).map_err(TransformError::from)?;
     let schemas = SchemaResolver::new(&plan.source, load.job.source.registry.as_ref(), None, None);
-    let is_avro = matches!(plan.format, ValueFormat::Avro { .. });
-    for sample in samples.iter().filter(|_| is_avro) {
+    for sample in samples.iter().filter(|_| plan.format.framing().is_some()) {
         for records in &sample.batches {
             for record in records {
                 let Ok(Record {
@@ -178,7 +177,12 @@ async fn decoder_for(load: &Load, plan: &Plan, samples: &[FetchedRange]) -> Resu
                     continue;
                 };
                 if let Err(Refusal::Needs(id)) = decoder.decode(value, headers) {
-                    decoder.learn(id, schemas.writer(&plan.format, &sample.topic, id).await?);
+                    decoder.learn_schema(
+                        id,
+                        schemas
+                            .writer(&plan.format, &sample.topic, RecordPart::Value, id)
+                            .await?,
+                    );
                 }
             }
             decoder.finish().map_err(as_bug)?;

@@ -26,7 +26,7 @@ pub(crate) fn check_rejected(completed: &CompletedTasks, plan: &Plan) -> Result<
     let (mut rejected, mut records) = (0, 0);
     for range in completed.reports.values().flat_map(|report| &report.ranges) {
         rejected += range.counts.rejected;
-        records += range.counts.records();
+        records += range.counts.records() - range.counts.filtered;
     }
     let most = plan.limits.max_rejected.unwrap_or(u64::MAX);
     let percent = plan.limits.max_rejected_percent;

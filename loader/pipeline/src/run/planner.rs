@@ -15,9 +15,9 @@ use loader_dataset::skip::Skip;
 
 use crate::columns::TableSchema;
 use crate::error::Error;
-use crate::job::JobConfig;
+use crate::job::{JobConfig, PrivacyConfig};
 use crate::run::completeness;
-use crate::source::connection::planned_source;
+use crate::source::connection::{planned_source, stored};
 use crate::source::snapshot::SourceSnapshot;
 
 /// The inputs of [`plan`].
@@ -61,6 +61,13 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Plan, Error> {
     plan.fingerprint = fingerprint(job)?;
     plan.schema = request.schema.clone();
     plan.grouping = job.grouping.clone();
+    plan.key_format = job.records.decoded_key_format(job.source.registry.as_ref());
+    plan.mask_secret = stored(
+        job.privacy
+            .as_ref()
+            .and_then(PrivacyConfig::secret)
+            .as_ref(),
+    )?;
     plan.policy = job.records.policy();
     plan.parquet = job.output.parquet.clone();
     plan.avro_files = (job.output.format == FileFormat::Avro).then_some(job.output.avro);

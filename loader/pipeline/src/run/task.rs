@@ -33,6 +33,7 @@ use crate::error::Error;
 use crate::run::memory::TaskMemory;
 use crate::scan::progress::{Progress, Stage, StageClock};
 use crate::scan::{Scan, ScanSource, range};
+use crate::source::connection::mask_key;
 use crate::source::schemas::SchemaResolver;
 use crate::transform::{Counts, RecordTransform};
 use crate::untaken::Untaken;
@@ -45,7 +46,7 @@ pub(crate) struct TaskContext {
     pub(crate) staging: StagingLayout,
     pub(crate) plan: Arc<Plan>,
     pub(crate) client: Client,
-    /// The source of Avro schemas. Unlike the plan's copy, it may hold a password.
+    /// The source of schemas. Unlike the plan's copy, it may hold a password.
     pub(crate) registry: Option<RegistrySettings>,
     /// The task's part of the memory.
     pub(crate) memory: TaskMemory,
@@ -137,6 +138,7 @@ async fn write_files(
     let memory = &context.memory;
     let transform =
         RecordTransform::with_settings(Arc::new(plan.transform_settings()), &plan.format)?
+            .with_mask_key(mask_key(plan).await?)?
             .with_guessed(&plan.guessed_columns)
             .with_max_pending(2 * memory.pending_bytes);
     let mut scan = Scan {
@@ -155,7 +157,7 @@ async fn write_files(
     );
     let mut ranges = Vec::with_capacity(task.ranges.len());
     for range in &task.ranges {
-        let writer_schema = |id| schemas.writer(&plan.format, &range.topic, id);
+        let writer_schema = |part, id| schemas.writer(plan.format_of(part), &range.topic, part, id);
         ranges.push(scan.read(range, writer_schema).await?);
     }
     scan.drain().await?;

@@ -11,7 +11,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::Error;
-use crate::job::JobConfig;
+use crate::job::{JobConfig, MaskSecret};
+use crate::privacy::MaskKey;
 use crate::source::snapshot::SourceSnapshot;
 
 /// Returns the settings that a plan stores.
@@ -56,7 +57,12 @@ pub(crate) fn planned_client_config(plan: &Plan) -> Result<ClientConfig, Error> 
     })
 }
 
-fn stored(table: Option<&impl Serialize>) -> Result<Option<Value>, Error> {
+/// Reads the secret with which a plan masks values.
+pub(crate) async fn mask_key(plan: &Plan) -> Result<Option<MaskKey>, Error> {
+    MaskSecret::read(restored(plan.mask_secret.as_ref())?.as_ref()).await
+}
+
+pub(crate) fn stored(table: Option<&impl Serialize>) -> Result<Option<Value>, Error> {
     let value = table.map(serde_json::to_value).transpose();
     value.map_err(|error| Error::Config {
         problems: vec![format!("`source` cannot be stored in a plan: {error}")],

@@ -25,6 +25,8 @@ pub struct LogOffsets {
     pub leader_epoch: i32,
     /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
     pub start_at: Option<i64>,
+    /// The offset of the job's `end` in this log, once a record has reached that time.
+    pub end_at: Option<i64>,
     /// The log's end for the leader epoch at which the dataset's range ended.
     pub previous_epoch: Option<EpochEnd>,
     /// The comparison of the dataset's last record with the log; `None` if the dataset has recorded none.
@@ -43,6 +45,17 @@ pub struct LogOffsets {
 }
 
 impl LogOffsets {
+    /// The offset up to which the job loads this log.
+    #[must_use]
+    pub fn job_end(&self) -> i64 {
+        self.end_at.map_or(self.end, |at| at.min(self.end))
+    }
+
+    /// The offsets that the job has yet to load after `position`; negative if the log ends before it.
+    pub(crate) fn lag_after(&self, position: i64) -> i64 {
+        self.job_end().max(position).min(self.end) - position
+    }
+
     /// Detects that the log no longer continues a position (I6). Returns the reason, and an offset from which a load
     /// skips no record.
     #[must_use]

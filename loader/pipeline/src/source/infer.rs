@@ -3,10 +3,14 @@
 mod avro;
 mod detection;
 mod json;
+mod named_fields;
+mod privacy;
 mod proposal;
 mod sample;
+mod typed;
 mod units;
 mod warnings;
+mod writers;
 
 use std::collections::BTreeSet;
 
@@ -15,14 +19,15 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
 pub(crate) use self::detection::describe_unknown;
+pub use self::detection::detect;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{CLUSTER, REST, TableSchema};
-use crate::decode::ValueFormat;
+use crate::decode::{SchemaBundle, ValueFormat};
 use crate::error::Error;
-use crate::job::{JobConfig, RecordFormat};
+use crate::job::JobConfig;
 use crate::source::connection::planned_source;
 use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot::SourceSnapshot;
@@ -89,6 +94,10 @@ impl<'a> InferenceInput<'a> {
 
     pub(crate) async fn describe(&self) -> Result<RowFormat, Error> {
         let mut found = self.describe_unordered().await?;
+        found.schema.filter.clone_from(&self.job.records.filter);
+        self.add_key_column(&mut found).await?;
+        self.check_named_fields(&mut found).await?;
+        self.apply_privacy(&mut found).await?;
         found.schema.file_order.clear();
         found.schema.inferred_despite_table = self.infers_despite_table();
         if let Some(pinned) = self.pinned {
@@ -105,17 +114,26 @@ impl<'a> InferenceInput<'a> {
     }
 
     async fn describe_unordered(&self) -> Result<RowFormat, Error> {
-        let Some(format) = self.job.records.whole_format() else {
-            return match self.job.records.format {
-                RecordFormat::Avro => self.avro().await,
-                _ => self.json().await,
-            };
-        };
-        let mut schema = self.base();
-        if schema.columns.is_empty() {
-            schema.columns.extend(format.only_column());
+        match self.format_with(None) {
+            ValueFormat::Json if !self.job.records.has_reader_schema() => self.json().await,
+            ValueFormat::Avro { .. } => self.avro().await,
+            ValueFormat::Lines(lines) => self.lines(&lines).await,
+            format @ (ValueFormat::Text | ValueFormat::Raw) => {
+                let mut schema = self.base();
+                if schema.columns.is_empty() {
+                    schema.columns.extend(format.only_column());
+                }
+                Ok(RowFormat::exact(format, schema))
+            }
+            _ => self.typed().await,
         }
-        Ok(RowFormat::exact(format, schema))
+    }
+
+    /// Returns the job's format with this reader schema.
+    fn format_with(&self, reader: Option<SchemaBundle>) -> ValueFormat {
+        self.job
+            .records
+            .value_format(self.job.source.registry.as_ref(), reader)
     }
 
     /// Returns the job's `[schema]`, with the pinned columns if it declares none; or else the pinned schema.
@@ -198,12 +216,11 @@ impl<'a> InferenceInput<'a> {
             // A job that starts at the end of a log can only learn from older records.
             let start = log
                 .start_at
-                .filter(|start| (log.earliest..log.end).contains(start));
-            (
-                &topic.topic,
-                partition,
-                start.unwrap_or(log.earliest)..log.end,
-            )
+                .filter(|start| (log.earliest..log.job_end()).contains(start));
+            let end = Some(log.job_end())
+                .filter(|end| *end > log.earliest)
+                .unwrap_or(log.end);
+            (&topic.topic, partition, start.unwrap_or(log.earliest)..end)
         });
         let stretches: Vec<SampleRange<'_>> = match self.pinned {
             Some(pinned) => pinned
@@ -230,6 +247,19 @@ impl<'a> InferenceInput<'a> {
 }
 
 impl RowFormat {
+    /// Returns columns of which none makes a record bad.
+    fn guessed(format: ValueFormat, schema: TableSchema) -> Self {
+        let guessed = schema
+            .columns
+            .iter()
+            .map(|column| column.name.clone())
+            .collect();
+        Self {
+            guessed,
+            ..Self::exact(format, schema)
+        }
+    }
+
     const fn exact(format: ValueFormat, schema: TableSchema) -> Self {
         Self {
             format,

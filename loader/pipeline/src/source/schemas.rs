@@ -1,4 +1,4 @@
-//! Finds Avro schemas, and keeps the registry's answers with the dataset permanently.
+//! Finds schemas, and keeps the registry's answers with the dataset permanently.
 //!
 //! ```text
 //! id, topic ─► the job's files ─► <dataset>/.logferry/schemas/<registry>/<subjects>/ ─► the registry
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
-use broker_avro::schema::SchemaText;
 use broker_client::protocol::ids::TopicName;
 use broker_registry::client::{
-    Error as RegistryError, Lookup, RegistryClient, RegistrySettings, Timeouts, ambiguity, parsed,
+    BundleLookup, Error as RegistryError, RegistryClient, RegistrySettings, Timeouts,
+    bundle_ambiguity,
 };
 use loader_dataset::DatasetLocation;
 use loader_dataset::envelope::{self, Document};
@@ -23,7 +23,7 @@ use loader_dataset::store_ops;
 use loader_store::StorePath;
 use serde::{Deserialize, Serialize};
 
-use crate::decode::{ValueFormat, WriterSchema};
+use crate::decode::{FoundSchema, ParsedSchema, RecordPart, SchemaBundle, ValueFormat};
 use crate::error::{Error, chain};
 
 /// The time that a plan spends on asking whether a stored schema is still the registry's.
@@ -41,11 +41,15 @@ const UNSCOPED_COPY_TIMEOUTS: Timeouts = Timeouts {
 /// A stored answer of the registry.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(transparent)]
-struct StoredSchema(SchemaText);
+struct StoredSchema(SchemaBundle);
 
 impl Document for StoredSchema {
     const FORMAT: &'static str = "logferry-schema";
-    const VERSION: u32 = 1;
+    const VERSION: u32 = 2;
+
+    fn version(&self) -> u32 {
+        if self.0.language.is_avro() { 1 } else { 2 }
+    }
 }
 
 /// The sources of one job's schemas.
@@ -82,25 +86,31 @@ impl<'a> SchemaResolver<'a> {
         }
     }
 
-    /// Returns the schema that wrote the topic's records with this id.
+    /// Returns the schema that wrote one part of the topic's records with this id. `format` is that part's.
     pub(crate) async fn writer(
         &self,
         format: &ValueFormat,
         topic: &TopicName,
+        part: RecordPart,
         id: SchemaId,
-    ) -> Result<WriterSchema, Error> {
+    ) -> Result<FoundSchema, Error> {
         if let SchemaId::Only | SchemaId::Fingerprint(_) = id
             && let Ok(Some(reader)) = format.reader()
             && (id == SchemaId::Only || id == SchemaId::Fingerprint(reader.fingerprint()))
         {
-            return Ok(Ok(Arc::new(reader)));
+            return Ok(Ok(ParsedSchema::Avro(Arc::new(reader))));
         }
-        Ok(parsed(id, self.lookup(topic, id).await?).map(Arc::new))
+        Ok(parsed(id, self.lookup(format, topic, part, id).await?))
     }
 
-    fn subjects_of(&self, registry: &RegistryClient, topic: &TopicName) -> Vec<String> {
-        let usual = ["{topic}-value".to_owned()];
-        let patterns = if self.writer_subjects.is_empty() {
+    fn subjects_of(
+        &self,
+        registry: &RegistryClient,
+        topic: &TopicName,
+        part: RecordPart,
+    ) -> Vec<String> {
+        let usual = [format!("{{topic}}-{}", part.word())];
+        let patterns = if self.writer_subjects.is_empty() || part == RecordPart::Key {
             &usual[..]
         } else {
             &self.writer_subjects
@@ -115,16 +125,22 @@ impl<'a> SchemaResolver<'a> {
         patterns.iter().map(subject).collect()
     }
 
-    async fn lookup(&self, topic: &TopicName, id: SchemaId) -> Result<Lookup, Error> {
+    async fn lookup(
+        &self,
+        format: &ValueFormat,
+        topic: &TopicName,
+        part: RecordPart,
+        id: SchemaId,
+    ) -> Result<BundleLookup, Error> {
         let Some(registry) = &self.registry else {
             return Ok(Err(format!("no schema file holds {id}")));
         };
-        if let Some(schema) = registry.file(id).await? {
+        if let Some(schema) = registry.bundle_file(id, format.language()).await? {
             return Ok(Ok(schema));
         }
-        let subjects = self.subjects_of(registry, topic);
+        let subjects = self.subjects_of(registry, topic, part);
         let Some(name) = scoped_name(id, &subjects) else {
-            return Ok(registry.fetch(id, &subjects).await?);
+            return Ok(registry.fetch_bundle(id, &subjects).await?);
         };
         let fetched = match self.stored_id(registry, id, &subjects).await? {
             Some((found, schema)) if found == name => return Ok(Ok(schema)),
@@ -141,7 +157,7 @@ impl<'a> SchemaResolver<'a> {
                 };
                 Ok(confirmed)
             }
-            None => registry.fetch(id, &subjects).await?,
+            None => registry.fetch_bundle(id, &subjects).await?,
         };
         if let Ok(schema) = &fetched {
             self.store(&name, schema).await;
@@ -155,7 +171,7 @@ impl<'a> SchemaResolver<'a> {
         registry: &RegistryClient,
         id: SchemaId,
         subjects: &[String],
-    ) -> Result<Option<(String, SchemaText)>, Error> {
+    ) -> Result<Option<(String, SchemaBundle)>, Error> {
         let names_context = subjects
             .iter()
             .any(|subject| registry.settings().names_context(subject));
@@ -179,9 +195,9 @@ impl<'a> SchemaResolver<'a> {
         registry: &RegistryClient,
         id: SchemaId,
         subjects: &[String],
-        (name, stored): (&str, &SchemaText),
-    ) -> Result<Option<Lookup>, Error> {
-        let fetched = match registry.fetch(id, subjects).await {
+        (name, stored): (&str, &SchemaBundle),
+    ) -> Result<Option<BundleLookup>, Error> {
+        let fetched = match registry.fetch_bundle(id, subjects).await {
             Ok(fetched) => fetched,
             Err(error) => {
                 tracing::warn!(%error, "using the stored schemas without the registry");
@@ -212,6 +228,8 @@ impl<'a> SchemaResolver<'a> {
     /// that does not answer is not an error.
     pub(crate) async fn refuse_reused_ids(
         &self,
+        format: &ValueFormat,
+        part: RecordPart,
         ids: &[(SchemaId, TopicName)],
     ) -> Result<(), Error> {
         let Some(registry) = &self.registry else {
@@ -219,9 +237,9 @@ impl<'a> SchemaResolver<'a> {
         };
         let impatient = RegistryClient::new(registry.settings().clone(), REVALIDATION_TIMEOUTS);
         for (id, topic) in ids {
-            let subjects = self.subjects_of(registry, topic);
+            let subjects = self.subjects_of(registry, topic, part);
             if let (None, Some((name, stored))) = (
-                registry.file(*id).await?,
+                registry.bundle_file(*id, format.language()).await?,
                 self.stored_id(registry, *id, &subjects).await?,
             ) && self
                 .revalidate(&impatient, *id, &subjects, (&name, &stored))
@@ -239,7 +257,7 @@ impl<'a> SchemaResolver<'a> {
         &self,
         subject: &str,
         version: Option<u32>,
-    ) -> Result<SchemaText, Error> {
+    ) -> Result<SchemaBundle, Error> {
         let registry = self.registry.as_ref();
         let registry = registry
             .ok_or_else(|| RegistryError::Config("a subject needs a registry".to_owned()))?;
@@ -248,10 +266,10 @@ impl<'a> SchemaResolver<'a> {
             short_hash(&registry.settings().qualified(subject))
         );
         let name = |version: u32| format!("{prefix}{version}.json");
-        let away = match registry.subject(subject, version).await {
-            Ok(found) => {
-                self.store(&name(found.version), &found.schema).await;
-                return Ok(found.schema);
+        let away = match registry.subject_bundle(subject, version).await {
+            Ok((_, version, schema)) => {
+                self.store(&name(version), &schema).await;
+                return Ok(schema);
             }
             Err(away @ RegistryError::Unavailable { .. }) => away,
             Err(error) => return Err(error.into()),
@@ -300,7 +318,7 @@ impl<'a> SchemaResolver<'a> {
             .max()
     }
 
-    async fn stored(&self, name: &str) -> Result<Option<SchemaText>, Error> {
+    async fn stored(&self, name: &str) -> Result<Option<SchemaBundle>, Error> {
         let (Some(place), Some((_, path))) = (self.place, self.path(name)) else {
             return Ok(None);
         };
@@ -312,11 +330,11 @@ impl<'a> SchemaResolver<'a> {
             // Earlier releases stored every version of a reference, although only the first counts.
             read => Ok(read?
                 .map(|StoredSchema(schema)| schema)
-                .filter(|schema| ambiguity(schema).is_none())),
+                .filter(|schema| bundle_ambiguity(schema).is_none())),
         }
     }
 
-    async fn store(&self, name: &str, schema: &SchemaText) {
+    async fn store(&self, name: &str, schema: &SchemaBundle) {
         let (Some(place), Some(staging), Some((directory, path))) =
             (self.place, self.staging, self.path(name))
         else {
@@ -341,6 +359,13 @@ impl<'a> SchemaResolver<'a> {
             tracing::warn!(error = %chain(&error), %path, "cannot store a schema; the next load asks the registry again");
         }
     }
+}
+
+/// Parses the result of looking `id` up, or returns the reason that records with this id cannot be decoded.
+fn parsed(id: SchemaId, lookup: BundleLookup) -> FoundSchema {
+    lookup?
+        .parse()
+        .map_err(|why| format!("{id} is invalid: {why}"))
 }
 
 /// The subjects decide the context of an id, so each list of them has its own directory.

@@ -232,10 +232,14 @@ impl OffsetLookup<'_> {
         let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
         let mut starts = self.starts(topic, new, &all).await?;
-        let mut complete = match self.complete_at_ms {
-            Some(at) => self.list(topic, &led, OffsetSpec::Timestamp(at)).await?,
-            None => LookupResults::new(),
-        };
+        let mut complete = self.list_at(topic, &led, self.complete_at_ms).await?;
+        let mut job_ends = self
+            .list_at(
+                topic,
+                &led,
+                self.job.source.end.map(jiff::Timestamp::as_millisecond),
+            )
+            .await?;
         let mut checked = self.check_positions(metadata).await;
         let sizes = self.sizes(topic).await;
         let settings = readable_settings(self.client, topic)
@@ -257,6 +261,7 @@ impl OffsetLookup<'_> {
                             .transpose()
                             .map(Option::unwrap_or_default),
                         start_at: starts.remove(&partition).transpose(),
+                        end_at: job_ends.remove(&partition).transpose(),
                         complete_until: complete.remove(&partition).transpose(),
                     };
                     match answers.offsets(sizes.get(&partition).copied()) {
@@ -355,6 +360,22 @@ impl OffsetLookup<'_> {
             .await?)
     }
 
+    /// Finds the first record with this timestamp or a later one, if there is a timestamp.
+    async fn list_at(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+        time_ms: Option<i64>,
+    ) -> Result<LookupResults, Error> {
+        match time_ms {
+            Some(time_ms) => {
+                self.list(topic, partitions, OffsetSpec::Timestamp(time_ms.max(0)))
+                    .await
+            }
+            None => Ok(LookupResults::new()),
+        }
+    }
+
     /// Resolves the job's `start` for a topic that is new to the dataset. An inner `None` means the log end.
     async fn starts(
         &self,
@@ -389,6 +410,7 @@ struct LogAnswers {
     end: broker_client::Result<ListedOffset>,
     continuity: broker_client::Result<LogOffsets>,
     start_at: broker_client::Result<Option<Option<i64>>>,
+    end_at: broker_client::Result<Option<ListedOffset>>,
     complete_until: broker_client::Result<Option<ListedOffset>>,
 }
 
@@ -407,6 +429,10 @@ impl LogAnswers {
             end: end.offset,
             leader_epoch: end.leader_epoch.unwrap_or(-1),
             start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
+            end_at: self
+                .end_at?
+                .map(|at| at.offset)
+                .filter(|offset| *offset >= 0),
             complete_until: self.complete_until?.map(or_end),
             bytes,
             ..continuity

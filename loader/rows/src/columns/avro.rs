@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use broker_avro::logical::{AnyDecimal, DURATION_PARTS, Logical, Unit};
+use broker_avro::logical::{AnyDecimal, DURATION_PARTS, Extension, Logical, Unit};
 use broker_avro::schema::{Field, Kind, Schema, Type, TypeId, short_name};
 use thiserror::Error;
 
@@ -19,7 +19,7 @@ pub const TYPE: &str = "_type";
 /// The field that stands for the full name of a record's type. No Avro field can have this name.
 pub const TYPE_FIELD: &str = "@type";
 
-/// The reason that an Avro schema has no columns.
+/// The reason that a schema has no columns.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NoColumns {
@@ -56,6 +56,17 @@ pub fn is_among(types: &[String], label: &str) -> bool {
     types.is_empty() || types.iter().any(|own| short_name(own) == short_name(label))
 }
 
+/// Refuses the records of a type that the table does not hold.
+pub(crate) fn check_type(label: &str, table: &TableSchema) -> Result<(), String> {
+    if is_among(&table.record_types, label) {
+        return Ok(());
+    }
+    let known = table.record_types.join("`, `");
+    Err(format!(
+        "the record's type is `{label}`, but the dataset holds `{known}` (see `records.types`)"
+    ))
+}
+
 /// Returns the name of the struct field for a branch of a union, and its name if another branch has the same.
 pub(crate) fn member_names(kind: &Kind) -> (&str, String) {
     (short_name(kind.label()), kind.label().replace('.', "_"))
@@ -74,6 +85,7 @@ pub struct AvroColumns {
     /// The columns of the newest run.
     published: Vec<Column>,
     has_type_column: bool,
+    reads_zoned_times: bool,
 }
 
 impl AvroColumns {
@@ -108,6 +120,7 @@ impl AvroColumns {
         let mut mapper = TypeMapper {
             schema,
             plain_types,
+            reads_zoned_times: self.reads_zoned_times,
             open: Vec::new(),
             room: MAX_COLUMNS,
         };
@@ -130,10 +143,25 @@ impl AvroColumns {
             None => {}
         }
         for columns in found {
-            let new = self.merger.columns(&mut self.columns, columns);
-            self.columns.extend(new);
+            self.add_columns(columns);
         }
         Ok(())
+    }
+
+    /// Like [`Self::add`] for the columns of a schema in another language.
+    pub fn add_columns(&mut self, columns: Vec<Column>) {
+        let new = self.merger.columns(&mut self.columns, columns);
+        self.columns.extend(new);
+    }
+
+    /// The fields that were added.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().map(Column::json_key)
+    }
+
+    /// Gives Debezium's instants, which are text, timestamp columns. Without an envelope they are strings.
+    pub const fn read_zoned_times(&mut self) {
+        self.reads_zoned_times = true;
     }
 
     /// Returns the first field whose types no single column holds.
@@ -251,7 +279,7 @@ impl TypeMerger {
 }
 
 /// Replaces a struct or a union that Parquet or Hive could not hold with `json`.
-fn or_json(column_type: ColumnType) -> ColumnType {
+pub(super) fn or_json(column_type: ColumnType) -> ColumnType {
     if let ColumnType::Struct(fields) | ColumnType::Union(fields) = &column_type {
         let mut names = HashSet::new();
         if fields.is_empty()
@@ -269,6 +297,7 @@ struct TypeMapper<'a> {
     schema: &'a Schema,
     /// The types whose names in Connect do not count.
     plain_types: HashSet<TypeId>,
+    reads_zoned_times: bool,
     /// The records around the current type.
     open: Vec<TypeId>,
     room: usize,
@@ -344,6 +373,9 @@ impl TypeMapper<'_> {
 
     /// Returns the column for one of Connect's types. A time of day stays a number, because it may lie outside the day.
     fn connect_type(&self, id: TypeId) -> Option<ColumnType> {
+        if self.reads_zoned_times && self.schema.extension(id) == Some(&Extension::ZonedTimestamp) {
+            return Some(ColumnType::TimestampUs);
+        }
         let time = self
             .schema
             .time_of(id)

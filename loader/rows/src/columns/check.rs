@@ -6,7 +6,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::text::MAX_TYPE_DEPTH;
-use super::{COORDINATES, Column, ColumnType, KEY, NumberUnit, TableSchema};
+use super::{COORDINATES, Column, ColumnType, KEY, NumberUnit, PathLayout, TableSchema};
 use crate::ReportedType;
 
 /// The maximum number of columns in a schema, including struct fields.
@@ -97,6 +97,9 @@ pub enum SchemaProblem {
         /// The path.
         column: String,
     },
+    /// A path that contradicts another column.
+    #[error("{0}")]
+    Path(String),
     /// A unit other than that of earlier runs.
     #[error(
         "column `{column}` holds {from} in earlier runs: to load the field as {to}, give its column another name"
@@ -252,6 +255,7 @@ pub(super) fn validate<'k>(
         }
         validate_type(&column.name, &column.column_type, 0, &mut problems);
     }
+    problems.extend(PathLayout::of(schema).err().map(SchemaProblem::Path));
     let stray = schema.stray_units().into_iter();
     problems.extend(stray.map(|column| SchemaProblem::StrayUnit { column }));
     all_or_nothing(problems)

@@ -26,7 +26,9 @@ impl TableSchema {
         self.grown_by(sampler.columns(), partition_keys)
     }
 
-    pub(super) fn grown_by<'k>(
+    /// Like [`Self::grown`] for these new columns.
+    #[must_use]
+    pub fn grown_by<'k>(
         &self,
         mut new: Vec<Column>,
         partition_keys: impl IntoIterator<Item = &'k str>,

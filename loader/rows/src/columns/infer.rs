@@ -118,7 +118,8 @@ impl Sampler {
     }
 
     /// The fields whose type was seen, in order of first appearance.
-    pub(super) fn columns(&self) -> Vec<Column> {
+    #[must_use]
+    pub fn columns(&self) -> Vec<Column> {
         self.fields.columns(None)
     }
 
@@ -130,7 +131,7 @@ impl Sampler {
             return Err(cursor.fault(FaultKind::NotAnObject));
         }
         let mut members = Vec::new();
-        each_member(&mut cursor, 0, |key, cursor| {
+        cursor.each_member(0, |key, _, cursor| {
             if !self.known.contains(key) && members.len() <= MAX_FIELDS {
                 members.push((key.to_owned(), cursor.clone()));
             }
@@ -144,27 +145,6 @@ impl Sampler {
             None => Ok(members),
         }
     }
-}
-
-/// Walks an object; `read` consumes each value.
-fn each_member<'r>(
-    cursor: &mut JsonCursor<'r>,
-    depth: usize,
-    mut read: impl FnMut(&str, &mut JsonCursor<'r>) -> Result<(), Fault>,
-) -> Result<(), Fault> {
-    cursor.enter(depth)?;
-    cursor.skip_space();
-    let mut unescaped = String::new();
-    let mut more = !cursor.accept(b'}');
-    while more {
-        let key = cursor.lossy_string(&mut unescaped)?.unwrap_or(&unescaped);
-        cursor.skip_space();
-        cursor.expect(b':', "`:`")?;
-        cursor.skip_space();
-        read(key, cursor)?;
-        more = cursor.more(b'}', "`,` or `}`")?;
-    }
-    Ok(())
 }
 
 impl FieldStats {
@@ -221,21 +201,14 @@ impl ValueStats {
         }
         match self {
             Self::Number(numbers) => numbers.add(cursor),
-            Self::Object(fields) => each_member(cursor, depth, |key, cursor| {
+            Self::Object(fields) => cursor.each_member(depth, |key, _, cursor| {
                 match fields.entry(key, remembered) {
                     Some(seen) => seen.add(cursor, depth + 1, remembered),
                     None => cursor.skip_value(depth + 1),
                 }
             }),
             Self::Array(element) => {
-                cursor.enter(depth)?;
-                cursor.skip_space();
-                let mut more = !cursor.accept(b']');
-                while more {
-                    element.add(cursor, depth + 1, remembered)?;
-                    more = cursor.more(b']', "`,` or `]`")?;
-                }
-                Ok(())
+                cursor.each_element(depth, |cursor| element.add(cursor, depth + 1, remembered))
             }
             _ => cursor.skip_value(depth),
         }

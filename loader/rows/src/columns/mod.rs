@@ -11,21 +11,31 @@ pub mod avro;
 mod check;
 mod grow;
 mod infer;
+pub mod json_schema;
+mod lines;
 mod order;
+mod paths;
+pub mod protobuf;
 mod text;
 mod units;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
+
+use crate::filter::Condition;
+use crate::privacy::Privacy;
 
 pub use check::{
     SchemaChange, SchemaProblem, SchemaProblems, check_change, check_change_ignoring_case,
 };
 pub use grow::{MAX_INFERRED_COLUMNS, REST};
 pub use infer::{Inferred, Sampler, infer};
+pub use lines::LineSampler;
+pub use paths::KEY_FIELD;
+pub(crate) use paths::{PathLayout, Positions, nested_array};
 pub use text::InvalidColumnType;
 pub use units::NumberUnit;
 
@@ -67,7 +77,7 @@ pub struct TableSchema {
     /// Append the column [`HEADERS`]. Default false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers: bool,
-    /// The Avro record types that become rows; a record of another type is bad. Empty means any.
+    /// The record or message types that become rows; a record of another type is bad. Empty means any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub record_types: Vec<String>,
     /// Include [`KEY`] among the coordinates. Default true. Since version 4.
@@ -87,6 +97,15 @@ pub struct TableSchema {
     /// version 4.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inferred_despite_table: bool,
+    /// The [`Column::field`]s that are paths to nested fields. Any other is one key, even with a dot. Since version 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub paths: BTreeSet<String>,
+    /// The conditions that a record must meet to become a row. Since version 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub filter: Vec<Condition>,
+    /// The fields that are hashed or left out. Since version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub privacy: Option<Privacy>,
 }
 
 /// One column.
@@ -96,7 +115,7 @@ pub struct TableSchema {
 pub struct Column {
     /// Name in the file.
     pub name: String,
-    /// The JSON key it is read from. Default: `name`. Only for columns at the top: inside a
+    /// The key or the [path](TableSchema::paths) that it is read from. Default: `name`. Only for columns at the top: inside a
     /// struct the name is the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<String>,
@@ -187,6 +206,9 @@ impl Default for TableSchema {
             units: BTreeMap::new(),
             file_order: Vec::new(),
             inferred_despite_table: false,
+            paths: BTreeSet::new(),
+            filter: Vec::new(),
+            privacy: None,
         }
     }
 }

@@ -132,6 +132,13 @@ impl TableSchema {
         found.map(|(_, field, unit)| (field, unit)).collect()
     }
 
+    /// Removes the units of the columns that are gone or have another type now.
+    pub fn drop_stray_units(&mut self) {
+        for path in self.stray_units() {
+            self.units.remove(&path);
+        }
+    }
+
     /// Returns the paths in `units` that name no column of a suitable type.
     pub(super) fn stray_units(&self) -> Vec<String> {
         let mut stray = self.units.clone();
@@ -227,12 +234,19 @@ impl LeafWalk<'_, '_> {
             .map(|field| (field.name.as_str(), field.type_id))
             .collect();
         for column in columns {
-            if let Some(id) = types.get(column.json_key()) {
-                self.value(
-                    *id,
-                    &column.column_type,
-                    &format!("{prefix}{}", column.name),
-                );
+            // No name in Avro has a dot, so a field with one is a path.
+            let mut segments = column.json_key().split('.');
+            let first = segments.next().and_then(|first| types.get(first)).copied();
+            let inside = |id: TypeId, name: &str| {
+                let mut fields = self
+                    .schema
+                    .branches(&id)
+                    .iter()
+                    .flat_map(|branch| self.schema.get(*branch).kind.fields());
+                Some(fields.find(|field| field.name == name)?.type_id)
+            };
+            if let Some(id) = first.and_then(|first| segments.try_fold(first, inside)) {
+                self.value(id, &column.column_type, &format!("{prefix}{}", column.name));
             }
         }
     }

@@ -414,6 +414,48 @@ impl<'a> JsonCursor<'a> {
         Ok(())
     }
 
+    /// Walks an object. `read` gets each key as text and as it is written, and consumes its value.
+    pub(crate) fn each_member(
+        &mut self,
+        depth: usize,
+        mut read: impl FnMut(&str, &'a str, &mut Self) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.enter(depth)?;
+        self.skip_space();
+        let mut unescaped = String::new();
+        let mut more = !self.accept(b'}');
+        while more {
+            let start = self.at;
+            if self.peek() != Some(b'"') {
+                return Err(self.fault(FaultKind::Expected("a key in quotes")));
+            }
+            let key = self.lossy_string(&mut unescaped)?.unwrap_or(&unescaped);
+            let quoted = self.since(start);
+            self.skip_space();
+            self.expect(b':', "`:`")?;
+            self.skip_space();
+            read(key, quoted, self)?;
+            more = self.more(b'}', "`,` or `}`")?;
+        }
+        Ok(())
+    }
+
+    /// Walks an array; `read` consumes each element.
+    pub(crate) fn each_element(
+        &mut self,
+        depth: usize,
+        mut read: impl FnMut(&mut Self) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        self.enter(depth)?;
+        self.skip_space();
+        let mut more = !self.accept(b']');
+        while more {
+            read(self)?;
+            more = self.more(b']', "`,` or `]`")?;
+        }
+        Ok(())
+    }
+
     fn skip_string(&mut self) -> Result<(), Fault> {
         // An empty String does not allocate, and grows only for strings with escapes.
         let mut unescaped = String::new();

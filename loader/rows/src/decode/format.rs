@@ -1,12 +1,19 @@
 //! The format of a topic's record values, as a plan pins it.
 
+use std::sync::Arc;
+
 use broker_avro::framing::WireFormat;
 use broker_avro::schema::{InvalidSchema, Schema, SchemaText};
+use broker_schema::protobuf::{self, MessageId};
+use broker_schema::{Language, ParsedSchema, SchemaBundle};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use super::envelope::SOURCE_TIME;
+use super::{Envelope, LineFormat, LineSyntax};
 use crate::ReportedType;
 use crate::columns::{Column, ColumnType, TableSchema, VALUE};
+use crate::filter::is_of_key;
 
 /// The encoding of record values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +34,70 @@ pub enum ValueFormat {
     Text,
     /// Any bytes.
     Raw,
+    /// One JSON object after the id of its JSON Schema.
+    #[non_exhaustive]
+    FramedJson {
+        /// The way in which a record names its schema.
+        framing: WireFormat,
+    },
+    /// One Protobuf message.
+    Protobuf(ProtobufFormat),
+    /// One line of text with fields.
+    Lines(LineFormat),
+    /// A row inside an envelope.
+    #[non_exhaustive]
+    Enveloped {
+        /// The envelope.
+        envelope: Envelope,
+        /// The format of the whole record: JSON or Avro.
+        inner: Box<Self>,
+    },
+}
+
+/// The way in which Protobuf records name their type.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ProtobufFormat {
+    /// True for Confluent's framing. Without it, every record is the `message` of the `reader`.
+    pub is_framed: bool,
+    /// The schema that reads the messages that it declares, instead of their writers'.
+    pub reader: Option<SchemaBundle>,
+    /// The name of the message. Default: the reader's only one that is no part of another.
+    pub message: Option<String>,
+}
+
+impl ProtobufFormat {
+    /// Parses the reader schema, if there is one.
+    ///
+    /// # Errors
+    /// The schema is invalid.
+    pub fn parsed_reader(&self) -> Result<Option<Arc<protobuf::Schema>>, UnusableFormat> {
+        let invalid =
+            |why| UnusableFormat::Setting(format!("the Protobuf schema is invalid: {why}"));
+        match self
+            .reader
+            .as_ref()
+            .map(SchemaBundle::parse)
+            .transpose()
+            .map_err(invalid)?
+        {
+            None => Ok(None),
+            Some(ParsedSchema::Protobuf(schema)) => Ok(Some(schema)),
+            Some(other) => Err(invalid(format!("it is {}", other.language()))),
+        }
+    }
+
+    /// Returns the message of the records in the reader schema.
+    ///
+    /// # Errors
+    /// The schema has no such message, or several.
+    pub fn message_of(&self, reader: &protobuf::Schema) -> Result<MessageId, UnusableFormat> {
+        let unclear = |why| {
+            UnusableFormat::Setting(format!("{why}; name one with `records.types` or --type"))
+        };
+        reader.chosen(self.message.as_deref()).map_err(unclear)
+    }
 }
 
 /// The reason that a format cannot fill a schema's columns.
@@ -41,9 +112,25 @@ pub enum UnusableFormat {
     /// The reader schema is invalid.
     #[error("the reader schema is invalid: {0}")]
     Reader(InvalidSchema),
+    /// Another setting of the format is invalid.
+    #[error("{0}")]
+    Setting(String),
 }
 
 impl ValueFormat {
+    /// Returns the field in which this format has the time of each event, if there is one.
+    #[must_use]
+    pub fn time_field(&self) -> Option<&'static str> {
+        match self {
+            Self::Lines(lines) if matches!(lines.syntax, LineSyntax::Ready(_)) => Some("time"),
+            Self::Enveloped {
+                envelope: Envelope::Debezium,
+                ..
+            } => Some(SOURCE_TIME),
+            _ => None,
+        }
+    }
+
     /// Returns true for the default.
     #[must_use]
     pub const fn is_json(&self) -> bool {
@@ -56,18 +143,65 @@ impl ValueFormat {
         match self {
             Self::Text => Some(Column::new(VALUE, ColumnType::String)),
             Self::Raw => Some(Column::new(VALUE, ColumnType::Binary)),
-            Self::Json | Self::Avro { .. } => None,
+            _ => None,
         }
     }
 
-    /// Parses the reader schema, if there is one.
+    /// Returns JSON in a registry's framing.
+    #[must_use]
+    pub const fn framed_json(framing: WireFormat) -> Self {
+        Self::FramedJson { framing }
+    }
+
+    /// Returns this format inside an envelope.
+    #[must_use]
+    pub fn inside(self, envelope: Envelope) -> Self {
+        match envelope {
+            Envelope::None => self,
+            _ => Self::Enveloped {
+                envelope,
+                inner: Box::new(self),
+            },
+        }
+    }
+
+    /// Returns the format of the whole record.
+    #[must_use]
+    pub fn without_envelope(&self) -> &Self {
+        match self {
+            Self::Enveloped { inner, .. } => inner,
+            plain => plain,
+        }
+    }
+
+    /// Returns the language of the schemas that the records name.
+    #[must_use]
+    pub fn language(&self) -> Language {
+        match self.without_envelope() {
+            Self::Json | Self::FramedJson { .. } => Language::Json,
+            Self::Protobuf(_) => Language::Protobuf,
+            _ => Language::Avro,
+        }
+    }
+
+    /// Returns the way in which a record names the schema that a decoder must learn, if it needs one.
+    #[must_use]
+    pub fn framing(&self) -> Option<WireFormat> {
+        match self.without_envelope() {
+            Self::Avro { framing, .. } | Self::FramedJson { framing } => Some(*framing),
+            Self::Protobuf(protobuf) => protobuf.is_framed.then_some(WireFormat::Confluent),
+            _ => None,
+        }
+    }
+
+    /// Parses the Avro reader schema, if there is one.
     ///
     /// # Errors
     /// The schema or one of its defaults is invalid.
     pub fn reader(&self) -> Result<Option<Schema>, UnusableFormat> {
         let Self::Avro {
             reader: Some(text), ..
-        } = self
+        } = self.without_envelope()
         else {
             return Ok(None);
         };
@@ -85,7 +219,12 @@ impl ValueFormat {
         let Some(only) = self.only_column() else {
             return Ok(());
         };
-        match schema.columns.as_slice() {
+        let of_value: Vec<_> = schema
+            .columns
+            .iter()
+            .filter(|column| !is_of_key(column.json_key()))
+            .collect();
+        match of_value.as_slice() {
             [column] if column.json_key() == VALUE && column.column_type == only.column_type => {
                 Ok(())
             }

@@ -6,6 +6,10 @@
 //! value of the wrong type, and a number that the column cannot hold exactly. Unknown keys are counted, and
 //! dropped or kept. Their values are checked only for grammar.
 
+mod parts;
+
+pub use self::parts::{FieldLookup, has_key, lookup};
+pub(crate) use self::parts::{checked, elements, members, string_of};
 use super::expansion::BEYOND_LIMIT;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
@@ -46,7 +50,7 @@ fn read_object(
 }
 
 /// Formats the reason. `path` holds the keys from the fault outwards.
-fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
+pub(super) fn describe(fault: Fault, value: &[u8], path: &[String]) -> String {
     let at = fault.at;
     let column = path_text(path);
     match fault.kind {

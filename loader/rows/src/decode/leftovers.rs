@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use broker_avro::to_json::quote;
+
 use crate::untaken::{Kind, MAX_NAMES, OTHERS, Tally, Untaken};
 
 /// Longest key that is counted under its own name, in bytes.
@@ -47,6 +49,16 @@ impl RestJson {
         self.text.insert_str(value + 1, quoted_key);
     }
 
+    /// Like [`Self::make_member`] for a key that is not quoted yet, if there is any text from `value` on.
+    #[inline]
+    pub(super) fn name(&mut self, object: usize, value: usize, key: &str) {
+        if self.len() > value {
+            let mut quoted = String::new();
+            quote(key, &mut quoted);
+            self.make_member(object, value, &quoted);
+        }
+    }
+
     /// Makes the text from `value` on an element of the array that begins at `array`. The `passed`
     /// elements before it had no leftovers and become null.
     pub(super) fn make_element(&mut self, array: usize, value: usize, passed: usize) {
@@ -83,6 +95,16 @@ impl LeftoverCounters {
             self.tallies.push(Tally::default());
             self.tallies.len() - 1
         })
+    }
+
+    /// Returns the counter of a field without a column: its own if there is room for one.
+    pub(super) fn of_field(&mut self, kind: Kind, prefix: &str, key: &str) -> usize {
+        let name = (kind, format!("{prefix}{key}"));
+        match self.numbers.get(&name) {
+            Some(number) => *number,
+            None if self.has_room_for(key) => self.number(kind, name.1),
+            None => self.others(kind),
+        }
     }
 
     /// Returns true if a key from a record may have a counter of its own.

@@ -1,40 +1,56 @@
 //! Record values to Arrow columns.
 //!
 //! ```text
-//! record ─► Decoder (JSON, Avro, text or raw)
-//!             ├─ one row appended to the builders, or
+//! record ─► content: without framing and envelope ─► JSON, Avro, Protobuf, a line, text or raw
+//!             ├─ one row appended to the builders, or the same as JSON, or
 //!             └─ Refusal, with the builders unchanged: the record is bad, or its schema is needed
 //! ```
 //! A decoder is strict by construction: it reads each value in one pass along the target schema,
 //! keeps no document tree and allocates nothing per record once its buffers have grown.
 
+mod appearance;
 mod avro;
 pub(crate) mod builder;
+mod content;
 mod cursor;
 mod decimal;
+mod envelope;
 mod expansion;
 mod format;
 pub mod json;
 mod leftovers;
+mod lines;
 mod object;
+mod protobuf;
 mod rows;
 pub(crate) mod time;
 mod value;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
-use broker_avro::framing::SchemaId;
+use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::Schema;
 use broker_protocol::record::Headers;
+pub use broker_schema::{Language, ParsedSchema, SchemaBundle};
 use jiff::tz::TimeZone;
 
+pub use self::appearance::Appearance;
 use self::avro::AvroDecoder;
-pub use self::format::{UnusableFormat, ValueFormat};
+use self::content::{Content, ContentReader};
+pub use self::content::{Payload, RecordPart, RowSchema};
+pub use self::envelope::{Envelope, change_columns};
+pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
+use self::lines::LineDecoder;
+#[doc(hidden)]
+pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number};
+pub use self::lines::{LineFormat, LineSyntax, ReadyPattern};
+use self::protobuf::ProtobufDecoder;
 use self::rows::RowBuilder;
-use crate::columns::TableSchema;
+use crate::columns::{PathLayout, TableSchema};
 use crate::untaken::Untaken;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -42,6 +58,9 @@ pub use crate::released::Format;
 
 pub(crate) use cursor::{Fault, FaultKind, JsonCursor, MAX_DEPTH};
 pub(crate) use decimal::parse_decimal;
+
+/// The operations that the programs of a decoder may have together, at about 64 bytes each.
+const MAX_KEPT_OPS: usize = 250_000;
 
 /// The reason that a record was rejected. It names the column and shows the start of the offending value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,22 +78,34 @@ pub enum Refusal {
     Needs(SchemaId),
 }
 
-/// A writer schema, or the reason that every record with its id is bad.
+impl Refusal {
+    pub(crate) fn bad(reason: impl Into<String>) -> Self {
+        Self::Bad(Reject {
+            reason: reason.into(),
+        })
+    }
+}
+
+/// An Avro writer schema, or the reason that every record with its id is bad.
 pub type WriterSchema = Result<Arc<Schema>, String>;
+
+/// The same in any language.
+pub type FoundSchema = Result<ParsedSchema, String>;
 
 /// Decodes the values of one task into the columns of one schema (without coordinates).
 #[derive(Debug)]
 pub struct Decoder {
+    format: ValueFormat,
+    contents: ContentReader,
+    /// The schema with the columns that the builders have.
+    table: TableSchema,
+    layout: Option<PathLayout>,
     rows: RowBuilder,
-    reading: FormatDecoder,
-}
-
-#[derive(Debug)]
-enum FormatDecoder {
-    Json,
-    Avro(Box<AvroDecoder>),
-    Text,
-    Raw,
+    avro: AvroDecoder,
+    protobuf: ProtobufDecoder,
+    lines: LineDecoder,
+    /// True if a reason must not show a record's data.
+    withholds_data: bool,
 }
 
 impl Decoder {
@@ -84,24 +115,64 @@ impl Decoder {
     /// The format cannot fill these columns.
     pub fn for_format(format: &ValueFormat, schema: &TableSchema) -> Result<Self, UnusableFormat> {
         format.check(schema)?;
-        let reading =
-            match format {
-                ValueFormat::Json => FormatDecoder::Json,
-                ValueFormat::Text => FormatDecoder::Text,
-                ValueFormat::Raw => FormatDecoder::Raw,
-                ValueFormat::Avro { framing, .. } => FormatDecoder::Avro(Box::new(
-                    AvroDecoder::new(*framing, format.reader()?, schema),
-                )),
-            };
-        let rows = RowBuilder::new(schema);
-        Ok(Self { rows, reading })
+        Self::unchecked(format, schema)
+    }
+
+    /// Creates a decoder without columns, for [`Self::render`].
+    ///
+    /// # Errors
+    /// The format's settings are invalid.
+    pub fn for_rendering(format: &ValueFormat) -> Result<Self, UnusableFormat> {
+        Self::unchecked(format, &TableSchema::default())
+    }
+
+    fn unchecked(format: &ValueFormat, schema: &TableSchema) -> Result<Self, UnusableFormat> {
+        let layout = PathLayout::of(schema).map_err(UnusableFormat::Setting)?;
+        let mut decoder = Self::with_layout(schema, layout);
+        (decoder.format, decoder.contents) = (format.clone(), ContentReader::new(format)?);
+        decoder.avro.reader = format.reader()?.map(Arc::new);
+        Ok(decoder)
     }
 
     /// Like [`Self::for_format`] for JSON, which can fill any columns.
     #[must_use]
     pub fn for_json(schema: &TableSchema) -> Self {
-        let (rows, reading) = (RowBuilder::new(schema), FormatDecoder::Json);
-        Self { rows, reading }
+        Self::with_layout(schema, PathLayout::of(schema).ok().flatten())
+    }
+
+    fn with_layout(schema: &TableSchema, layout: Option<PathLayout>) -> Self {
+        let mut table = schema.clone();
+        if let Some(layout) = &layout {
+            table.columns.clone_from(&layout.decoded);
+            table.units = schema.units_by_field().into_iter().collect();
+        }
+        Self {
+            format: ValueFormat::Json,
+            contents: ContentReader::for_json(),
+            rows: RowBuilder::new(&table),
+            table,
+            layout,
+            avro: AvroDecoder::default(),
+            protobuf: ProtobufDecoder::default(),
+            lines: LineDecoder::default(),
+            withholds_data: false,
+        }
+    }
+
+    /// Takes a record in a registry's framing whatever the language of its schema.
+    #[must_use]
+    pub fn in_any_language(mut self) -> Self {
+        self.contents.allow_any_language();
+        self
+    }
+
+    /// With `withholds_data`, a reason names only the field at which decoding failed.
+    #[must_use]
+    pub fn withholding(self, withholds_data: bool) -> Self {
+        Self {
+            withholds_data,
+            ..self
+        }
     }
 
     /// Like [`Self::decode`] for a JSON value.
@@ -122,7 +193,11 @@ impl Decoder {
     /// Lets these columns pass values that they cannot hold to the rest column, if there is one.
     pub fn mark_guessed(&mut self, schema: &TableSchema, names: &BTreeSet<String>) {
         for (index, column) in schema.columns.iter().enumerate() {
-            if names.contains(&column.name) {
+            let index = self
+                .layout
+                .as_ref()
+                .map_or(Some(index), |layout| layout.whole_column(index));
+            if let Some(index) = index.filter(|_| names.contains(&column.name)) {
                 self.rows.mark_guessed(index);
             }
         }
@@ -134,32 +209,112 @@ impl Decoder {
     /// See [`Refusal`]. Earlier rows are untouched.
     #[inline]
     pub fn decode(&mut self, value: &[u8], headers: Headers<'_>) -> Result<u64, Refusal> {
-        let rows = &mut self.rows;
-        let decoded = match &self.reading {
-            FormatDecoder::Json => self.decode_json(value),
-            FormatDecoder::Avro(avro) => return avro.decode(rows, value, headers),
-            FormatDecoder::Raw => rows.append_whole(value),
-            FormatDecoder::Text => match simdutf8::compat::from_utf8(value) {
-                Ok(_) => rows.append_whole(value),
-                Err(error) => Err(Reject {
-                    reason: format!("not UTF-8 at byte {}", error.valid_up_to()),
-                }),
-            },
+        self.decode_payload(Payload::of_value(value, headers))
+    }
+
+    /// Like [`Self::decode`], with the record's timestamp for the times that have no year.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    #[inline]
+    pub fn decode_payload(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
+        let (rows, table) = (&mut self.rows, &self.table);
+        let decoded = match self.contents.read(payload) {
+            Ok(Content::Json(text, _)) => json::decode(rows, text),
+            Ok(Content::Avro(datum)) => self.avro.decode(datum, table, rows, payload.bytes.len()),
+            Ok(Content::Protobuf(message)) => self.protobuf.decode(message, table, rows),
+            Ok(Content::Line(cells)) => self.lines.decode(cells, &table.columns, rows),
+            Ok(Content::Text(text)) => rows.append_whole(text.as_bytes()),
+            Ok(Content::Raw(bytes)) => rows.append_whole(bytes),
+            Err(refusal) => {
+                rows.scratch.start_record(0);
+                return Err(with_advice(refusal, &self.format, payload));
+            }
         };
-        decoded.map_err(Refusal::Bad)
+        decoded.map_err(|reject| {
+            let withheld = self
+                .withholds_data
+                .then(|| withheld(&std::mem::take(&mut self.rows.scratch.path)));
+            with_advice(
+                Refusal::bad(withheld.unwrap_or(reject.reason)),
+                &self.format,
+                payload,
+            )
+        })
+    }
+
+    /// Returns a record's key or value as one valid JSON value, with all its fields.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn render<'a>(&'a mut self, payload: Payload<'a>) -> Result<Cow<'a, str>, Refusal> {
+        self.rows.scratch.start_record(0);
+        let format = &self.format;
+        let content = self
+            .contents
+            .read(payload)
+            .map_err(|refusal| with_advice(refusal, format, payload))?;
+        let shown = |reason| {
+            if self.withholds_data {
+                withheld(&[])
+            } else {
+                reason
+            }
+        };
+        content
+            .to_json()
+            .map_err(|reason| with_advice(Refusal::bad(shown(reason)), format, payload))
+    }
+
+    /// Returns the schema that describes a record's row, if it has one.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn row_schema(&mut self, payload: Payload<'_>) -> Result<Option<RowSchema>, Refusal> {
+        let content = self.contents.read(payload);
+        Ok(content
+            .map_err(|refusal| with_advice(refusal, &self.format, payload))?
+            .schema())
+    }
+
+    /// Answers [`Refusal::Needs`] with an Avro schema.
+    pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
+        self.learn_schema(id, writer.map(ParsedSchema::Avro));
     }
 
     /// Answers [`Refusal::Needs`].
-    pub fn learn(&mut self, id: SchemaId, writer: WriterSchema) {
-        if let FormatDecoder::Avro(avro) = &mut self.reading {
-            avro.learn(id, writer, &mut self.rows.scratch);
+    pub fn learn_schema(&mut self, id: SchemaId, schema: FoundSchema) {
+        if self.avro.ops + self.protobuf.ops > MAX_KEPT_OPS {
+            self.forget_schemas();
         }
+        self.contents.learn(id, schema);
     }
 
-    pub(crate) fn forget_schemas(&mut self) {
-        if let FormatDecoder::Avro(avro) = &mut self.reading {
-            avro.forget();
-        }
+    /// Forgets the schemas that it has learnt. In another topic, an id may stand for another schema.
+    pub fn forget_schemas(&mut self) {
+        self.contents.forget();
+        self.avro.forget();
+        self.protobuf.forget();
+    }
+
+    /// Sets the decoded key of the next row.
+    pub(crate) fn set_key(&mut self, json: &str) {
+        self.rows.set_key(json);
+    }
+
+    /// Like [`Self::push_nulls`], with the row's decoded key.
+    pub(crate) fn push_tombstone(&mut self) -> Result<u64, Refusal> {
+        let appended = self.rows.append(0, |columns, _| {
+            columns.push_nulls();
+            Ok(())
+        });
+        appended.map_err(|reject| {
+            Refusal::bad(if self.withholds_data {
+                withheld(&[])
+            } else {
+                reject.reason
+            })
+        })
     }
 
     /// Returns true if the record just decoded has a value other than null that no column takes.
@@ -217,6 +372,35 @@ impl Decoder {
     /// # Errors
     /// Fails if Arrow rejects the buffers, which indicates a bug.
     pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
-        self.rows.finish()
+        let arrays = self.rows.finish()?;
+        match &self.layout {
+            Some(layout) => layout.project(&arrays),
+            None => Ok(arrays),
+        }
     }
+}
+
+/// Adds the format that a bad record seems to have, unless it has the expected framing.
+#[cold]
+fn with_advice(mut refusal: Refusal, format: &ValueFormat, payload: Payload<'_>) -> Refusal {
+    let names_schema = |framing| framing != WireFormat::Bare && payload.schema_id(framing).is_ok();
+    if let Refusal::Bad(reject) = &mut refusal
+        && !format.framing().is_some_and(names_schema)
+    {
+        reject
+            .reason
+            .extend(appearance::advice(format, payload.bytes));
+    }
+    refusal
+}
+
+/// Returns a reason that shows no data. `path` holds the keys from the fault outwards.
+fn withheld(path: &[String]) -> String {
+    let place = match json::path_text(path) {
+        field if field.is_empty() => "the record ".to_owned(),
+        field => format!("field {field}"),
+    };
+    format!(
+        "{place}cannot be read; `[privacy]` withholds the details, and `logferry cat` shows the record"
+    )
 }

@@ -292,10 +292,7 @@ impl ObjectBuilder {
             scratch,
             depth + 1,
         );
-        if scratch.rounded > 0 {
-            let rounded = std::mem::take(&mut scratch.rounded);
-            field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
-        }
+        field.count_rounded(scratch);
         decoded.inspect_err(|_| scratch.path.push(field.key.to_string()))
     }
 
@@ -378,9 +375,17 @@ impl FieldBuilder {
         }
     }
 
+    /// Counts the integers that reading this field has rounded.
+    #[inline]
+    pub(super) fn count_rounded(&self, scratch: &mut Scratch) {
+        if scratch.rounded > 0 {
+            self.count(std::mem::take(&mut scratch.rounded), &mut scratch.counters);
+        }
+    }
+
     #[cold]
-    pub(super) fn count(&self, kind: Kind, times: usize, counters: &mut LeftoverCounters) {
-        let counter = counters.number(kind, self.column.path.to_string());
+    fn count(&self, times: usize, counters: &mut LeftoverCounters) {
+        let counter = counters.number(Kind::RoundedIntegers, self.column.path.to_string());
         counters.hits.extend(std::iter::repeat_n(counter, times));
     }
 }

@@ -3,10 +3,11 @@
 use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
 
-use super::Reject;
 use super::builder::{ColumnBuilder, Values, slot_bytes};
 use super::object::{ObjectBuilder, Scratch};
-use crate::columns::{ColumnType, TableSchema};
+use super::value::decode_text;
+use super::{Reject, json};
+use crate::columns::{ColumnType, KEY_FIELD, TableSchema, VALUE};
 
 /// The capacity that the text buffers keep after a large record.
 const KEPT_TEXT_BYTES: usize = 1 << 20;
@@ -19,6 +20,8 @@ pub(super) struct RowBuilder {
     /// The bytes that each row takes, even one of nulls.
     pub(super) row_bytes: usize,
     pub(super) scratch: Scratch,
+    /// The position of the column for the record's key, and the next row's key as JSON. Only if keys are decoded.
+    key: Option<(usize, String)>,
 }
 
 impl RowBuilder {
@@ -30,6 +33,7 @@ impl RowBuilder {
             columns: ObjectBuilder::new(&schema.columns, String::new()),
             rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
             scratch: Scratch::new(rest.is_some()),
+            key: None,
         }
     }
 
@@ -38,6 +42,45 @@ impl RowBuilder {
         if self.rest.is_some() {
             self.columns.mark_guessed(index);
         }
+    }
+
+    /// Sets the key of the next row.
+    pub(super) fn set_key(&mut self, json: &str) {
+        if self.key.is_none() {
+            let position = self
+                .columns
+                .fields
+                .iter()
+                .position(|field| &*field.key == KEY_FIELD);
+            self.key = position.map(|position| (position, String::new()));
+        }
+        if let Some((_, key)) = &mut self.key {
+            json.clone_into(key);
+        }
+    }
+
+    /// Replaces the null that the value has left in the key's column.
+    #[cold]
+    fn fill_key(&mut self) -> Result<(), String> {
+        let Some((field, json)) = self
+            .key
+            .as_ref()
+            .and_then(|(position, json)| Some((self.columns.fields.get_mut(*position)?, json)))
+        else {
+            return Ok(());
+        };
+        let scratch = &mut self.scratch;
+        scratch.rest.text.pop();
+        let leftover = scratch.rest.len();
+        field.column.truncate(field.column.len() - 1);
+        decode_text(&mut field.column, true, json, scratch).map_err(|fault| {
+            scratch.path.push(KEY_FIELD.to_owned());
+            json::describe(fault, json.as_bytes(), &scratch.path)
+        })?;
+        field.count_rounded(scratch);
+        scratch.rest.name(0, leftover, KEY_FIELD);
+        scratch.rest.close(0, '}');
+        Ok(())
     }
 
     /// Appends the row that `read` fills, and returns its number of unknown fields. If `read` gives a reason
@@ -50,7 +93,11 @@ impl RowBuilder {
     ) -> Result<u64, Reject> {
         let rows = self.len();
         self.scratch.start_record(record_bytes);
-        match read(&mut self.columns, &mut self.scratch).and_then(|()| self.push_rest()) {
+        let mut filled = read(&mut self.columns, &mut self.scratch);
+        if self.key.is_some() {
+            filled = filled.and_then(|()| self.fill_key());
+        }
+        match filled.and_then(|()| self.push_rest()) {
             Ok(()) => Ok(self.scratch.unknown_fields),
             Err(reason) => {
                 self.columns.truncate(rows);
@@ -98,11 +145,13 @@ impl RowBuilder {
         Ok(())
     }
 
-    /// Appends a row whose only column, if it has one, holds `value`.
+    /// Appends a row whose column `value` holds the whole value.
     pub(super) fn append_whole(&mut self, value: &[u8]) -> Result<u64, Reject> {
         self.append(value.len(), |columns, _| {
             for field in &mut columns.fields {
-                field.column.push_bytes(Some(value));
+                field
+                    .column
+                    .push_bytes((&*field.key == VALUE).then_some(value));
             }
             columns.end_row();
             Ok(())

@@ -28,6 +28,22 @@ pub(super) fn decode_value(
     }
 }
 
+/// Like [`decode_value`] for the whole of a JSON text that another format's value was turned into.
+pub(super) fn decode_text(
+    column: &mut ColumnBuilder,
+    nullable: bool,
+    json: &str,
+    scratch: &mut Scratch,
+) -> Result<(), Fault> {
+    decode_value(
+        column,
+        nullable,
+        &mut JsonCursor::new(json.as_bytes())?,
+        scratch,
+        0,
+    )
+}
+
 #[cold]
 fn keep_misfit(
     column: &mut ColumnBuilder,

@@ -9,6 +9,7 @@ use arrow_array::types::{Date32Type, Int32Type, Int64Type};
 use arrow_array::{
     Array, ArrayRef, BooleanArray, Date32Array, Int32Array, Int64Array, StringArray,
 };
+use arrow_schema::DataType;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -19,7 +20,7 @@ use super::{
     DEFAULT_PARTITION, EventTimeSource, Grouping, GroupingProblem, GroupingProblems, TimeUnit,
     time_zone,
 };
-use crate::columns::{ColumnType, TableSchema};
+use crate::columns::{Positions, TableSchema, nested_array};
 
 /// The maximum length of a directory name on HDFS and Linux, in bytes.
 const MAX_SEGMENT_BYTES: usize = 255;
@@ -48,14 +49,14 @@ enum DirectoryLevel {
     },
     Column {
         name: String,
-        index: usize,
+        positions: Positions,
     },
 }
 
 #[derive(Debug)]
 struct TimeReader {
     /// None is the record timestamp.
-    column: Option<usize>,
+    column: Option<(String, Positions)>,
     unit: TimeUnit,
     shown: String,
 }
@@ -73,7 +74,7 @@ pub(crate) struct Assignment {
     pub(crate) source_of_row: Vec<u8>,
     /// Rejected rows in ascending order, with their reasons.
     pub(crate) rejects: Vec<(usize, String)>,
-    /// The row and column of each unparsable event time.
+    /// The row and the index of the source of each unparsable event time.
     pub(crate) unreadable: Vec<(usize, usize)>,
 }
 
@@ -100,9 +101,8 @@ impl Partitioner {
         grouping.check(schema)?;
         let position_of = |name: &str| {
             schema
-                .columns
-                .iter()
-                .position(|column| column.name == name)
+                .locate(name)
+                .map(|(positions, _)| positions)
                 .ok_or_else(|| {
                     let column = name.to_owned();
                     GroupingProblems(vec![GroupingProblem::NoColumn { column }])
@@ -123,10 +123,10 @@ impl Partitioner {
                 });
                 formats.push((key.name.clone(), format.clone()));
             } else if let Some(column) = &key.column {
-                let index = position_of(column)?;
+                let positions = position_of(column)?;
                 levels.push(DirectoryLevel::Column {
                     name: key.name.clone(),
-                    index,
+                    positions,
                 });
             }
         }
@@ -134,7 +134,9 @@ impl Partitioner {
         for source in &grouping.event_time {
             let (column, unit) = match source {
                 EventTimeSource::RecordTimestamp => (None, TimeUnit::Milliseconds),
-                EventTimeSource::Column { column, unit } => (Some(position_of(column)?), *unit),
+                EventTimeSource::Column { column, unit } => {
+                    (Some((column.clone(), position_of(column)?)), *unit)
+                }
             };
             sources.push(TimeReader {
                 column,
@@ -156,27 +158,20 @@ impl Partitioner {
 
     /// Assigns every row. `columns` are in schema order; the record timestamps have
     /// one entry per row, -1 for none.
-    pub(crate) fn assign(
-        &mut self,
-        schema: &TableSchema,
-        columns: &[ArrayRef],
-        record_timestamps: &[i64],
-    ) -> Assignment {
+    pub(crate) fn assign(&mut self, columns: &[ArrayRef], record_timestamps: &[i64]) -> Assignment {
         self.segments.forget_if_large();
         let times: Vec<TimeValues<'_>> = self
             .sources
             .iter()
-            .map(
-                |source| match source.column.and_then(|index| columns.get(index)) {
-                    Some(column) => TimeValues::of_column(column, source.unit),
-                    None => TimeValues::of_records(record_timestamps),
-                },
-            )
+            .map(|source| match source.array(columns) {
+                Some(column) => TimeValues::of_column(column, source.unit),
+                None => TimeValues::of_records(record_timestamps),
+            })
             .collect();
         let keys: Vec<KeyValues<'_>> = self
             .levels
             .iter()
-            .map(|level| KeyValues::new(level, schema, columns))
+            .map(|level| KeyValues::new(level, columns))
             .collect();
         let rows = record_timestamps.len();
         let mut groups = AssignmentBuilder::new(rows);
@@ -199,6 +194,16 @@ impl Partitioner {
         groups.found
     }
 
+    /// Returns the name and the values of the column that is the event time source at `index`.
+    pub(crate) fn time_column<'a>(
+        &self,
+        index: usize,
+        columns: &'a [ArrayRef],
+    ) -> Option<(&str, &'a ArrayRef)> {
+        let source = self.sources.get(index)?;
+        Some((&source.column.as_ref()?.0, source.array(columns)?))
+    }
+
     /// The first usable time and the index of its source; an error is the reason to reject the row.
     #[inline]
     fn event_time(
@@ -211,7 +216,7 @@ impl Partitioner {
             match values.at(row, &self.zone) {
                 TimeLookup::Nothing => {}
                 TimeLookup::Unreadable => {
-                    unreadable.extend(source.column.map(|column| (row, column)));
+                    unreadable.push((row, index));
                 }
                 TimeLookup::Time(time) if (self.earliest_ms..=self.latest_ms).contains(&time) => {
                     return Ok((index, Some(time)));
@@ -276,6 +281,12 @@ impl Partitioner {
             }
         }
         Ok(())
+    }
+}
+
+impl TimeReader {
+    fn array<'a>(&self, columns: &'a [ArrayRef]) -> Option<&'a ArrayRef> {
+        nested_array(columns, &self.column.as_ref()?.1)
     }
 }
 
@@ -369,19 +380,19 @@ impl AssignmentBuilder {
 }
 
 impl<'a> KeyValues<'a> {
-    fn new(level: &DirectoryLevel, schema: &TableSchema, columns: &'a [ArrayRef]) -> Self {
-        let DirectoryLevel::Column { index, .. } = level else {
+    fn new(level: &DirectoryLevel, columns: &'a [ArrayRef]) -> Self {
+        let DirectoryLevel::Column { positions, .. } = level else {
             return Self::Nothing;
         };
-        let (Some(column), Some(array)) = (schema.columns.get(*index), columns.get(*index)) else {
+        let Some(array) = nested_array(columns, positions) else {
             return Self::Nothing;
         };
-        match &column.column_type {
-            ColumnType::Boolean => Self::Boolean(array.as_boolean()),
-            ColumnType::Int32 => Self::Int32(array.as_primitive::<Int32Type>()),
-            ColumnType::Int64 => Self::Int64(array.as_primitive::<Int64Type>()),
-            ColumnType::Date => Self::Date(array.as_primitive::<Date32Type>()),
-            ColumnType::String => Self::Text(array.as_string::<i32>()),
+        match array.data_type() {
+            DataType::Boolean => Self::Boolean(array.as_boolean()),
+            DataType::Int32 => Self::Int32(array.as_primitive::<Int32Type>()),
+            DataType::Int64 => Self::Int64(array.as_primitive::<Int64Type>()),
+            DataType::Date32 => Self::Date(array.as_primitive::<Date32Type>()),
+            DataType::Utf8 => Self::Text(array.as_string::<i32>()),
             _ => Self::Nothing,
         }
     }

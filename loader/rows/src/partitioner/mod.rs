@@ -56,7 +56,7 @@ pub struct GroupKey {
     /// Format of the event time, of `%Y %m %d %j %H %M` and plain characters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// A column of type boolean, int32, int64, string or date.
+    /// A column, or the path of a field in one, of type boolean, int32, int64, string or date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<String>,
 }
@@ -89,7 +89,7 @@ pub enum TimeUnit {
 pub enum EventTimeSource {
     /// A column: a number, a timestamp, a date (its midnight in UTC) or ISO 8601 text.
     Column {
-        /// Its name.
+        /// Its name, or the path of a field in a column.
         column: String,
         /// The unit; applies only to numbers.
         unit: TimeUnit,
@@ -138,6 +138,16 @@ pub enum GroupingProblem {
     NoColumn {
         /// The column.
         column: String,
+    },
+    /// A path that leads through a list or a map.
+    #[error(
+        "grouping uses the path `{path}`, but `{collection}` is a list or a map, and a path leads only through structs"
+    )]
+    Collection {
+        /// The path.
+        path: String,
+        /// Its part that names the list or the map.
+        collection: String,
     },
     /// A column of an unsuitable type.
     #[error("grouping cannot use the column `{column}` of type {found} as {role}")]
@@ -232,6 +242,23 @@ impl Grouping {
     /// The names of the path's keys, which no column may have.
     pub fn key_names(&self) -> impl Iterator<Item = &str> {
         self.keys.iter().map(|key| key.name.as_str())
+    }
+
+    /// Returns true if a key or an event time is no column of the schema, but a path.
+    #[must_use]
+    pub fn has_paths(&self, schema: &TableSchema) -> bool {
+        let times = self.event_time.iter().filter_map(|source| match source {
+            EventTimeSource::Column { column, .. } => Some(column),
+            EventTimeSource::RecordTimestamp => None,
+        });
+        let mut names = self
+            .keys
+            .iter()
+            .filter_map(|key| key.column.as_ref())
+            .chain(times);
+        names.any(|name| {
+            name.contains('.') && schema.columns.iter().all(|column| column.name != *name)
+        })
     }
 
     /// Validates the grouping against a schema. [`TableSchema::validate`] detects names that are both a key
@@ -335,19 +362,15 @@ impl EventTimeSource {
                 )
         };
         check_column(schema, column, usable, "an event time", problems);
-        let found = schema
-            .columns
-            .iter()
-            .find(|declared| declared.name == *column);
         // A job may state the unit of a field that its schema turns into a timestamp, as Debezium's does.
-        let takes_unit = found.is_none_or(|declared| match declared.column_type {
+        let takes_unit = schema.locate(column).is_none_or(|(_, found)| match found {
             ColumnType::TimestampUs | ColumnType::LocalTimestampUs => {
                 *unit == TimeUnit::Microseconds
             }
             ColumnType::TimestampNs | ColumnType::LocalTimestampNs => {
                 *unit == TimeUnit::Nanoseconds
             }
-            ref other => number(other),
+            other => number(other),
         });
         if *unit != TimeUnit::Milliseconds && !takes_unit {
             problems.push(GroupingProblem::Unit {
@@ -365,11 +388,17 @@ fn check_column(
     problems: &mut Vec<GroupingProblem>,
 ) {
     let column = name.to_owned();
-    match schema.columns.iter().find(|declared| declared.name == name) {
-        None => problems.push(GroupingProblem::NoColumn { column }),
-        Some(declared) if usable(&declared.column_type) => {}
-        Some(declared) => {
-            let found = (&declared.column_type).into();
+    match schema.locate(name) {
+        None => problems.push(match schema.collection_on(name) {
+            Some(collection) => GroupingProblem::Collection {
+                path: column,
+                collection: collection.to_owned(),
+            },
+            None => GroupingProblem::NoColumn { column },
+        }),
+        Some((_, found)) if usable(found) => {}
+        Some((_, found)) => {
+            let found = found.into();
             problems.push(GroupingProblem::ColumnType {
                 column,
                 found,

@@ -35,7 +35,7 @@ fn place(schema: &TableSchema, grouping: &Grouping, rows: &[(&str, i64)]) -> Vec
     let columns: Vec<ArrayRef> = decoder.finish().unwrap();
     let timestamps: Vec<i64> = rows.iter().map(|(_, timestamp)| *timestamp).collect();
     let mut partitioner = Partitioner::new(grouping, schema, NOW).unwrap();
-    let found = partitioner.assign(schema, &columns, &timestamps);
+    let found = partitioner.assign(&columns, &timestamps);
     let mut rejects = found.rejects.iter();
     let shown = found.group_of_row.iter().enumerate().map(|(row, group)| {
         if *group == Assignment::REJECTED {

@@ -5,7 +5,7 @@ use arrow_array::cast::AsArray;
 
 use super::PushedBatch;
 use crate::columns::Column;
-use crate::partitioner::Assignment;
+use crate::partitioner::{Assignment, Partitioner};
 use crate::untaken::{Kind, Untaken};
 
 /// Characters of an unreadable time that its sample shows.
@@ -21,7 +21,7 @@ pub(super) struct ColumnStats {
 
 /// The rows of one drain, in input order.
 pub(super) struct DecodedRows<'a> {
-    pub(super) schema: &'a [Column],
+    pub(super) partitioner: &'a Partitioner,
     pub(super) columns: &'a [ArrayRef],
     pub(super) assignment: &'a Assignment,
     pub(super) pieces: &'a [PushedBatch],
@@ -64,11 +64,15 @@ impl ColumnStats {
     /// Counts unparsable times and rows without a time.
     pub(super) fn note_times(&mut self, rows: &DecodedRows<'_>) {
         for &(row, index) in &rows.assignment.unreadable {
-            let Some(column) = rows.schema.get(index).filter(|_| rows.is_kept(row)) else {
+            let Some((name, column)) = rows
+                .partitioner
+                .time_column(index, rows.columns)
+                .filter(|_| rows.is_kept(row))
+            else {
                 continue;
             };
-            self.times.add(Kind::UnreadableTimes, &column.name, 1, || {
-                let text = rows.columns.get(index)?.as_string_opt::<i32>()?.value(row);
+            self.times.add(Kind::UnreadableTimes, name, 1, || {
+                let text = column.as_string_opt::<i32>()?.value(row);
                 let text: String = text.chars().take(SHOWN).collect();
                 Some(format!("{}: {text:?}", rows.name_of(row)?))
             });

@@ -69,6 +69,9 @@ pub enum TransformError {
     /// The policy does not fit the schema.
     #[error("invalid record policy")]
     Policy(#[from] PolicyProblem),
+    /// The secret for masking is missing, or is not the plan's.
+    #[error("the secret of `[privacy]` differs from the one with which the run was planned")]
+    Secret,
     /// Inconsistent arrays, which indicate a bug.
     #[error("the decoded columns are inconsistent")]
     Arrow(#[from] ArrowError),

@@ -35,7 +35,11 @@ impl RecordTransform {
     /// See [`Self::drain`].
     pub fn drain_in_order(&mut self) -> Result<OrderedRows, TransformError> {
         let decoded = self.take_pending()?;
-        let (rejected, samples) = rejects::collect(&decoded.pieces, decoded.rejects)?;
+        let (rejected, samples) = rejects::collect(
+            &decoded.pieces,
+            decoded.rejects,
+            self.reader.redactor.is_some(),
+        )?;
         let assignment = decoded.assignment;
         let mut ordered = OrderedRows {
             rows: decoded.batch.project(&self.file_positions)?,

@@ -14,11 +14,12 @@ const SAMPLES: usize = 10;
 pub(super) fn collect(
     pieces: &[PushedBatch],
     rejects: Vec<PendingReject>,
+    withholds_data: bool,
 ) -> Result<(Option<RecordBatch>, Vec<RejectSample>), TransformError> {
     if rejects.is_empty() {
         return Ok((None, Vec::new()));
     }
-    let mut builder = RejectedBuilder::new();
+    let mut builder = RejectedBuilder::new(withholds_data);
     let mut samples = Vec::new();
     let mut rejects = rejects.into_iter().peekable();
     for (index, piece) in pieces.iter().enumerate() {

@@ -43,6 +43,7 @@ fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
         grouping: Grouping::default(),
         policy,
         plan_time_ms: NOW,
+        key_format: None,
     }
 }
 
@@ -484,9 +485,9 @@ fn a_batch_of_tiny_records_cannot_exceed_the_bound_by_much() {
     loop {
         let left = transform.push("t", 0, &records, from..i64::MAX).unwrap();
         assert!(
-            transform.decoder.bytes() < 3 << 20,
+            transform.reader.values.bytes() < 3 << 20,
             "{}",
-            transform.decoder.bytes()
+            transform.reader.values.bytes()
         );
         rows += transform
             .drain()

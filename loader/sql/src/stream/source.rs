@@ -299,11 +299,7 @@ fn event_time(
 ) -> Result<Vec<EventTimeSource>, Error> {
     let plan = log.tail.plan();
     let is_there = |candidate: &&EventTimeSource| match candidate {
-        EventTimeSource::Column { column, .. } => plan
-            .schema
-            .columns
-            .iter()
-            .any(|found| found.name == *column),
+        EventTimeSource::Column { column, .. } => plan.schema.has_field(column),
         EventTimeSource::RecordTimestamp => true,
     };
     let remedy = format!(

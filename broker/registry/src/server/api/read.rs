@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use broker_avro::schema::parse_json;
+use broker_schema::ParsedSchema;
+use broker_schema::protobuf::files::is_descriptor;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, ApiError, ApiResponse, ApiResult};
@@ -108,6 +110,7 @@ impl<'a> ApiCall<'a> {
             ["versions"] => self.page(uses.map(place)),
             _ => return Err(ApiError::no_page()),
         };
+        let body = self.formatted(found, body);
         Ok(if name.is_empty() {
             body.into()
         } else {
@@ -117,14 +120,12 @@ impl<'a> ApiCall<'a> {
 
     pub(super) fn by_guid(self, guid: &str) -> Result<Value, ApiError> {
         let wanted: uuid::Uuid = guid.parse().map_err(|_| no_schema(guid))?;
-        let contents = || {
-            self.catalog
-                .candidates(&LookupKey::Guid(wanted))
-                .map(|version| &version.content)
-        };
-        let found = contents().find(|content| content.guid == wanted);
-        let found = found.or_else(|| contents().find(|content| content.plain_guid == wanted));
-        Ok(with_guid(found.ok_or_else(|| no_schema(guid))?, Map::new()))
+        let versions = || self.catalog.candidates(&LookupKey::Guid(wanted));
+        let found = versions().find(|version| version.content.guid == wanted);
+        let found =
+            found.or_else(|| versions().find(|version| version.content.plain_guid == wanted));
+        let found = found.ok_or_else(|| no_schema(guid))?;
+        Ok(self.formatted(found, with_guid(&found.content, Map::new())))
     }
 
     pub(super) fn by_version(self, subject: &str, wanted: &str, part: &[&str]) -> ApiResult {
@@ -142,7 +143,11 @@ impl<'a> ApiCall<'a> {
             ),
             _ => return Err(ApiError::no_page()),
         };
-        Ok(ApiResponse::about(version, subject, body))
+        Ok(ApiResponse::about(
+            version,
+            subject,
+            self.formatted(version, body),
+        ))
     }
 
     pub(super) fn look_up(self, subject: &str) -> ApiResult {
@@ -150,7 +155,7 @@ impl<'a> ApiCall<'a> {
         let found = self.in_any_context(subject, |subject| {
             let versions = self.versions(subject, self.request.flag("deleted"))?;
             let wanted = self.with_pinned_references(sent.clone()?, subject)?;
-            let same_schema = self.with_same_schema(&wanted, &versions);
+            let same_schema = self.with_same_schema(&wanted, subject, &versions);
             let exact = same_schema.iter().rfind(|version| {
                 version
                     .content
@@ -162,39 +167,81 @@ impl<'a> ApiCall<'a> {
                 .copied()
                 .ok_or_else(|| ApiError::new(40403, "Schema not found"))
         })?;
-        Ok(ApiResponse::about(found, subject, described(found)))
+        Ok(ApiResponse::about(
+            found,
+            subject,
+            self.formatted(found, described(found)),
+        ))
     }
 
-    /// Returns the versions that have the wanted schema. It may have the types of their references in its own text,
-    /// which is how generated Java classes send it.
+    /// Returns the versions that have the wanted schema, or else another spelling of it.
     pub(super) fn with_same_schema(
         self,
         wanted: &SchemaContent,
+        subject: &str,
         versions: &[&'a Version],
     ) -> Vec<&'a Version> {
-        let may_be_inlined = wanted.language == Language::Avro && wanted.references.is_empty();
-        let is_inlined = |version: &Version| {
-            let content = &version.content;
-            let inlined = || {
-                let text = self.catalog.text(
-                    content,
-                    context_of(&version.subject),
-                    &mut self.budget.borrow_mut(),
-                );
-                text.ok()?.inlined().ok()
-            };
-            content.language == Language::Avro
-                && !content.references.is_empty()
-                && inlined().as_ref() == Some(&wanted.normal)
+        let all = || {
+            versions
+                .iter()
+                .copied()
+                .filter(|version| version.content.language == wanted.language)
         };
-        let all = || versions.iter().copied();
         let same: Vec<_> = all()
             .filter(|version| version.content.has_same_schema(wanted))
             .collect();
-        if same.is_empty() && may_be_inlined {
-            return all().filter(|version| is_inlined(version)).collect();
+        match wanted.language {
+            _ if !same.is_empty() => same,
+            // Generated Java classes send the types of the references in the schema's own text.
+            Language::Avro if wanted.references.is_empty() => {
+                let inlined = |version: &Version| {
+                    let bundle = self.catalog.bundle(
+                        &version.content,
+                        context_of(&version.subject),
+                        &mut self.budget.borrow_mut(),
+                    );
+                    bundle.ok()?.into_avro().ok()?.inlined().ok()
+                };
+                all()
+                    .filter(|version| {
+                        !version.content.references.is_empty()
+                            && inlined(version).as_ref() == Some(&wanted.normal)
+                    })
+                    .collect()
+            }
+            // Some clients send a file's text, and others its descriptor.
+            Language::Protobuf if let Ok(parsed) = self.parse(wanted, subject) => {
+                let is_sent_so = is_descriptor(&wanted.schema);
+                let others =
+                    all().filter(|version| is_descriptor(&version.content.schema) != is_sent_so);
+                others
+                    .filter(|version| {
+                        self.parse(&version.content, &version.subject)
+                            .is_ok_and(|own| own.decodes_like(&parsed))
+                    })
+                    .collect()
+            }
+            _ => same,
         }
-        same
+    }
+
+    /// Replaces the text of a Protobuf schema in an answer by its descriptor, if the request asks for that.
+    fn formatted(self, version: &Version, mut body: Value) -> Value {
+        let is_wanted = self.request.parameter("format") == Some("serialized");
+        if is_wanted
+            && version.content.language == Language::Protobuf
+            && let Ok(ParsedSchema::Protobuf(schema)) =
+                self.parse(&version.content, &version.subject)
+        {
+            let text = match &mut body {
+                Value::Object(fields) => fields.get_mut("schema"),
+                bare => Some(bare).filter(|bare| bare.is_string()),
+            };
+            if let Some(text) = text {
+                *text = schema.serialized().into();
+            }
+        }
+        body
     }
 
     /// The versions that refer to a version.

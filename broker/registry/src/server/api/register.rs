@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use broker_avro::compatibility;
-use broker_avro::schema::{MAX_SCHEMA_BYTES, Schema};
+use broker_avro::schema::MAX_SCHEMA_BYTES;
+use broker_schema::ParsedSchema;
+use broker_schema::protobuf::files::uses_editions;
 use serde_json::{Value, json};
 
 use super::read::{described, identity};
@@ -61,35 +62,38 @@ impl ApiCall<'_> {
         Ok(content)
     }
 
-    fn parse(self, content: &SchemaContent, subject: &str) -> Result<Schema, String> {
-        let text =
+    pub(super) fn parse(
+        self,
+        content: &SchemaContent,
+        subject: &str,
+    ) -> Result<ParsedSchema, String> {
+        let bundle =
             self.catalog
-                .text(content, context_of(subject), &mut self.budget.borrow_mut())?;
-        text.parse().map_err(|error| error.to_string())
+                .bundle(content, context_of(subject), &mut self.budget.borrow_mut())?;
+        bundle.parse()
     }
 
     fn is_normalizing(self, subject: &str) -> bool {
         self.request.flag("normalize") || self.normalizes(subject)
     }
 
-    /// Returns the parsed schema if it is Avro. Like Confluent, it checks defaults only for normalising.
+    /// Returns the parsed schema, unless it is Protobuf that is only stored. Like Confluent, it checks defaults only for normalising.
     fn validate(
         self,
         content: &SchemaContent,
         subject: &str,
         is_import: bool,
-    ) -> Result<Option<Schema>, ApiError> {
-        match content.language {
-            Language::Avro => {}
-            Language::Json => {
-                return serde_json::from_str::<Value>(&content.schema)
-                    .map(|_| None)
-                    .map_err(invalid);
-            }
-            Language::Protobuf if content.normal.is_empty() => return Err(invalid("it is empty")),
-            Language::Protobuf => return Ok(None),
+    ) -> Result<Option<ParsedSchema>, ApiError> {
+        if content.normal.is_empty() {
+            return Err(invalid("it is empty"));
         }
-        let schema = self.parse(content, subject).map_err(invalid)?;
+        if content.language == Language::Protobuf && (is_import || uses_editions(&content.schema)) {
+            return Ok(None);
+        }
+        let parsed = self.parse(content, subject).map_err(invalid)?;
+        let ParsedSchema::Avro(schema) = &parsed else {
+            return Ok(Some(parsed));
+        };
         if let Some(name) = schema.ambiguous_name() {
             return Err(invalid(defined_twice(name)));
         }
@@ -101,7 +105,7 @@ impl ApiCall<'_> {
                     .map_err(invalid)?;
             }
         }
-        Ok(Some(schema))
+        Ok(Some(parsed))
     }
 
     pub(super) fn register(self, subject: &str) -> ApiResult {
@@ -127,7 +131,7 @@ impl ApiCall<'_> {
         if let Some(latest) = live.last().filter(|_| wanted_id.is_none()) {
             content.contract.inherit(&latest.content.contract);
         }
-        let mut same_schema = self.with_same_schema(&content, &live);
+        let mut same_schema = self.with_same_schema(&content, subject, &live);
         same_schema.retain(|version| match wanted_id {
             Some(id) => {
                 id == version.id && wanted_number.is_none_or(|number| number == version.number)
@@ -294,7 +298,7 @@ impl ApiCall<'_> {
         self,
         subject: &str,
         new: &SchemaContent,
-        parsed: Option<&Schema>,
+        parsed: Option<&ParsedSchema>,
         earlier: &[&Version],
     ) -> impl Iterator<Item = String> {
         let level = self.level(subject);
@@ -317,25 +321,21 @@ impl ApiCall<'_> {
         self,
         level: Level,
         new: &SchemaContent,
-        parsed: Option<&Schema>,
+        parsed: Option<&ParsedSchema>,
         old: &Version,
     ) -> Result<(), String> {
         if !(level.backward || level.forward) || new.has_same_schema(&old.content) {
             return Ok(());
         }
-        let (Some(new), Language::Avro) = (parsed, old.content.language) else {
-            return Err("the schemas differ, and this registry compares only Avro beyond equality; to allow the \
-                        change, set the subject's level to NONE"
-                .to_owned());
-        };
+        let new = parsed.ok_or("this registry does not compare Protobuf's editions; to allow the change, set the subject's level to NONE")?;
         let old = self.parse(&old.content, &old.subject)?;
         let budget = &mut self.budget.borrow_mut();
         if level.backward {
-            compatibility::check_within(new, &old, budget)
+            new.can_read(&old, budget)
                 .map_err(|why| format!("the new schema cannot read old data: {why}"))?;
         }
         if level.forward {
-            compatibility::check_within(&old, new, budget)
+            old.can_read(new, budget)
                 .map_err(|why| format!("the old schema cannot read new data: {why}"))?;
         }
         Ok(())

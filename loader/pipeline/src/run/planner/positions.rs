@@ -221,7 +221,11 @@ impl PartitionPlanner<'_> {
         let limit = limit
             .and_then(|most| i64::try_from(most).ok())
             .unwrap_or(i64::MAX);
-        let end = self.log.end.max(start).min(start.saturating_add(limit));
+        let end = self
+            .log
+            .job_end()
+            .max(start)
+            .min(start.saturating_add(limit));
         let mut planned =
             PlannedPartition::new(self.topic.topic.clone(), self.partition, start..end);
         planned.topic_id = self.topic.topic_id;

@@ -1,115 +1,35 @@
 //! Columns for Avro records: from the reader schema, or else from the writer schemas in the samples.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::{Schema, SchemaText, short_name};
-use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::Record;
-use broker_registry::client::read_schema_file;
+use broker_registry::client::read_bundle_file;
 
+use super::writers::WriterSchemas;
 use super::{InferenceInput, PinnedSchema, RowFormat};
 use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
-use crate::decode::ValueFormat;
+use crate::decode::{RecordPart, SchemaBundle, ValueFormat};
 use crate::error::Error;
-use crate::source::schemas::SchemaResolver;
-
-/// The limit on the schemas that a plan looks at. The tasks fetch any others.
-const MAX_SAMPLED_IDS: usize = 1_000;
-
-/// The writer schemas in the samples.
-#[derive(Default)]
-pub(super) struct WriterSchemas {
-    /// In the order of their ids, which is the order of their registration.
-    pub(super) schemas: Vec<(SchemaId, Arc<Schema>)>,
-    /// The ids without a schema, each with the reason.
-    pub(super) unusable: Vec<(SchemaId, String)>,
-    /// The reason that the first record without an id has none.
-    obstacle: Option<String>,
-}
-
-impl WriterSchemas {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Schema> {
-        self.schemas.iter().map(|(_, schema)| &**schema)
-    }
-
-    /// The full names of the record types, sorted by their short names.
-    pub(super) fn record_types(&self) -> Vec<String> {
-        let mut found: Vec<_> = self.iter().flat_map(record_types).collect();
-        found.sort_by(|one, other| (short_name(one), one).cmp(&(short_name(other), other)));
-        found.dedup();
-        found
-    }
-}
-
-/// The schema ids in the samples.
-pub(super) struct SampledIds {
-    framing: WireFormat,
-    ids: BTreeSet<(SchemaId, TopicName)>,
-    obstacle: Option<String>,
-}
-
-impl SampledIds {
-    pub(super) const fn new(framing: WireFormat) -> Self {
-        Self {
-            framing,
-            ids: BTreeSet::new(),
-            obstacle: None,
-        }
-    }
-
-    pub(super) fn add(&mut self, topic: &TopicName, record: &Record<'_>) {
-        match record
-            .value
-            .map(|value| self.framing.split(value, record.headers))
-        {
-            Some(Ok((id, _))) if self.ids.len() < MAX_SAMPLED_IDS => {
-                self.ids.insert((id, topic.clone()));
-            }
-            Some(Err(reason)) => drop(self.obstacle.get_or_insert(reason)),
-            Some(Ok(_)) | None => {}
-        }
-    }
-
-    pub(super) async fn look_up(
-        self,
-        schemas: &SchemaResolver<'_>,
-        format: &ValueFormat,
-    ) -> Result<WriterSchemas, Error> {
-        let mut writers = WriterSchemas {
-            obstacle: self.obstacle,
-            ..WriterSchemas::default()
-        };
-        let ids: Vec<_> = self.ids.into_iter().collect();
-        schemas.refuse_reused_ids(&ids).await?;
-        for (id, topic) in ids {
-            match schemas.writer(format, &topic, id).await? {
-                Ok(schema) => writers.schemas.push((id, schema)),
-                Err(reason) => writers.unusable.push((id, reason)),
-            }
-        }
-        Ok(writers)
-    }
-}
 
 impl InferenceInput<'_> {
     pub(super) async fn avro(&self) -> Result<RowFormat, Error> {
-        let framing = self.framing();
-        let reader = if self.is_idle() {
-            None
-        } else {
-            self.reader().await?
-        };
-        let format = ValueFormat::Avro { framing, reader };
+        let format = self.format_with(self.reader().await?);
         let reader = format.reader().map_err(|problem| Error::Refused {
             problem: problem.to_string(),
             remedy: "correct the schema, or name another one in `records`".to_owned(),
         })?;
-        let writers = self.writers(&format, framing).await?;
-        let mut found = self.avro_columns(format, reader.as_ref(), &writers)?;
-        self.add_units(&mut found, framing, reader.as_ref(), &writers)
+        let writers = self.writers(&format, RecordPart::Value).await?;
+        let mut found = match self.avro_columns(format.clone(), reader.as_ref(), &writers) {
+            Err(Error::Refused { .. }) if reader.is_none() && writers.avro().next().is_none() => {
+                return Err(no_samples(
+                    self.sample_as_json(&format, RecordPart::Value, &mut |_| {})
+                        .await?,
+                ));
+            }
+            found => found?,
+        };
+        self.add_units(&mut found, reader.as_ref(), &writers)
             .await?;
         let ignored = writers
             .iter()
@@ -119,12 +39,7 @@ impl InferenceInput<'_> {
         Ok(found)
     }
 
-    pub(super) fn framing(&self) -> WireFormat {
-        let framing = self.job.records.framing.unwrap_or_default();
-        framing.wire_format(self.job.source.registry.as_ref())
-    }
-
-    fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.pinned
             .is_some_and(|pinned| pinned.partitions.iter().all(|p| p.start == p.end))
     }
@@ -136,9 +51,8 @@ impl InferenceInput<'_> {
         writers: &WriterSchemas,
     ) -> Result<RowFormat, Error> {
         let (mut base, declared) = (self.base(), self.job.schema.as_ref());
-        base.record_types = self.types(&base, reader, writers)?;
-        let follows_reader = self.job.records.has_reader_schema()
-            && declared.is_none_or(|schema| schema.columns.is_empty());
+        base.record_types = self.types(&base, reader.map(record_types), writers.record_types())?;
+        let follows_reader = self.follows_reader();
         let mut columns = AvroColumns::default();
         if let Some(pinned) = self.pinned {
             columns = AvroColumns::after(pinned.schema);
@@ -162,32 +76,45 @@ impl InferenceInput<'_> {
             }
             None if self.may_grow() && !self.is_idle() => {
                 self.unite(writers, &base, &mut columns)?;
-                let is_new = |pinned: PinnedSchema<'_>| {
-                    let mut types = base.record_types.iter();
-                    types.any(|name| !is_among(&pinned.schema.record_types, name))
-                };
-                if self.pinned.is_some_and(is_new) {
-                    columns.add_type_column();
-                }
-                let mut found =
-                    RowFormat::exact(format, columns.growing(&base, self.job.path_keys()));
-                found.guessed = found
-                    .schema
-                    .columns
-                    .iter()
-                    .map(|column| column.name.clone())
-                    .collect();
-                Ok(found)
+                Ok(self.grown(format, &base, columns))
             }
             _ => Ok(RowFormat::exact(format, base)),
         }
     }
 
-    /// Returns the reader schema. Several subjects give the union of their records.
-    async fn reader(&self) -> Result<Option<SchemaText>, Error> {
+    /// Returns true if the columns are those of the schema that the job names.
+    pub(super) fn follows_reader(&self) -> bool {
+        let declared = self.job.schema.as_ref();
+        self.job.records.has_reader_schema()
+            && declared.is_none_or(|schema| schema.columns.is_empty())
+    }
+
+    /// Returns `base` with the columns that the writers' schemas add. None of them makes a record bad.
+    pub(super) fn grown(
+        &self,
+        format: ValueFormat,
+        base: &TableSchema,
+        mut columns: AvroColumns,
+    ) -> RowFormat {
+        let is_new = |pinned: PinnedSchema<'_>| {
+            let mut types = base.record_types.iter();
+            types.any(|name| !is_among(&pinned.schema.record_types, name))
+        };
+        if self.pinned.is_some_and(is_new) {
+            columns.add_type_column();
+        }
+        RowFormat::guessed(format, columns.growing(base, self.job.path_keys()))
+    }
+
+    /// Returns the reader schema, unless the run has no records. Several Avro subjects give the union of their records.
+    pub(super) async fn reader(&self) -> Result<Option<SchemaBundle>, Error> {
         let records = &self.job.records;
+        let language = records.format.language().unwrap_or_default();
+        if self.is_idle() && language.is_avro() {
+            return Ok(None);
+        }
         if let Some(path) = &records.schema_file {
-            return Ok(Some(read_schema_file(path).await?.0));
+            return Ok(Some(read_bundle_file(path, language).await?));
         }
         let mut found = Vec::new();
         let originals = self
@@ -201,6 +128,18 @@ impl InferenceInput<'_> {
                 .schemas
                 .subject(subject, records.subject_version)
                 .await?;
+            if schema.language != language {
+                return Err(Error::Refused {
+                    problem: format!(
+                        "cannot use the subject `{subject}`: it is {}, not {language}",
+                        schema.language
+                    ),
+                    remedy: format!(
+                        "use the format \"{}\", or name another subject",
+                        schema.language.format()
+                    ),
+                });
+            }
             if !found.contains(&schema) {
                 found.push(schema);
             }
@@ -209,41 +148,36 @@ impl InferenceInput<'_> {
             return Ok(found.pop());
         }
         let (mut names, mut references) = (Vec::new(), Vec::new());
+        let different = |name: &str| Error::Refused {
+            problem: format!("the subjects {subjects:?} have different schemas for {name}"),
+            remedy:
+                "name one with `records.subject`, or give each topic its own dataset with `{topic}`"
+                    .to_owned(),
+        };
         for schema in found {
+            let schema = schema.into_avro().map_err(|_| different("their records"))?;
             names.extend(schema.parse().iter().flat_map(record_types));
             references.extend(schema.references.into_iter().chain([schema.text]));
         }
         let mut seen = BTreeSet::new();
         if let Some(twice) = names.iter().find(|name| !seen.insert(*name)) {
-            return Err(Error::Refused {
-                problem: format!("the subjects {subjects:?} have different schemas for `{twice}`"),
-                remedy: "name one with `records.subject`, or give each topic its own dataset with `{topic}`".to_owned(),
-            });
+            return Err(different(&format!("`{twice}`")));
         }
         let text = serde_json::Value::from(names).to_string();
-        Ok(Some(SchemaText { text, references }))
-    }
-
-    pub(super) async fn writers(
-        &self,
-        format: &ValueFormat,
-        framing: WireFormat,
-    ) -> Result<WriterSchemas, Error> {
-        let mut ids = SampledIds::new(framing);
-        self.try_to_sample(&mut |topic, record| ids.add(topic, record))
-            .await?;
-        ids.look_up(&self.schemas, format).await
+        Ok(Some(SchemaText { text, references }.into()))
     }
 
     /// Returns the record types of the run. Only the job or its reader schema can name a second one.
-    fn types(
+    ///
+    /// `offered` are the types of the reader schema, if there is one, and `found` those in the samples.
+    pub(super) fn types(
         &self,
         base: &TableSchema,
-        reader: Option<&Schema>,
-        writers: &WriterSchemas,
+        offered: Option<Vec<String>>,
+        found: Vec<String>,
     ) -> Result<Vec<String>, Error> {
-        let listed = &self.job.records.types;
-        let offered = reader.map(record_types).unwrap_or_default();
+        let (listed, has_reader) = (&self.job.records.types, offered.is_some());
+        let offered = offered.unwrap_or_default();
         if let Some(unknown) = listed.iter().find(|name| !is_among(&offered, name)) {
             return Err(Error::Config {
                 problems: vec![format!(
@@ -254,8 +188,7 @@ impl InferenceInput<'_> {
         let pinned = self
             .pinned
             .map_or(&[][..], |pinned| &pinned.schema.record_types);
-        let found = writers.record_types();
-        if reader.is_none() && !listed.is_empty() {
+        if !has_reader && !listed.is_empty() {
             return Ok(listed
                 .iter()
                 .flat_map(|name| full_names(name, [pinned, &found]))
@@ -288,26 +221,13 @@ impl InferenceInput<'_> {
                 .iter()
                 .any(|name| is_among(&base.record_types, name))
         };
-        if self.pinned.is_none() && !writers.schemas.iter().any(|(_, schema)| is_wanted(schema)) {
-            let other = writers
-                .schemas
-                .iter()
-                .flat_map(|(_, schema)| record_types(schema))
-                .next();
-            let other = other.map(|name| format!("the type `{name}` is not in `records.types`"));
-            let unusable = writers.unusable.first().map(|(_, reason)| reason);
-            let reason = other.or_else(|| writers.obstacle.as_ref().or(unusable).cloned());
-            return Err(Error::Refused {
-                problem: format!(
-                    "the columns cannot be determined from the first and newest records: {}",
-                    reason.as_deref().unwrap_or("there are none")
-                ),
-                remedy: "check the registry's address and the framing; if there are no records yet, produce some, \
-                         or name the schema in the job file with `records.subject` or `records.schema_file`"
-                    .to_owned(),
-            });
+        if self.pinned.is_none() && !writers.iter().any(is_wanted) {
+            let other = writers.iter().flat_map(record_types).next();
+            return Err(no_samples(other.map(|name| {
+                format!("the type `{name}` is not in `records.types`")
+            })));
         }
-        for (id, schema) in &writers.schemas {
+        for (id, schema) in writers.avro() {
             match columns.add(schema, &base.record_types) {
                 Err(why) if self.pinned.is_some() => {
                     tracing::warn!(%why, "{id} adds no columns; the rest column keeps its new fields");
@@ -338,9 +258,22 @@ fn full_names(listed: &str, known: [&[String]; 2]) -> Vec<String> {
         .unwrap_or_else(|| vec![listed.to_owned()])
 }
 
-fn no_columns(why: impl std::fmt::Display) -> Error {
+/// Returns the error of a first run whose samples give no columns. `obstacle` is the reason, if there are samples.
+pub(super) fn no_samples(obstacle: Option<String>) -> Error {
     Error::Refused {
-        problem: format!("the Avro schema cannot become a table: {why}"),
+        problem: format!(
+            "the columns cannot be determined from the first and newest records: {}",
+            obstacle.unwrap_or_else(|| "there are none".to_owned())
+        ),
+        remedy: "check the format, the registry's address and the framing; if there are no records yet, produce some, \
+                 or name the schema in the job file with `records.subject` or `records.schema_file`"
+            .to_owned(),
+    }
+}
+
+pub(super) fn no_columns(why: impl std::fmt::Display) -> Error {
+    Error::Refused {
+        problem: format!("the schema cannot become a table: {why}"),
         remedy: "declare the columns in `[schema]`; one of type \"json\" holds any value"
             .to_owned(),
     }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::writers::WriterSchemas;
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, ColumnType, Sampler, TableSchema};
-use crate::decode::{Decoder, ValueFormat};
+use crate::decode::{RecordPart, Refusal, ValueFormat};
 use crate::error::Error;
 use crate::transform::BadRecordPolicy;
 
@@ -15,14 +16,14 @@ impl InferenceInput<'_> {
             return Ok(RowFormat::exact(ValueFormat::Json, base));
         }
         let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
+        let mut decoder = self.renderer(&ValueFormat::Json, &WriterSchemas::default())?;
         self.try_to_sample(&mut |_, record| {
-            if let Some(value) = record.value
-                && !sampler.add(value)
+            if let Some(value) = RecordPart::Value.of(record)
+                && !sampler.add(value.bytes)
                 && obstacle.is_none()
+                && let Err(Refusal::Bad(reject)) = decoder.decode_payload(value)
             {
-                obstacle = Decoder::for_json(&TableSchema::default())
-                    .decode_json(value)
-                    .err();
+                obstacle = Some(reject);
             }
         })
         .await?;
@@ -34,25 +35,30 @@ impl InferenceInput<'_> {
                     "the columns cannot be inferred: the first and newest records contain no JSON object{}",
                     first.unwrap_or_default()
                 ),
-                remedy: "inspect the records with `logferry cat`; if they are Avro or text, set `records.format`, or \
+                remedy: "inspect the records with `logferry cat`; if they have another format, set `records.format`, or \
                          --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
             });
         }
         let schema = base.grown(&sampler, self.job.path_keys());
+        Ok(RowFormat {
+            format: ValueFormat::Json,
+            guessed: self.guessed_columns(&schema),
+            schema,
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Returns the columns, inferred from values, that never make a record bad.
+    pub(super) fn guessed_columns(&self, schema: &TableSchema) -> BTreeSet<String> {
         // A job that sets bad records aside goes on anyway, and keeps the first columns free of other types.
         let strict = match self.job.records.bad_records {
             BadRecordPolicy::Reject => {
-                let first = self.pinned.map_or(&schema, |pinned| &pinned.dataset.schema);
+                let first = self.pinned.map_or(schema, |pinned| &pinned.dataset.schema);
                 first.columns.as_slice()
             }
             BadRecordPolicy::Fail => &[],
         };
-        Ok(RowFormat {
-            format: ValueFormat::Json,
-            guessed: guessed(&schema, strict),
-            schema,
-            warnings: Vec::new(),
-        })
+        guessed(schema, strict)
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use broker_avro::schema::short_name;
 use broker_client::Client;
@@ -10,12 +9,13 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
 
-use super::avro::WriterSchemas;
+use super::writers::WriterSchemas;
 use super::{InferenceInput, RowFormat};
 use crate::columns::TableSchema;
-use crate::decode::{Decoder, Refusal, ValueFormat};
+use crate::decode::json::{FieldLookup, lookup};
+use crate::decode::{Decoder, RecordPart, Refusal, ValueFormat};
 use crate::error::Error;
-use crate::job::{JobConfig, RecordFormat};
+use crate::job::JobConfig;
 use crate::source::snapshot;
 use crate::transform::TransformError;
 
@@ -28,7 +28,7 @@ pub(super) const TRIAL_BYTES: usize = 4 << 20;
 pub struct JobProposal {
     /// The inferred columns.
     pub schema: TableSchema,
-    /// The Avro record types that the job must list; empty if there is only one.
+    /// The record or message types that the job must list; empty if there is only one.
     pub types: Vec<String>,
     /// The sampled records, including tombstones.
     pub records: u64,
@@ -38,7 +38,9 @@ pub struct JobProposal {
     pub bad_records: u64,
     /// The reason for the first of them.
     pub first_reason: Option<String>,
-    /// The least and the greatest record timestamp, in milliseconds since 1970.
+    /// The column in which the format has the time of each event, if it has one.
+    pub time_column: Option<String>,
+    /// The least and the greatest time in that column, or else record timestamp, in milliseconds since 1970.
     pub timestamps_ms: Option<RangeInclusive<i64>>,
     /// Warnings about the schemas.
     pub warnings: Vec<String>,
@@ -59,34 +61,29 @@ pub fn propose<'a>(
             .without_missing()?;
         let mut job = job.clone();
         job.schema = None;
-        let mut writers = WriterSchemas::default();
-        if job.records.format == RecordFormat::Avro {
-            let input = InferenceInput::of_new_dataset(client, &job, &source)?;
-            let framing = input.framing();
-            writers = input
-                .writers(
-                    &ValueFormat::Avro {
-                        framing,
-                        reader: None,
-                    },
-                    framing,
-                )
-                .await?;
-            let types = writers.record_types();
-            if types
-                .iter()
-                .map(|name| short_name(name))
-                .collect::<BTreeSet<_>>()
-                .len()
-                > 1
-            {
-                job.records.types = types;
-            }
+        let input = InferenceInput::of_new_dataset(client, &job, &source)?;
+        let format = input.format_with(input.reader().await?);
+        let writers = input.writers(&format, RecordPart::Value).await?;
+        let types = match format {
+            _ if job.records.has_reader_schema() || !job.records.types.is_empty() => Vec::new(),
+            ValueFormat::Avro { .. } => writers.record_types(),
+            ValueFormat::Protobuf(_) => input.message_types().await?,
+            _ => Vec::new(),
+        };
+        if types
+            .iter()
+            .map(|name| short_name(name))
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1
+        {
+            job.records.types = types;
         }
         let input = InferenceInput::of_new_dataset(client, &job, &source)?;
         let found = input.describe().await?;
         let mut decoder = trial_decoder(&found, &writers)?;
         let mut proposal = JobProposal {
+            time_column: found.format.time_field().map(str::to_owned),
             schema: found.schema,
             types: job.records.types.clone(),
             warnings: found.warnings,
@@ -105,19 +102,28 @@ pub(super) fn trial_decoder(found: &RowFormat, writers: &WriterSchemas) -> Resul
     if !found.format.is_json() {
         decoder.mark_guessed(&found.schema, &found.guessed);
     }
-    for (id, schema) in &writers.schemas {
-        decoder.learn(*id, Ok(Arc::clone(schema)));
-    }
-    for (id, reason) in &writers.unusable {
-        decoder.learn(*id, Err(reason.clone()));
-    }
+    writers.teach(&mut decoder);
     Ok(decoder)
 }
 
 impl JobProposal {
+    fn event_time(&self, record: &Record<'_>, decoder: &mut Decoder) -> Option<i64> {
+        let (column, value) = (self.time_column.as_ref()?, RecordPart::Value.of(record)?);
+        let json = decoder.render(value).ok()?;
+        let FieldLookup::Found(time) = lookup(&json, column) else {
+            return None;
+        };
+        let text = time.trim_matches('"');
+        let instant = text.parse().or_else(|_| format!("{text}Z").parse());
+        instant
+            .map(jiff::Timestamp::as_millisecond)
+            .ok()
+            .or_else(|| text.parse().ok())
+    }
+
     fn add(&mut self, record: &Record<'_>, decoder: &mut Decoder) {
         self.records += 1;
-        let time = record.timestamp;
+        let time = self.event_time(record, decoder).unwrap_or(record.timestamp);
         if time > 0 {
             let (least, greatest) = self
                 .timestamps_ms
@@ -125,9 +131,9 @@ impl JobProposal {
                 .map_or((time, time), RangeInclusive::into_inner);
             self.timestamps_ms = Some(least.min(time)..=greatest.max(time));
         }
-        match record
-            .value
-            .map(|value| decoder.decode(value, record.headers))
+        match RecordPart::Value
+            .of(record)
+            .map(|value| decoder.decode_payload(value))
         {
             None => self.tombstones += 1,
             Some(Err(Refusal::Bad(reject))) => {

@@ -5,10 +5,10 @@ use broker_avro::schema::Schema;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 
-use super::avro::{SampledIds, WriterSchemas};
+use super::writers::{SampledIds, WriterSchemas};
 use super::{InferenceInput, PinnedSchema, RowFormat, sample};
 use crate::columns::NumberUnit;
-use crate::decode::ValueFormat;
+use crate::decode::{RecordPart, ValueFormat};
 use crate::error::{Error, Exit};
 
 /// The offsets before a run's start in which it looks for the last records that were loaded.
@@ -19,7 +19,6 @@ impl InferenceInput<'_> {
     pub(super) async fn add_units(
         &self,
         found: &mut RowFormat,
-        framing: WireFormat,
         reader: Option<&Schema>,
         writers: &WriterSchemas,
     ) -> Result<(), Error> {
@@ -33,7 +32,7 @@ impl InferenceInput<'_> {
             });
             if !unknown.is_empty() {
                 // Earlier runs have filled these columns, so the schemas nearest to them decide.
-                let loaded = self.last_writers(pinned, &found.format, framing).await?;
+                let loaded = self.last_writers(pinned, &found.format).await?;
                 let proven = earlier.units_in(loaded.iter());
                 found.schema.adopt_units(&proven);
                 for schema in all() {
@@ -59,7 +58,6 @@ impl InferenceInput<'_> {
         &self,
         pinned: PinnedSchema<'_>,
         format: &ValueFormat,
-        framing: WireFormat,
     ) -> Result<WriterSchemas, Error> {
         let logs = self.source.logs();
         let earliest: std::collections::HashMap<_, _> = logs
@@ -75,7 +73,10 @@ impl InferenceInput<'_> {
             Some((&planned.topic, planned.partition, offsets))
         });
         let stretches: Vec<_> = stretches.collect();
-        let mut ids = SampledIds::new(framing);
+        let mut ids = SampledIds::new(
+            format.framing().unwrap_or(WireFormat::Bare),
+            RecordPart::Value,
+        );
         for stretch in stretches {
             let mut add = |topic: &TopicName, record: &Record<'_>| ids.add(topic, record);
             match sample::sample(self.client, self.job, vec![stretch], &mut add).await {

@@ -6,12 +6,12 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
 
-use super::avro::{SampledIds, WriterSchemas};
 use super::proposal::{TRIAL_BYTES, trial_decoder};
 use super::sample::sample;
+use super::writers::{SampledIds, WriterSchemas};
 use super::{InferenceInput, RowFormat};
 use crate::columns::{SchemaChange, TableSchema, check_change_ignoring_case};
-use crate::decode::ValueFormat;
+use crate::decode::RecordPart;
 use crate::error::{Error, chain};
 use crate::job::JobConfig;
 use crate::source::schemas::SchemaResolver;
@@ -138,8 +138,8 @@ async fn drops_fields(
         .map(|p| (&p.topic, p.partition, p.start..p.end));
     let ranges: Vec<_> = ranges.collect();
     let mut writers = WriterSchemas::default();
-    if let ValueFormat::Avro { framing, .. } = plan.format {
-        let mut ids = SampledIds::new(framing);
+    if let Some(framing) = plan.format.framing() {
+        let mut ids = SampledIds::new(framing, RecordPart::Value);
         sample(client, job, ranges.clone(), &mut |topic, record| {
             ids.add(topic, record);
         })
@@ -169,7 +169,12 @@ async fn drops_fields(
 
 fn key_and_header_warnings(schema: &TableSchema) -> Vec<String> {
     let copies = [
-        (schema.stores_key(), "key", "_key", "records.key"),
+        (
+            schema.stores_key() && schema.privacy.is_none(),
+            "key",
+            "_key",
+            "records.key",
+        ),
         (schema.headers, "headers", "_headers", "records.headers"),
     ];
     let warning = |(_, part, column, setting)| {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use broker_avro::binary::put_bytes;
 use broker_avro::compatibility::{choose, pair_fields};
-use broker_avro::logical::Logical;
+use broker_avro::logical::{Extension, Logical};
 use broker_avro::schema::{Field, Kind, Schema, Symbols, Type, TypeId};
 use broker_avro::to_json::quote;
 
@@ -16,7 +16,7 @@ use super::program::{
     ColumnOp, DefaultFill, Destination, FieldStep, ItemsOp, Op, Program, RecordOp, WriterType,
 };
 use super::scalar::{LogicalKind, scalar};
-use crate::columns::avro::{TYPE_FIELD, is_among, member_names, root_records};
+use crate::columns::avro::{TYPE_FIELD, check_type, member_names, root_records};
 use crate::columns::{Column, ColumnType, NumberUnit, TableSchema, VALUE};
 use crate::decode::leftovers::leftover_kind;
 use crate::decode::object::Scratch;
@@ -231,6 +231,11 @@ impl<'a> Compiler<'a> {
                 return Err("a binary column would lose the scale of a decimal".to_owned());
             }
             (Kind::Enum(_, symbols), ColumnType::String) => self.symbols(symbols, pair),
+            (_, ColumnType::TimestampMs | ColumnType::TimestampUs | ColumnType::TimestampNs)
+                if writer.extension(pair.written) == Some(&Extension::ZonedTimestamp) =>
+            {
+                Op::TimeText
+            }
             (_, wanted) => {
                 let unit = self.units.get(path).copied();
                 scalar(written, self.meaning(pair), wanted, unit)?
@@ -426,13 +431,8 @@ impl<'a> Compiler<'a> {
             &mut self.scratch.counters,
             leftover_kind(self.scratch.rest.is_kept),
         );
-        let destination = match destination {
-            Some(destination) => destination,
-            None if counters.has_room_for(&field.name) => {
-                Destination::Leftover(counters.number(kind, format!("{prefix}{}", field.name)))
-            }
-            None => Destination::Leftover(counters.others(kind)),
-        };
+        let destination = destination
+            .unwrap_or_else(|| Destination::Leftover(counters.of_field(kind, prefix, &field.name)));
         FieldStep {
             quoted: quoted.into(),
             written: self.written(field.type_id),
@@ -466,14 +466,4 @@ impl<'a> Compiler<'a> {
 /// The number of operations that take as much memory as a copy of `name`.
 const fn weight(name: &str) -> usize {
     1 + name.len() / 64
-}
-
-fn check_type(label: &str, table: &TableSchema) -> Result<(), String> {
-    if is_among(&table.record_types, label) {
-        return Ok(());
-    }
-    let known = table.record_types.join("`, `");
-    Err(format!(
-        "the record's type is `{label}`, but the dataset holds `{known}` (see `records.types`)"
-    ))
 }

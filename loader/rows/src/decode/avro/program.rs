@@ -27,6 +27,8 @@ pub(super) enum Op {
     String,
     Bytes(FixedSize),
     Decimal(FixedSize, AnyDecimal),
+    /// An instant in ISO 8601.
+    TimeText,
     Uuid,
     Duration,
     /// The text of each symbol, or the reason that it has none.

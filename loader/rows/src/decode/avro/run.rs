@@ -15,8 +15,8 @@ use super::program::{
 use crate::columns::avro::TYPE_FIELD;
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::object::{FieldBuilder, ObjectBuilder, Scratch};
+use crate::decode::value::decode_text;
 use crate::decode::{Fault, parse_decimal};
-use crate::untaken::Kind;
 
 /// The reason that a datum does not become a row.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ fn record(
         scratch.unknown_fields += 1;
         scratch.counters.hits.push(*counter);
         scratch.rest.push(quoted);
-        name_leftover(rest_start, rest_start, TYPE_FIELD, scratch);
+        scratch.rest.name(rest_start, rest_start, TYPE_FIELD);
     }
     for step in &op.steps {
         let leftover = scratch.rest.len();
@@ -129,10 +129,7 @@ fn member(
     scratch: &mut Scratch,
 ) -> DatumResult {
     value_or_rest(op, written, &mut field.column, from, scratch)?;
-    if scratch.rounded > 0 {
-        let rounded = std::mem::take(&mut scratch.rounded);
-        field.count(Kind::RoundedIntegers, rounded, &mut scratch.counters);
-    }
+    field.count_rounded(scratch);
     Ok(())
 }
 
@@ -268,6 +265,7 @@ fn value(
             return Ok(());
         }
         (Op::Json(written), _) => return json(written, column, from, scratch),
+        (Op::TimeText, _) => return time_text(column, from, scratch),
         (op, values) => uncommon(op, values, from, scratch)?,
     }
     column.mark_valid();
@@ -376,6 +374,17 @@ fn json(
     Ok(())
 }
 
+fn time_text(
+    column: &mut ColumnBuilder,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> DatumResult {
+    let mut json = String::new();
+    to_json::quote(from.string()?, &mut json);
+    decode_text(column, true, &json, scratch)
+        .map_err(|_| misfit(&format!("the column cannot hold the time {json} exactly")))
+}
+
 fn branch(
     target: &ColumnOp,
     members: &mut ObjectBuilder,
@@ -390,20 +399,11 @@ fn branch(
         let start = scratch.rest.len();
         nested(&target.op, &mut field.column, from, scratch)
             .inspect_err(|_| scratch.path.push(field.key.to_string()))?;
-        name_leftover(start, start, &field.key, scratch);
+        scratch.rest.name(start, start, &field.key);
         scratch.rest.close(start, '}');
     }
     members.end_row();
     Ok(())
-}
-
-/// Makes the rest from `value` on, if there is any, a member of the object that begins at `object`.
-fn name_leftover(object: usize, value: usize, key: &str, scratch: &mut Scratch) {
-    if scratch.rest.len() > value {
-        let mut quoted = String::new();
-        to_json::quote(key, &mut quoted);
-        scratch.rest.make_member(object, value, &quoted);
-    }
 }
 
 fn array(
@@ -450,7 +450,7 @@ fn map(
             scratch,
         )
         .inspect_err(|_| scratch.path.push("[]".to_owned()))?;
-        name_leftover(rest_start, leftover, key, scratch);
+        scratch.rest.name(rest_start, leftover, key);
         DatumResult::Ok(())
     })?;
     if entries.repeats_a_key() {

@@ -1,15 +1,17 @@
 //! Tests of the conversions that Java Avro lacks, and of damaged datums. See also `tests/e2e/avro`.
 
 use arrow_array::ArrayRef;
+use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::SchemaText;
 use broker_avro::{from_json, to_json};
+use broker_protocol::record::Headers;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::columns::Column;
 use crate::columns::avro::AvroColumns;
-use crate::decode::{Decoder, ValueFormat};
+use crate::decode::{Decoder, Refusal, ValueFormat};
 
 fn parse(schema: &Value) -> Arc<Schema> {
     Arc::new(SchemaText::new(schema.to_string()).parse().unwrap())

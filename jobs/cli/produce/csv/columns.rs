@@ -1,0 +1,146 @@
+//! The type of each column of a table: numbers or booleans if all its first cells are, and otherwise text.
+
+use broker_avro::to_json::quote;
+use loader_pipeline::decode::is_number;
+
+use super::CsvArguments;
+use crate::cli::warn;
+
+pub(super) struct CsvColumn {
+    name: String,
+    kind: CellKind,
+    nulls: Vec<String>,
+    has_warned: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CellKind {
+    Text,
+    Boolean,
+    /// With this decimal mark.
+    Number(char),
+}
+
+impl CellKind {
+    /// Returns a cell as JSON, if it is of this kind and no text.
+    fn read(self, cell: &str) -> Option<String> {
+        let cell = cell.trim();
+        match self {
+            Self::Text => None,
+            Self::Boolean => cell
+                .to_ascii_lowercase()
+                .parse::<bool>()
+                .ok()
+                .map(|flag| flag.to_string()),
+            Self::Number(',') if cell.contains('.') => None,
+            Self::Number(mark) => Some(cell.replace(mark, ".")).filter(|number| is_number(number)),
+        }
+    }
+}
+
+/// Returns true for a number such as `1.234`, which is 1234 where the decimal mark is a comma.
+fn may_have_thousands(cell: &str) -> bool {
+    let parts = cell.trim().trim_start_matches('-').split_once('.');
+    parts.is_some_and(|(whole, fraction)| whole != "0" && whole.len() <= 3 && fraction.len() == 3)
+}
+
+impl CsvColumn {
+    /// Judges a column by its first cells, each with the number of its line.
+    pub(super) fn of<'a>(
+        name: &str,
+        cells: impl Iterator<Item = (u64, &'a str)>,
+        delimiter: char,
+        arguments: &CsvArguments,
+    ) -> Self {
+        let mut column = Self {
+            name: name.to_owned(),
+            kind: CellKind::Text,
+            nulls: arguments.null.clone(),
+            has_warned: false,
+        };
+        let cells: Vec<_> = cells.filter(|(_, cell)| !column.is_null(cell)).collect();
+        let stated = arguments
+            .decimal_mark
+            .as_ref()
+            .and_then(|mark| mark.chars().next());
+        let numbers = CellKind::Number(stated.unwrap_or('.'));
+        let misfits = |kind: CellKind| {
+            cells
+                .iter()
+                .filter(move |(_, cell)| kind.read(cell).is_none())
+        };
+        let mut dotted = cells.iter().filter(|(_, cell)| cell.contains('.'));
+        let ambiguous = dotted.clone().next().filter(|_| {
+            stated.is_none() && delimiter != ',' && dotted.all(|(_, cell)| may_have_thousands(cell))
+        });
+        let stays_text = |(line, cell): &(u64, &str), advice| {
+            warn(&format!(
+                "column {name:?} stays text, because line {line} has {cell:?}; {advice}"
+            ))
+        };
+        match (misfits(numbers).next(), ambiguous) {
+            _ if cells.is_empty() => {}
+            (None, None) => column.kind = numbers,
+            (None, Some(cell)) => stays_text(
+                cell,
+                "if its point is the decimal mark, give --decimal-mark .",
+            ),
+            _ if misfits(CellKind::Boolean).next().is_none() => column.kind = CellKind::Boolean,
+            (Some(cell), _)
+                if stated.is_none() && misfits(CellKind::Number(',')).next().is_none() =>
+            {
+                stays_text(
+                    cell,
+                    "if its comma is the decimal mark, give --decimal-mark ,",
+                );
+            }
+            (Some(cell), _)
+                if misfits(numbers).count() < cells.len()
+                    && misfits(numbers).all(|(_, other)| *other == cell.1) =>
+            {
+                stays_text(cell, "if that stands for no value, name it with --null");
+            }
+            (Some(cell), _)
+                if 2 * misfits(numbers).count() <= cells.len()
+                    || cells.iter().all(|(_, cell)| is_formatted_number(cell)) =>
+            {
+                stays_text(
+                    cell,
+                    "a number has no leading zero, unit or separator of thousands",
+                );
+            }
+            _ => {}
+        }
+        column
+    }
+
+    fn is_null(&self, cell: &str) -> bool {
+        cell.is_empty() || self.nulls.iter().any(|null| null == cell.trim())
+    }
+
+    /// Appends the column's name and a cell.
+    pub(super) fn put_member(&mut self, cell: &str, line: u64, json: &mut String) {
+        quote(&self.name, json);
+        json.push(':');
+        match self.kind.read(cell) {
+            _ if self.is_null(cell) => json.push_str("null"),
+            Some(value) => json.push_str(&value),
+            None => {
+                if self.kind != CellKind::Text && !std::mem::replace(&mut self.has_warned, true) {
+                    warn(&format!(
+                        "line {line} has {cell:?} in column {:?}, whose first cells are no text; such cells stay text",
+                        self.name
+                    ));
+                }
+                quote(cell, json);
+            }
+        }
+    }
+}
+
+/// Returns true for digits with a spreadsheet's formatting, such as `$1,234.50`, `12 %` or `(7)`.
+fn is_formatted_number(cell: &str) -> bool {
+    let is_part = |c: char| c.is_ascii_digit() || c.is_whitespace() || ".,'’%$€£()+−".contains(c);
+    cell.contains(|c: char| c.is_ascii_digit())
+        && cell.trim().trim_matches('-').chars().all(is_part)
+}

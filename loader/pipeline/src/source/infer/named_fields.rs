@@ -1,0 +1,286 @@
+//! Checks the fields that a job names against the samples: the paths of columns, the filter, and `[privacy]`.
+//!
+//! A misspelt field would let a filter drop every record, or let a private value through.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{InferenceInput, RowFormat};
+use crate::columns::{Column, ColumnType, KEY_FIELD, Sampler, TableSchema};
+use crate::decode::json::{FieldLookup, has_key, lookup};
+use crate::decode::{RecordPart, ValueFormat};
+use crate::error::{Error, config};
+use crate::filter::is_of_key;
+use crate::privacy::Privacy;
+
+/// The name of the inferred column for the decoded key.
+const KEY_COLUMN: &str = "key";
+
+/// What the samples have at one path.
+#[derive(Default)]
+struct Evidence {
+    is_key: bool,
+    is_found: bool,
+    is_in_scalar: bool,
+    /// A list that the path leads through.
+    list: Option<String>,
+}
+
+/// The evidence on the paths of columns and conditions, and the paths of privacy rules that no sample has.
+#[derive(Default)]
+struct Survey<'a> {
+    paths: BTreeMap<&'a str, Evidence>,
+    unselected: BTreeSet<&'a str>,
+    /// The parts of which some record was read.
+    sampled: BTreeSet<RecordPart>,
+}
+
+fn part_of(path: &str) -> RecordPart {
+    if is_of_key(path) {
+        RecordPart::Key
+    } else {
+        RecordPart::Value
+    }
+}
+
+fn with_key(json: &str) -> String {
+    format!("{{\"{KEY_FIELD}\":{json}}}")
+}
+
+impl Survey<'_> {
+    fn add(&mut self, part: RecordPart, json: &str) {
+        self.sampled.insert(part);
+        for (path, evidence) in self
+            .paths
+            .iter_mut()
+            .filter(|(path, _)| part_of(path) == part)
+        {
+            match lookup(json, path) {
+                FieldLookup::Found(_) => {
+                    evidence.is_found = true;
+                    evidence.is_key |= has_key(json, path);
+                }
+                FieldLookup::InList(list) => evidence.list = Some(list),
+                FieldLookup::InScalar => evidence.is_in_scalar = true,
+                _ => {}
+            }
+        }
+        self.unselected.retain(|path| !Privacy::selects(path, json));
+    }
+}
+
+fn through_list(path: &str, list: &str) -> Error {
+    Error::Refused {
+        problem: format!(
+            "the path `{path}` leads through the list `{list}`, and a path leads only through objects"
+        ),
+        remedy: format!("load `{list}` as a list or as `json`, and take it apart in the query"),
+    }
+}
+
+impl InferenceInput<'_> {
+    /// Adds the column for the decoded key, unless the job declares its columns.
+    pub(super) async fn add_key_column(&self, found: &mut RowFormat) -> Result<(), Error> {
+        let Some(format) = self.key_format() else {
+            return Ok(());
+        };
+        let is_keyed = |column: &&Column| is_of_key(column.json_key());
+        let pinned = self
+            .pinned
+            .and_then(|pinned| pinned.schema.columns.iter().find(is_keyed));
+        if !self.job.declares_columns() && found.schema.columns.iter().find(is_keyed).is_none() {
+            let mut sampler = Sampler::default();
+            let mut add = |json: &str| {
+                sampler.add(with_key(json).as_bytes());
+            };
+            self.sample_as_json(&format, RecordPart::Key, &mut add)
+                .await?;
+            let mut column = Column::new(
+                KEY_COLUMN,
+                sampler
+                    .columns()
+                    .pop()
+                    .map_or(ColumnType::Json, |found| found.column_type),
+            );
+            column.field = Some(KEY_FIELD.to_owned());
+            found.schema = found.schema.grown_by(
+                vec![pinned.cloned().unwrap_or(column)],
+                self.job.path_keys(),
+            );
+        }
+        if !self.job.declares_columns() {
+            found.guessed.extend(
+                found
+                    .schema
+                    .columns
+                    .iter()
+                    .find(is_keyed)
+                    .map(|column| column.name.clone()),
+            );
+        } else if found.schema.columns.iter().find(is_keyed).is_none()
+            && !self.filter_fields().any(is_of_key)
+        {
+            return Err(config(format!(
+                "`records.key_format` needs a column such as {{ name = \"key\", field = \"{KEY_FIELD}\", type = \"json\" }}"
+            )));
+        }
+        Ok(())
+    }
+
+    fn key_format(&self) -> Option<ValueFormat> {
+        self.job
+            .records
+            .decoded_key_format(self.job.source.registry.as_ref())
+    }
+
+    fn filter_fields(&self) -> impl Iterator<Item = &str> {
+        self.job
+            .records
+            .filter
+            .iter()
+            .filter_map(|condition| condition.field.as_deref())
+    }
+
+    /// Decides which fields with a dot are paths, and checks the fields of the filter and of `[privacy]`.
+    pub(super) async fn check_named_fields(&self, found: &mut RowFormat) -> Result<(), Error> {
+        let undecided = self.inherit_paths(found);
+        let mut survey = Survey::default();
+        let paths = undecided
+            .iter()
+            .map(String::as_str)
+            .chain(self.filter_fields());
+        survey
+            .paths
+            .extend(paths.map(|path| (path, Evidence::default())));
+        let rules = self
+            .job
+            .privacy
+            .iter()
+            .flat_map(|privacy| privacy.mask.iter().chain(&privacy.exclude));
+        survey
+            .unselected
+            .extend(rules.map(String::as_str).filter(|path| *path != KEY_FIELD));
+        for (part, format) in [
+            (RecordPart::Value, Some(found.format.clone())),
+            (RecordPart::Key, self.key_format()),
+        ] {
+            let is_wanted = survey
+                .paths
+                .keys()
+                .chain(&survey.unselected)
+                .any(|path| part_of(path) == part);
+            if let Some(format) = format.filter(|_| is_wanted && !self.is_idle()) {
+                let mut add = |json: &str| match part {
+                    RecordPart::Key => survey.add(part, &with_key(json)),
+                    _ => survey.add(part, json),
+                };
+                self.sample_as_json(&format, part, &mut add).await?;
+            }
+        }
+        for (path, evidence) in &survey.paths {
+            if let Some(list) = evidence.list.as_ref().filter(|_| !evidence.is_found) {
+                return Err(through_list(path, list));
+            }
+            if undecided.iter().any(|field| field == path) && is_path(path, evidence, &found.schema)
+            {
+                found.schema.paths.insert((*path).to_owned());
+            }
+        }
+        let unfound = self.filter_fields().filter(|field| {
+            survey
+                .paths
+                .get(field)
+                .is_some_and(|evidence| !evidence.is_found)
+        });
+        for field in unfound.chain(survey.unselected.iter().copied()) {
+            if survey.sampled.contains(&part_of(field))
+                && !self
+                    .job
+                    .records
+                    .rare_fields
+                    .iter()
+                    .any(|rare| rare == field)
+            {
+                found.warnings.push(self.absence(field)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives each column that the newest run has its meaning there, and returns the other fields with a dot.
+    fn inherit_paths(&self, found: &mut RowFormat) -> Vec<String> {
+        let declared = self.job.schema.iter().flat_map(|table| &table.columns);
+        let stated = self
+            .job
+            .schema
+            .iter()
+            .flat_map(|table| table.paths.iter().cloned());
+        let (mut paths, mut undecided): (BTreeSet<_>, _) = (stated.collect(), Vec::new());
+        for column in &found.schema.columns {
+            let Some(field) = column.field.as_ref().filter(|field| field.contains('.')) else {
+                continue;
+            };
+            let is_same = |known: &Column| known.name == column.name && known.json_key() == field;
+            match self
+                .pinned
+                .filter(|pinned| pinned.schema.columns.iter().any(is_same))
+            {
+                Some(pinned) => paths.extend(pinned.schema.paths.get(field).cloned()),
+                None if declared.clone().any(is_same)
+                    && !matches!(found.format, ValueFormat::Lines(_)) =>
+                {
+                    undecided.push(field.clone())
+                }
+                None => {}
+            }
+        }
+        found.schema.paths = paths;
+        undecided
+    }
+
+    /// Refuses a field that no sample has, or only warns of it if records were loaded with it before.
+    fn absence(&self, field: &str) -> Result<String, Error> {
+        let has_loaded = |pinned: &super::PinnedSchema<'_>| {
+            pinned.partitions.iter().any(|planned| {
+                planned
+                    .previous
+                    .as_ref()
+                    .is_some_and(|previous| previous.end > 0)
+            })
+        };
+        let is_known = self.pinned.filter(has_loaded).is_some_and(|pinned| {
+            let filtered = pinned
+                .schema
+                .filter
+                .iter()
+                .filter_map(|condition| condition.field.as_ref());
+            let mut known = pinned
+                .schema
+                .privacy
+                .iter()
+                .flat_map(|privacy| privacy.mask.iter().chain(&privacy.exclude))
+                .chain(filtered);
+            known.any(|known| known == field)
+        });
+        let problem = format!(
+            "no sampled record has the field `{field}`, which `records.filter` or `[privacy]` names"
+        );
+        let remedy = format!(
+            "check its spelling with `logferry cat`; if it is right, set `records.rare_fields = [{field:?}]`"
+        );
+        match is_known {
+            true => Ok(format!("{problem}; {remedy}")),
+            false => Err(Error::Refused { problem, remedy }),
+        }
+    }
+}
+
+/// A field with a dot is a path, unless a sample has such a key, or its start is no object in the samples or the columns.
+fn is_path(field: &str, evidence: &Evidence, schema: &TableSchema) -> bool {
+    let mut starts = schema
+        .columns
+        .iter()
+        .filter(|column| field.split('.').next() == Some(column.json_key()));
+    let has_scalar_column =
+        starts.any(|column| !matches!(column.column_type, ColumnType::Struct(_)));
+    !evidence.is_key && (evidence.is_found || !(evidence.is_in_scalar || has_scalar_column))
+}

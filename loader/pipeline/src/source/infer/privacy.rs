@@ -1,0 +1,109 @@
+//! Applies `[privacy]` to the columns of a run, and keeps hashes comparable between runs.
+
+use std::collections::BTreeSet;
+
+use super::{InferenceInput, RowFormat};
+use crate::columns::{Column, KEY_FIELD, TableSchema};
+use crate::error::Error;
+use crate::job::{MaskSecret, PrivacyConfig};
+
+impl InferenceInput<'_> {
+    pub(super) async fn apply_privacy(&self, found: &mut RowFormat) -> Result<(), Error> {
+        let schema = &mut found.schema;
+        schema.privacy = None;
+        if let Some(config) = &self.job.privacy {
+            let key = MaskSecret::read(config.secret().as_ref()).await?;
+            let rules = config.rules(key.as_ref());
+            let stored = rules.stored_columns(&schema.columns);
+            if self.job.declares_columns() {
+                refuse_declared(schema, &stored)?;
+            }
+            schema.columns = stored;
+            schema.key &= key.is_some() || config.keep_key;
+            schema.key &= !config.exclude.iter().any(|path| path == KEY_FIELD);
+            schema.privacy = Some(rules);
+            schema.drop_stray_units();
+        }
+        let Some(pinned) = self.pinned.map(|pinned| pinned.schema) else {
+            return Ok(());
+        };
+        refuse_other_secret(pinned, schema, self.job.privacy.as_ref())?;
+        refuse_mixed_columns(pinned, schema)?;
+        let hashes_key = |schema: &TableSchema| {
+            schema
+                .privacy
+                .as_ref()
+                .is_some_and(|rules| rules.covers(KEY_FIELD))
+        };
+        if pinned.stores_key() && schema.stores_key() && hashes_key(pinned) != hashes_key(schema) {
+            let (now, before) = if hashes_key(schema) {
+                ("hashes", "keys")
+            } else {
+                ("keys", "hashes")
+            };
+            found.warnings.push(format!("`_key` holds {now} from this run on, and {before} in earlier runs; see `privacy.keep_key`"));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a declared column that `[privacy]` would change.
+fn refuse_declared(schema: &TableSchema, stored: &[Column]) -> Result<(), Error> {
+    let changed = schema
+        .columns
+        .iter()
+        .filter(|column| !stored.contains(column));
+    let problem = |column: &Column| match stored.iter().find(|own| own.name == column.name) {
+        Some(own) => format!(
+            "because of `[privacy]`, column `{}` must have the type \"{}\"",
+            column.name, own.column_type
+        ),
+        None => format!(
+            "`[privacy]` excludes column `{}`; remove it from `[schema]`",
+            column.name
+        ),
+    };
+    match changed.map(problem).collect::<Vec<_>>() {
+        problems if problems.is_empty() => Ok(()),
+        problems => Err(Error::Config { problems }),
+    }
+}
+
+fn refuse_other_secret(
+    pinned: &TableSchema,
+    planned: &TableSchema,
+    config: Option<&PrivacyConfig>,
+) -> Result<(), Error> {
+    let check = |schema: &TableSchema| schema.privacy.as_ref()?.secret_check.clone();
+    match check(pinned).zip(check(planned)) {
+        Some((before, now)) if before != now && config.and_then(|config| config.new_secret.as_ref()) != Some(&now) => Err(Error::Refused {
+            problem: "the secret of `[privacy]` differs from that of earlier runs, so equal values would get other hashes".to_owned(),
+            remedy: format!("restore the secret; to change it on purpose, set `privacy.new_secret = \"{now}\"`"),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a column that would hold values in some runs and hashes in others.
+fn refuse_mixed_columns(pinned: &TableSchema, planned: &TableSchema) -> Result<(), Error> {
+    let hashed = |schema: &TableSchema| -> BTreeSet<String> {
+        let rules = schema.privacy.iter();
+        rules
+            .flat_map(|rules| rules.hashed_columns(&schema.columns))
+            .collect()
+    };
+    let (before, now) = (hashed(pinned), hashed(planned));
+    let mut changed = before.symmetric_difference(&now);
+    match changed.find(|path| pinned.has_field(path) && planned.has_field(path)) {
+        None => Ok(()),
+        Some(path) => Err(Error::Refused {
+            problem: match now.contains(path) {
+                true => format!("`privacy.mask` hashes column `{path}`, but earlier runs hold its values"),
+                false => format!("earlier runs hold hashes in column `{path}`, but `privacy.mask` no longer names it"),
+            },
+            remedy: "to load all records again, run `logferry rewind JOB --to 0`; to keep those runs, paste all that `logferry \
+                     schema JOB` prints into the job, and give the column another `name` with its `field`"
+                .to_owned(),
+        }),
+    }
+}

@@ -1,0 +1,308 @@
+//! Turns Debezium's change event into one row: the fields of `after`, or for a delete those of `before`, followed by
+//! the operation, the source's time and the whole `source`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_avro::binary::{Malformed, Reader, put_bytes, put_long};
+use broker_avro::logical::{AnyDecimal, Logical, Unit};
+use broker_avro::schema::{Field, Kind, Name, Schema, Type, TypeId};
+use broker_avro::to_json::{self, quote};
+
+use crate::columns::{Column, ColumnType};
+use crate::decode::content::{AvroDatum, Content};
+use crate::decode::json::{checked, members};
+
+const OPERATION: &str = "_op";
+pub(crate) const SOURCE_TIME: &str = "_source_time";
+const SOURCE: &str = "_source";
+
+/// The short name of the struct in which Debezium writes a `numeric` without a fixed scale.
+pub(super) const VARIABLE_DECIMAL: &str = "VariableScaleDecimal";
+
+/// The number of event schemas that a reader keeps.
+const MAX_KEPT_SCHEMAS: usize = 64;
+
+const NO_EVENT: &str = "not one of Debezium's change events, which have `op`, `source`, `before` and `after`; see `records.envelope`";
+
+/// Returns the columns of a change log whose types no JSON shows.
+#[must_use]
+pub fn change_columns() -> Vec<Column> {
+    vec![
+        Column::new(OPERATION, ColumnType::String),
+        Column::new(SOURCE_TIME, ColumnType::TimestampMs),
+    ]
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ChangeReader {
+    /// The schema of the rows, by the address of the events' schema, which the entry keeps alive.
+    schemas: BTreeMap<usize, (Arc<Schema>, Option<Arc<Schema>>)>,
+    datum: Vec<u8>,
+    json: String,
+}
+
+/// An Avro value other than null.
+#[derive(Clone, Copy)]
+struct AvroValue<'a> {
+    schema: &'a Schema,
+    id: TypeId,
+    bytes: &'a [u8],
+}
+
+impl ChangeReader {
+    pub(super) fn open<'a>(&'a mut self, content: Content<'a>) -> Result<Content<'a>, String> {
+        match content {
+            // The decoder describes malformed JSON.
+            Content::Json(json, _) if members(json).is_none() && checked(json).is_err() => {
+                Ok(content)
+            }
+            Content::Json(json, _) => {
+                row_as_json(json, &mut self.json).ok_or(NO_EVENT)?;
+                Ok(Content::Json(self.json.as_bytes(), None))
+            }
+            Content::Avro(event) => {
+                let address = Arc::as_ptr(event.schema).addr();
+                if self.schemas.len() >= MAX_KEPT_SCHEMAS && !self.schemas.contains_key(&address) {
+                    self.schemas.clear();
+                }
+                let derived = || {
+                    (
+                        Arc::clone(event.schema),
+                        row_schema(event.schema).map(Arc::new),
+                    )
+                };
+                let schema = self
+                    .schemas
+                    .entry(address)
+                    .or_insert_with(derived)
+                    .1
+                    .as_ref()
+                    .ok_or(NO_EVENT)?;
+                self.datum.clear();
+                row_as_avro(event, &mut self.datum)
+                    .map_err(|why| format!("not a datum of {}: {why}", event.label()))?;
+                Ok(Content::Avro(AvroDatum {
+                    schema,
+                    bytes: &self.datum,
+                    ..event
+                }))
+            }
+            _ => Err(NO_EVENT.to_owned()),
+        }
+    }
+}
+
+fn row_as_json(json: &[u8], out: &mut String) -> Option<()> {
+    let event = members(json)?;
+    let field = |wanted: &str| {
+        event
+            .iter()
+            .find(|(key, value)| key == wanted && *value != "null")
+            .map(|(_, value)| *value)
+    };
+    let (operation, source) = (field("op")?, members(field("source")?.as_bytes())?);
+    let row = field("after").or_else(|| field("before")).unwrap_or("{}");
+    let inside = row.strip_prefix('{')?.strip_suffix('}')?.trim();
+    let time = source
+        .iter()
+        .find(|(key, _)| key == "ts_ms")
+        .map_or("null", |(_, time)| time);
+    let comma = if inside.is_empty() { "" } else { "," };
+    out.clear();
+    out.extend([
+        "{",
+        inside,
+        comma,
+        "\"",
+        OPERATION,
+        "\":",
+        operation,
+        ",\"",
+        SOURCE_TIME,
+        "\":",
+        time,
+        ",\"",
+        SOURCE,
+        "\":{",
+    ]);
+    // A field that is always null gets no column, and would be in the rest of every row.
+    for (key, value) in source.iter().filter(|(_, value)| *value != "null") {
+        quote(key, out);
+        out.extend([":", value, ","]);
+    }
+    out.truncate(out.trim_end_matches(',').len());
+    out.push_str("}}");
+    Some(())
+}
+
+/// Returns the only type other than null.
+fn value_type(schema: &Schema, id: TypeId) -> Option<TypeId> {
+    let mut branches = schema
+        .branches(&id)
+        .iter()
+        .filter(|branch| !matches!(schema.get(**branch).kind, Kind::Null));
+    branches
+        .next()
+        .copied()
+        .filter(|_| branches.next().is_none())
+}
+
+fn is_variable_decimal(schema: &Schema, id: TypeId) -> bool {
+    let name = value_type(schema, id).and_then(|id| schema.get(id).kind.name());
+    name.is_some_and(|name| name.short() == VARIABLE_DECIMAL)
+}
+
+/// Returns a union of three records: for an event with `after`, with only `before`, and without a row.
+fn row_schema(event: &Schema) -> Option<Schema> {
+    let fields = event.get(value_type(event, event.root())?).kind.fields();
+    let type_of = |wanted: &str| Some(fields.iter().find(|field| field.name == wanted)?.type_id);
+    let row_fields = |wanted| match &event.get(value_type(event, type_of(wanted)?)?).kind {
+        Kind::Record(_, fields) => Some(fields.clone()),
+        _ => None,
+    };
+    let mut schema = event.clone();
+    let mut add = |kind, logical| schema.add_type(Type { kind, logical });
+    let (null, text, time) = (
+        add(Kind::Null, None),
+        add(Kind::String, None),
+        add(Kind::Long, Some(Logical::Timestamp(Unit::Millis))),
+    );
+    let (text, time) = (
+        add(Kind::Union(vec![null, text]), None),
+        add(Kind::Union(vec![null, time]), None),
+    );
+    let own = [
+        (OPERATION, type_of("op")?),
+        (SOURCE_TIME, time),
+        (SOURCE, type_of("source")?),
+    ];
+    let own = own.map(|(name, type_id)| Field {
+        name: name.to_owned(),
+        aliases: Vec::new(),
+        type_id,
+        default: None,
+    });
+    let mut records = Vec::new();
+    for mut fields in [row_fields("after")?, row_fields("before")?, Vec::new()] {
+        for field in fields
+            .iter_mut()
+            .filter(|field| is_variable_decimal(event, field.type_id))
+        {
+            field.type_id = text;
+        }
+        fields.extend_from_slice(&own);
+        records.push(add(
+            Kind::Record(
+                Name {
+                    full: "Change".to_owned(),
+                    aliases: Vec::new(),
+                },
+                fields,
+            ),
+            None,
+        ));
+    }
+    let root = add(Kind::Union(records), None);
+    Some(schema.with_root(root))
+}
+
+/// Appends a datum of the [`row_schema`].
+fn row_as_avro(event: AvroDatum<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
+    let whole = AvroValue::read(event.schema, event.schema.root(), event.bytes)?;
+    let fields = whole
+        .map(AvroValue::fields)
+        .transpose()?
+        .unwrap_or_default();
+    let field = |wanted| named(event.schema, &fields, wanted);
+    let (branch, row) = match (field("after")?, field("before")?) {
+        (after @ Some(_), _) => (0, after),
+        (None, before) => (if before.is_some() { 1 } else { 2 }, before),
+    };
+    put_long(out, branch);
+    for (field, bytes) in row.map(AvroValue::fields).transpose()?.unwrap_or_default() {
+        if !is_variable_decimal(event.schema, field.type_id) {
+            out.extend(bytes);
+            continue;
+        }
+        let decimal = AvroValue::read(event.schema, field.type_id, bytes)?;
+        put_long(out, decimal.is_some().into());
+        if let Some(decimal) = decimal {
+            put_bytes(out, decimal.digits()?.as_bytes());
+        }
+    }
+    let bytes_of = |wanted: &str| {
+        fields
+            .iter()
+            .find(|(field, _)| field.name == wanted)
+            .map_or(&[][..], |(_, bytes)| bytes)
+    };
+    let source = field("source")?
+        .map(AvroValue::fields)
+        .transpose()?
+        .unwrap_or_default();
+    let time = named(event.schema, &source, "ts_ms")?
+        .filter(|time| matches!(event.schema.get(time.id).kind, Kind::Long));
+    out.extend(bytes_of("op"));
+    put_long(out, time.is_some().into());
+    out.extend(time.map_or(&[][..], |time| time.bytes));
+    out.extend(bytes_of("source"));
+    Ok(())
+}
+
+fn named<'a>(
+    schema: &'a Schema,
+    fields: &[(&Field, &'a [u8])],
+    wanted: &str,
+) -> Result<Option<AvroValue<'a>>, Malformed> {
+    match fields.iter().find(|(field, _)| field.name == wanted) {
+        Some((field, bytes)) => AvroValue::read(schema, field.type_id, bytes),
+        None => Ok(None),
+    }
+}
+
+impl<'a> AvroValue<'a> {
+    fn read(schema: &'a Schema, id: TypeId, bytes: &'a [u8]) -> Result<Option<Self>, Malformed> {
+        let mut from = Reader::new(bytes);
+        let id = match &schema.get(id).kind {
+            Kind::Union(branches) => *from.choice(branches)?,
+            _ => id,
+        };
+        Ok((!matches!(schema.get(id).kind, Kind::Null)).then(|| Self {
+            schema,
+            id,
+            bytes: from.rest(),
+        }))
+    }
+
+    /// Returns each field of a record with its bytes.
+    fn fields(self) -> Result<Vec<(&'a Field, &'a [u8])>, Malformed> {
+        let (mut from, mut fields) = (Reader::new(self.bytes), Vec::new());
+        for field in self.schema.get(self.id).kind.fields() {
+            let start = from.rest();
+            to_json::skip(self.schema, field.type_id, &mut from)?;
+            fields.push((
+                field,
+                start
+                    .get(..start.len() - from.rest().len())
+                    .unwrap_or_default(),
+            ));
+        }
+        from.end()?;
+        Ok(fields)
+    }
+
+    /// Returns a [`VARIABLE_DECIMAL`] as text with every digit.
+    fn digits(self) -> Result<String, Malformed> {
+        let fields = self.fields()?;
+        let part = |wanted| {
+            named(self.schema, &fields, wanted)?
+                .map(|part| Reader::new(part.bytes))
+                .ok_or(Malformed::Decimal)
+        };
+        let (scale, unscaled) = (part("scale")?.int()?, part("value")?.bytes()?);
+        AnyDecimal::with_scale(scale)
+            .and_then(|decimal| decimal.text(unscaled))
+            .ok_or(Malformed::Decimal)
+    }
+}

@@ -1,0 +1,396 @@
+//! Decodes lines of text: delimited values, or the named groups of a regular expression.
+//!
+//! ```text
+//! line ─► LineReader: cells, with times in ISO 8601 ─► columns, by the rules for JSON
+//! ```
+
+mod access_log;
+mod delimited;
+mod ready;
+mod times;
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
+
+use broker_avro::to_json::quote;
+use broker_common::saved_text::without_bom;
+use regex::bytes::{CaptureLocations, Regex};
+use serde::{Deserialize, Serialize};
+
+pub use self::delimited::{DelimitedCell, DelimitedSplitter, QuoteError};
+pub use self::ready::ReadyPattern;
+use super::builder::Values;
+use super::leftovers::leftover_kind;
+use super::object::{FieldBuilder, ObjectBuilder, Scratch};
+use super::rows::RowBuilder;
+use super::value::decode_text;
+use super::{Fault, JsonCursor, Reject, UnusableFormat, json};
+use crate::columns::{Column, ColumnType};
+
+/// The way in which a line of text has fields.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LineFormat {
+    /// The structure of a line.
+    pub syntax: LineSyntax,
+    /// The texts that stand for null.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nulls: Vec<String>,
+    /// The `strptime` format of each field that holds a date or a time other than in ISO 8601.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub times: BTreeMap<String, String>,
+}
+
+/// The structure of a line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum LineSyntax {
+    /// Values with a separator between them, quoted as in RFC 4180.
+    Delimited {
+        /// The separator, an ASCII character.
+        delimiter: char,
+        /// The names of the values, in order.
+        fields: Vec<String>,
+    },
+    /// A regular expression for the whole line. Each named group is a field.
+    Pattern(String),
+    /// A known log.
+    Ready(ReadyPattern),
+}
+
+/// The fields of the line that was split last.
+#[derive(Debug, Default)]
+pub(super) struct Cells {
+    /// Each field, with its type if the format has one for it.
+    fields: Vec<(String, Option<ColumnType>)>,
+    /// The line, followed by the texts that are no part of it.
+    text: String,
+    /// The place of each field's text; `None` for null.
+    spans: Vec<Option<Range<usize>>>,
+}
+
+#[derive(Debug)]
+pub(super) struct LineReader {
+    splitter: Splitter,
+    nulls: Vec<String>,
+    /// The positions of the fields that have a format for their time, and that format.
+    times: Vec<(usize, String)>,
+    cells: Cells,
+}
+
+#[derive(Debug)]
+enum Splitter {
+    Delimited(Box<DelimitedSplitter>),
+    /// With the numbers of the named groups.
+    Pattern(Regex, CaptureLocations, Vec<usize>),
+    Ready(ReadyPattern, Option<CaptureLocations>),
+}
+
+impl LineFormat {
+    /// Returns the format without nulls and times.
+    #[must_use]
+    pub const fn new(syntax: LineSyntax) -> Self {
+        Self {
+            syntax,
+            nulls: Vec::new(),
+            times: BTreeMap::new(),
+        }
+    }
+
+    /// Returns each field, with its type if the format has one for it.
+    ///
+    /// # Errors
+    /// The settings are invalid.
+    pub fn fields(&self) -> Result<Vec<(String, Option<ColumnType>)>, UnusableFormat> {
+        Ok(LineReader::new(self)?.cells.fields)
+    }
+}
+
+impl LineReader {
+    pub(super) fn new(format: &LineFormat) -> Result<Self, UnusableFormat> {
+        let unusable = |problem: String| UnusableFormat::Setting(problem);
+        let compiled = |pattern: &str| {
+            Regex::new(pattern).map_err(|error| unusable(format!("`pattern` is invalid: {error}")))
+        };
+        let untyped = |name: &str| (name.to_owned(), None);
+        let (splitter, mut fields): (_, Vec<_>) = match &format.syntax {
+            LineSyntax::Delimited { delimiter, fields } => {
+                let splitter = DelimitedSplitter::new(*delimiter).ok_or_else(|| {
+                    unusable(
+                        "`delimiter` must be one ASCII character other than a quote".to_owned(),
+                    )
+                })?;
+                (
+                    Splitter::Delimited(Box::new(splitter)),
+                    fields.iter().map(|name| untyped(name)).collect(),
+                )
+            }
+            LineSyntax::Pattern(pattern) => {
+                // The first check gives the positions in the user's own text.
+                let regex =
+                    compiled(pattern).and_then(|_| compiled(&format!("^(?:{pattern})$")))?;
+                let named = regex
+                    .capture_names()
+                    .enumerate()
+                    .filter_map(|(group, name)| Some((group, untyped(name?))));
+                let ((groups, fields), places) = (named.unzip(), regex.capture_locations());
+                (Splitter::Pattern(regex, places, groups), fields)
+            }
+            LineSyntax::Ready(ready) => (Splitter::Ready(*ready, None), ready.fields()),
+        };
+        if fields.is_empty()
+            || fields
+                .iter()
+                .map(|(name, _)| name)
+                .collect::<HashSet<_>>()
+                .len()
+                < fields.len()
+        {
+            return Err(unusable("a line needs distinct `fields`, or named groups such as (?<user>\\S+) in its `pattern`".to_owned()));
+        }
+        let mut times = Vec::new();
+        for (name, time_format) in &format.times {
+            let mut numbered = fields.iter_mut().enumerate();
+            let (position, (_, column_type)) = numbered
+                .find(|(_, field)| field.0 == *name)
+                .ok_or_else(|| unusable(format!("`times` names `{name}`, which is no field")))?;
+            *column_type = Some(
+                times::column_type(time_format)
+                    .map_err(|why| unusable(format!("`times.{name}`: {why}")))?,
+            );
+            times.push((position, time_format.clone()));
+        }
+        Ok(Self {
+            splitter,
+            nulls: format.nulls.clone(),
+            times,
+            cells: Cells {
+                fields,
+                ..Cells::default()
+            },
+        })
+    }
+
+    /// `timestamp_ms` is the record's, and gives the year to a time that has none.
+    pub(super) fn split(&mut self, line: &str, timestamp_ms: i64) -> Result<&Cells, String> {
+        let (line, cells) = (without_end(line), &mut self.cells);
+        cells.text.clear();
+        cells.text.push_str(line);
+        cells.spans.clear();
+        let span =
+            |places: &CaptureLocations, group| places.get(group).map(|(start, end)| start..end);
+        match &mut self.splitter {
+            Splitter::Delimited(splitter) => cells.fill_delimited(splitter, line, &self.nulls)?,
+            Splitter::Pattern(regex, places, groups) => {
+                regex
+                    .captures_read(places, line.as_bytes())
+                    .ok_or("the line does not match `pattern`")?;
+                for found in groups.iter().map(|group| span(places, *group)) {
+                    let text = found
+                        .clone()
+                        .map(|found| line.get(found).ok_or("`pattern` splits a character"))
+                        .transpose()?;
+                    cells
+                        .spans
+                        .push(found.filter(|_| {
+                            !self.nulls.iter().any(|null| Some(null.as_str()) == text)
+                        }));
+                }
+            }
+            Splitter::Ready(ready, places) => ready
+                .split(line, timestamp_ms, places, cells)
+                .ok_or_else(|| format!("the line does not have the format \"{}\"", ready.name()))?,
+        }
+        for (position, format) in &self.times {
+            if let Some(text) = cells.get(*position).filter(|text| !text.is_empty()) {
+                let iso = times::to_iso(format, text).ok_or_else(|| {
+                    format!("a time does not have the format `{format}` of `times`")
+                })?;
+                let span = cells.append(&iso);
+                cells.spans.splice(*position..=*position, [Some(span)]);
+            }
+        }
+        Ok(cells)
+    }
+}
+
+/// Returns a line without its end and its byte-order mark.
+fn without_end(line: &str) -> &str {
+    let line = without_bom(line.strip_suffix('\n').unwrap_or(line));
+    line.strip_suffix('\r').unwrap_or(line)
+}
+
+impl Cells {
+    #[inline]
+    fn get(&self, position: usize) -> Option<&str> {
+        self.text.get(self.spans.get(position)?.clone()?)
+    }
+
+    fn append(&mut self, text: &str) -> Range<usize> {
+        self.text.push_str(text);
+        self.text.len() - text.len()..self.text.len()
+    }
+
+    fn fill_delimited(
+        &mut self,
+        splitter: &mut DelimitedSplitter,
+        line: &str,
+        nulls: &[String],
+    ) -> Result<(), String> {
+        let (wanted, mut found) = (self.fields.len(), 0);
+        let split = splitter.split(line, |DelimitedCell { text, is_quoted }| {
+            found += 1;
+            if found <= wanted {
+                let is_null =
+                    !is_quoted && (text.is_empty() || nulls.iter().any(|null| null == text));
+                let span = (!is_null).then(|| self.append(text));
+                self.spans.push(span);
+            }
+        });
+        split.map_err(|error| error.to_string())?;
+        if found != wanted {
+            return Err(format!(
+                "the line has {found} values, but `fields` names {wanted}; check `delimiter`"
+            ));
+        }
+        let mut fields = self.fields.iter().enumerate();
+        match wanted > 1 && fields.all(|(position, (name, _))| self.get(position) == Some(name)) {
+            true => Err("the line is a header".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn to_json(&self, out: &mut String) {
+        for (position, (name, column_type)) in self.fields.iter().enumerate() {
+            out.push(if position == 0 { '{' } else { ',' });
+            quote(name, out);
+            out.push(':');
+            match (self.get(position), column_type) {
+                (None, _) => out.push_str("null"),
+                (Some(text), Some(ColumnType::Int32 | ColumnType::Int64)) if is_number(text) => {
+                    out.push_str(text)
+                }
+                (Some(text), _) => quote(text, out),
+            }
+        }
+        out.push('}');
+    }
+}
+
+/// Returns true for a number as JSON writes it, which has no sign `+`, no leading zero and no separator of thousands.
+#[must_use]
+pub fn is_number(text: &str) -> bool {
+    let is_whole = |mut cursor: JsonCursor<'_>| cursor.number().is_ok() && cursor.peek().is_none();
+    JsonCursor::new(text.as_bytes()).is_ok_and(is_whole)
+}
+
+/// Fills columns from cells.
+#[derive(Debug, Default)]
+pub(super) struct LineDecoder {
+    /// For each field the position of its column, or else the number of its counter. Empty before the first line.
+    destinations: Vec<Result<usize, usize>>,
+    /// The positions of the columns that no field fills.
+    absent: Vec<usize>,
+    json: String,
+}
+
+impl LineDecoder {
+    pub(super) fn decode(
+        &mut self,
+        cells: &Cells,
+        columns: &[Column],
+        rows: &mut RowBuilder,
+    ) -> Result<u64, Reject> {
+        if self.destinations.is_empty() {
+            self.pair(cells, columns, &mut rows.scratch);
+        }
+        rows.append(cells.text.len(), |object, scratch| {
+            let filled = self.fill(cells, object, scratch);
+            filled.map_err(|fault| json::describe(fault, self.json.as_bytes(), &scratch.path))
+        })
+    }
+
+    fn pair(&mut self, cells: &Cells, columns: &[Column], scratch: &mut Scratch) {
+        let mut unfilled: BTreeMap<_, _> = columns.iter().map(Column::json_key).zip(0..).collect();
+        for (name, _) in &cells.fields {
+            let counter = || {
+                scratch
+                    .counters
+                    .of_field(leftover_kind(scratch.rest.is_kept), "", name)
+            };
+            self.destinations
+                .push(unfilled.remove(name.as_str()).ok_or_else(counter));
+        }
+        self.absent = unfilled.into_values().collect();
+    }
+
+    fn fill(
+        &mut self,
+        cells: &Cells,
+        object: &mut ObjectBuilder,
+        scratch: &mut Scratch,
+    ) -> Result<(), Fault> {
+        for (position, (destination, (name, _))) in
+            self.destinations.iter().zip(&cells.fields).enumerate()
+        {
+            let (text, leftover) = (cells.get(position), scratch.rest.len());
+            match (destination.map(|index| object.fields.get_mut(index)), text) {
+                (Ok(Some(field)), _) => push(field, text, &mut self.json, scratch)?,
+                (Err(counter), Some(text)) => {
+                    scratch.unknown_fields += 1;
+                    scratch.counters.hits.push(counter);
+                    if scratch.rest.is_kept {
+                        quote(text, &mut scratch.rest.text);
+                    }
+                }
+                _ => {}
+            }
+            scratch.rest.name(0, leftover, name);
+        }
+        scratch.rest.close(0, '}');
+        for index in &self.absent {
+            if let Some(field) = object.fields.get_mut(*index) {
+                push(field, None, &mut self.json, scratch)?;
+            }
+        }
+        object.end_row();
+        Ok(())
+    }
+}
+
+/// Appends a cell to a column. `json` is left with the form in which the column has read it.
+#[inline]
+fn push(
+    field: &mut FieldBuilder,
+    text: Option<&str>,
+    json: &mut String,
+    scratch: &mut Scratch,
+) -> Result<(), Fault> {
+    json.clear();
+    match (text, &field.column.values) {
+        (Some(text), Values::String(_) | Values::Binary(_)) => {
+            field.column.push_bytes(Some(text.as_bytes()));
+            return Ok(());
+        }
+        (None | Some(""), _) => json.push_str("null"),
+        (Some(text), Values::Json(_)) => quote(text, json),
+        (Some(text), _) if is_number(text) => json.push_str(text),
+        (Some(text), Values::Boolean(_))
+            if let Ok(flag) = text.to_ascii_lowercase().parse::<bool>() =>
+        {
+            json.push_str(&flag.to_string())
+        }
+        // A declared integer may be padded. In an inferred column, that text may be a code.
+        (Some(text), Values::Int32(_) | Values::Int64(_))
+            if let (false, Ok(number)) = (field.column.is_guessed, text.trim().parse::<i64>()) =>
+        {
+            json.push_str(&number.to_string());
+        }
+        (Some(text), _) => quote(text, json),
+    }
+    let decoded = decode_text(&mut field.column, field.nullable, json, scratch);
+    field.count_rounded(scratch);
+    decoded.inspect_err(|_| scratch.path.push(field.key.to_string()))
+}

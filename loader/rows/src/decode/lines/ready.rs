@@ -1,0 +1,132 @@
+//! The logs that need no pattern: their fields, and the splitting of syslog messages.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use regex::bytes::{CaptureLocations, Regex};
+use serde::{Deserialize, Serialize};
+
+use super::{Cells, access_log, times, without_end};
+use crate::columns::ColumnType;
+
+/// The host is missing in a message from the same machine, and some messages have no tag.
+const RFC_3164: &str = r"(?:<([0-9]{1,3})>)?([A-Z][a-z]{2} +[0-9]{1,2} [0-9:]{8}|[0-9-]{10}T[^ ]+) (?:(?:([^ ]+) )??([^ :\[]+)(?:\[([^\]]*)\])?:(?: |$)(.*)|([^ ]+) (.*))";
+const RFC_5424: &str = r#"<([0-9]{1,3})>1 ([^ ]+) ([^ ]+) ([^ ]+) ([^ ]+) ([^ ]+) (-|(?:\[(?:[^\]"]|"(?:[^"\\]|\\.)*")*\])+)(?: (?:\xEF\xBB\xBF)?(.*))?"#;
+
+/// The logs that need no pattern of the job's own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ReadyPattern {
+    /// The combined access log of Apache and nginx.
+    CombinedLog,
+    /// The common access log.
+    CommonLog,
+    /// Syslog by RFC 5424.
+    Syslog,
+    /// Syslog by RFC 3164, also as files have it: without a priority, or with a time in ISO 8601.
+    BsdSyslog,
+}
+
+impl ReadyPattern {
+    const ALL: [Self; 4] = [
+        Self::CombinedLog,
+        Self::CommonLog,
+        Self::Syslog,
+        Self::BsdSyslog,
+    ];
+
+    /// The name of the format in a job file.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::CombinedLog => "combined_log",
+            Self::CommonLog => "common_log",
+            Self::Syslog => "syslog",
+            Self::BsdSyslog => "bsd_syslog",
+        }
+    }
+
+    /// Returns the most specific pattern that a line matches.
+    pub(crate) fn matching(line: &str) -> Option<Self> {
+        let line = without_end(line);
+        Self::ALL.into_iter().find(|ready| {
+            ready
+                .split(line, 0, &mut None, &mut Cells::default())
+                .is_some()
+        })
+    }
+
+    pub(super) fn fields(self) -> Vec<(String, Option<ColumnType>)> {
+        let names = match self {
+            Self::CombinedLog => {
+                "client ident user time method path protocol status bytes referer user_agent extra"
+            }
+            Self::CommonLog => "client ident user time method path protocol status bytes extra",
+            Self::Syslog => {
+                "facility severity time host app process message_id structured_data message"
+            }
+            Self::BsdSyslog => "facility severity time host app process message",
+        };
+        let column_type = |name| match name {
+            "time" => ColumnType::TimestampUs,
+            "status" | "facility" | "severity" => ColumnType::Int32,
+            "bytes" => ColumnType::Int64,
+            _ => ColumnType::String,
+        };
+        names
+            .split(' ')
+            .map(|name| (name.to_owned(), Some(column_type(name))))
+            .collect()
+    }
+
+    /// Fills the cells of [`Self::fields`], or returns `None` if the line has another format. `places` is working memory.
+    pub(super) fn split(
+        self,
+        line: &str,
+        timestamp_ms: i64,
+        places: &mut Option<CaptureLocations>,
+        cells: &mut Cells,
+    ) -> Option<()> {
+        static SYSLOG: LazyLock<Option<Regex>> = LazyLock::new(|| for_whole_line(RFC_5424));
+        static BSD_SYSLOG: LazyLock<Option<Regex>> = LazyLock::new(|| for_whole_line(RFC_3164));
+        let regex = match self {
+            Self::CombinedLog => return access_log::split(line, true, cells),
+            Self::CommonLog => return access_log::split(line, false, cells),
+            Self::Syslog => SYSLOG.as_ref()?,
+            Self::BsdSyslog => BSD_SYSLOG.as_ref()?,
+        };
+        let places = places.get_or_insert_with(|| regex.capture_locations());
+        regex.captures_read(places, line.as_bytes())?;
+        let group = |number| places.get(number).map(|(start, end)| start..end);
+        let text = |span: &Range<usize>| line.get(span.clone()).unwrap_or_default();
+        let stated = |number| group(number).filter(|span| text(span) != "-");
+        let priority = group(1).and_then(|span| text(&span).parse::<u16>().ok());
+        let [facility, severity] = [
+            priority.map(|number| number / 8),
+            priority.map(|number| number % 8),
+        ];
+        let numbers = [facility, severity].map(|number| Some(cells.append(&number?.to_string())));
+        let time = stated(2).map(
+            |span| match times::of_bsd_syslog(text(&span), timestamp_ms) {
+                Some(iso) => cells.append(&iso),
+                None => span,
+            },
+        );
+        cells.spans.extend(numbers.into_iter().chain([time]));
+        match self {
+            Self::Syslog => cells.spans.extend((3..=7).map(stated).chain([group(8)])),
+            _ => cells.spans.extend([
+                group(3).or_else(|| group(7)),
+                group(4),
+                group(5),
+                group(6).or_else(|| group(8)),
+            ]),
+        }
+        Some(())
+    }
+}
+
+fn for_whole_line(pattern: &str) -> Option<Regex> {
+    Regex::new(&format!("(?s-u)^{pattern}$")).ok()
+}

@@ -1,0 +1,163 @@
+//! Fields that are stored only as keyed hashes, or not at all.
+//!
+//! ```text
+//! schema ─► rules: masked fields are strings, excluded ones have no column
+//! decoded rows, with masked fields as JSON ─► redact: columns, `json` columns and the rest column
+//! ```
+//! A masked field is decoded as `json`, which takes any value, so that it never reaches the rest column as a misfit.
+
+mod redact;
+mod rules;
+
+use std::fmt::{self, Write as _};
+
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::redact::Redactor;
+use self::rules::{Action, Rules};
+use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema};
+
+/// The text whose hash identifies a secret.
+const CHECKED_TEXT: &str = "logferry secret check";
+const CHECK_DIGITS: usize = 12;
+
+/// The fields that a run has hashed or left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Privacy {
+    /// The paths of the fields that are hashed. One that begins with `*.` applies at any depth.
+    pub mask: Vec<String>,
+    /// The paths of the fields that are left out.
+    pub exclude: Vec<String>,
+    /// True if the record's key is stored as it is. Otherwise it is hashed, or left out if there is no secret.
+    pub keeps_key: bool,
+    /// The [`MaskKey::check`] of the secret, if there is one.
+    pub secret_check: Option<String>,
+}
+
+/// The secret with which values are hashed.
+#[derive(Clone)]
+pub struct MaskKey(hmac::Key);
+
+impl MaskKey {
+    /// Takes a secret.
+    #[must_use]
+    pub fn new(secret: &[u8]) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, secret))
+    }
+
+    /// Returns a short text that differs between secrets.
+    #[must_use]
+    pub fn check(&self) -> String {
+        let mut check = self.hash(CHECKED_TEXT.as_bytes());
+        check.truncate(CHECK_DIGITS);
+        check
+    }
+
+    /// Returns the HMAC-SHA-256 of a value in hexadecimal.
+    pub(crate) fn hash(&self, value: &[u8]) -> String {
+        let mut digits = String::with_capacity(64);
+        for word in hmac::sign(&self.0, value).as_ref().as_chunks().0 {
+            let _infallible = write!(digits, "{:032x}", u128::from_be_bytes(*word));
+        }
+        digits
+    }
+}
+
+impl fmt::Debug for MaskKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("MaskKey")
+    }
+}
+
+impl Privacy {
+    fn rules(&self) -> Rules<'_> {
+        let of_key = if self.secret_check.is_some() {
+            Action::Mask
+        } else {
+            Action::Exclude
+        };
+        let masks = self.mask.iter().map(|path| (path.as_str(), Action::Mask));
+        let exclusions = self
+            .exclude
+            .iter()
+            .map(|path| (path.as_str(), Action::Exclude));
+        Rules::new(
+            masks
+                .chain(exclusions)
+                .chain((!self.keeps_key).then_some((KEY_FIELD, of_key))),
+        )
+    }
+
+    /// Returns true if the field with this path is masked or excluded, or lies inside such a field.
+    #[must_use]
+    pub fn covers(&self, path: &str) -> bool {
+        self.rules().below(path).is_err()
+    }
+
+    /// Returns true if a path under which leftovers are counted is excluded.
+    pub(crate) fn excludes(&self, path: &str) -> bool {
+        matches!(
+            self.rules().below(&path.replace("[]", "")),
+            Err(Action::Exclude)
+        )
+    }
+
+    /// Returns true if a JSON value has a field that the path of a rule selects.
+    #[must_use]
+    pub fn selects(path: &str, json: &str) -> bool {
+        redact::changes(&Rules::new([(path, Action::Exclude)]), json)
+    }
+
+    /// Returns the columns without the excluded fields, and with the masked ones as `masked`.
+    fn columns(&self, columns: &[Column], masked: &ColumnType) -> Vec<Column> {
+        self.rules().apply(columns, masked)
+    }
+
+    /// Returns the columns as they can be stored: without the excluded fields, and with the masked ones as strings.
+    #[must_use]
+    pub fn stored_columns(&self, columns: &[Column]) -> Vec<Column> {
+        self.columns(columns, &ColumnType::String)
+    }
+
+    /// Returns the paths of the columns and struct fields that hold hashes, by their columns' names.
+    #[must_use]
+    pub fn hashed_columns(&self, columns: &[Column]) -> Vec<String> {
+        let mut found = Vec::new();
+        let decoded = self.columns(columns, &ColumnType::Json);
+        let mut open: Vec<_> = columns
+            .iter()
+            .zip(&decoded)
+            .map(|(stored, decoded)| (stored.name.clone(), stored, decoded))
+            .collect();
+        while let Some((path, stored, decoded)) = open.pop() {
+            match (&stored.column_type, &decoded.column_type) {
+                (ColumnType::String, ColumnType::Json) => found.push(path),
+                (ColumnType::List(stored), ColumnType::List(decoded)) => {
+                    open.push((path, stored, decoded))
+                }
+                (ColumnType::Struct(stored), ColumnType::Struct(decoded))
+                | (ColumnType::Union(stored), ColumnType::Union(decoded)) => {
+                    open.extend(stored.iter().zip(decoded).map(|(stored, decoded)| {
+                        (format!("{path}.{}", stored.name), stored, decoded)
+                    }));
+                }
+                _ => {}
+            }
+        }
+        found
+    }
+}
+
+impl TableSchema {
+    /// Returns the schema into which records are decoded before they are redacted.
+    pub(crate) fn before_redaction(&self) -> Self {
+        let mut decoded = self.clone();
+        if let Some(privacy) = &self.privacy {
+            decoded.columns = privacy.columns(&self.columns, &ColumnType::Json);
+        }
+        decoded
+    }
+}
