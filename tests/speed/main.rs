@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | mirror | sql] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | mirror | sql] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -79,6 +79,15 @@ enum Part {
         #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         records: u64,
     },
+    /// Protobuf and access logs to Parquet, beside Avro, JSON and Python scripts. Runs only by name.
+    Formats {
+        /// Records in each topic.
+        #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+        records: u64,
+        /// An earlier build of logferry, to compare loads of JSON and Avro with.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
     /// `logferry mirror` beside Apache Kafka's own mirror. Runs only by name.
     Mirror {
         /// Records in each round, rounded down to a multiple of 3,600. Each takes 660 bytes of disk.
@@ -142,6 +151,9 @@ fn main() -> Result<()> {
         Part::Audit => audit::report(rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
         Part::Loads { records } => loads::run(records, rounds),
+        Part::Formats { records, earlier } => {
+            loads::formats::run(records, rounds, earlier.as_deref())
+        }
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),

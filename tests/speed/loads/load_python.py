@@ -1,10 +1,13 @@
-"""Loads a topic with confluent-kafka, orjson or fastavro, and pyarrow: load_python.py json|avro BROKER"""
+"""Loads a topic with confluent-kafka and pyarrow: load_python.py json|avro|protobuf BROKER [confluent]
+
+orjson, fastavro or Google's library decodes the records; with `confluent`, Confluent's Protobuf deserializer does.
+"""
 
 import gc
 import io
 import sys
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -51,8 +54,44 @@ def decode_avro(value: bytes) -> Any:
     return fastavro.schemaless_reader(io.BytesIO(value), PARSED_SCHEMA)
 
 
+def protobuf_decoder(uses_confluent: bool) -> Callable[[bytes], Any]:
+    from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+
+    file, field = (
+        descriptor_pb2.FileDescriptorProto(name="event.proto", syntax="proto3"),
+        descriptor_pb2.FieldDescriptorProto,
+    )
+    message = file.message_type.add(name="Event")
+    for number, (name, kind) in enumerate(SQL_COLUMNS.items(), 1):
+        message.field.add(name=name, number=number, type=field.TYPE_STRING if kind == "STRING" else field.TYPE_INT64)
+    event = message_factory.GetMessageClass(descriptor_pool.Default().Add(file).message_types_by_name["Event"])
+    parse = event.FromString
+    if uses_confluent:
+        from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer
+        from confluent_kafka.serialization import MessageField, SerializationContext
+
+        deserializer, context = ProtobufDeserializer(event), SerializationContext("protobuf", MessageField.VALUE)
+
+        def parse(value: bytes) -> Any:
+            # The topic's records lack the framing: the schema 1, and its first message.
+            return deserializer(b"\0\0\0\0\1\0" + value, context)
+
+    def decode(value: bytes) -> Any:
+        found = parse(value)
+        return {
+            "event": found.event,
+            "user_id": found.user_id,
+            "ts": found.ts,
+            "server": found.server,
+            "url": found.url,
+        }
+
+    return decode
+
+
 def load(topic: str, broker: str) -> None:
-    decode = orjson.loads if topic == "json" else decode_avro
+    decoders: dict[str, Callable[[bytes], Any]] = {"json": orjson.loads, "avro": decode_avro}
+    decode = decoders.get(topic) or protobuf_decoder("confluent" in sys.argv)
     batches = defaultdict(list)
     for values in consume(topic, broker):
         hours = defaultdict(list)

@@ -4,6 +4,7 @@
 //! polars and `DuckDB` read a file instead of the topic. Spark is measured in a warm session, and the others
 //! as whole processes. Each topic has the name of its format.
 
+pub(crate) mod formats;
 mod spark;
 
 use std::fs;
@@ -21,11 +22,12 @@ use spark::Spark;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/speed/loads");
 const PACKAGES: &[&str] = &[
-    "confluent-kafka==2.16.1",
+    "confluent-kafka[protobuf]==2.16.1",
     "duckdb==2.0.1",
     "fastavro==1.14.0",
     "orjson==3.13.0",
     "polars==2.2.0",
+    "protobuf==7.37.1",
     "pyarrow==26.0.1",
 ];
 
@@ -48,17 +50,7 @@ pub(crate) fn generate(python: &Python, directory: &Path, records: u64) -> Resul
 }
 
 pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
-    let python = python()?;
-    let _pages = fill_page_cache()?;
-    let scratch = Scratch::new("logferry-speed-")?;
-    generate(&python, scratch.path(), records)?;
-    let workload = Workload {
-        records,
-        checksum: output(script(&python, "checksum.py", scratch.path()).arg("input"))?,
-        broker: Peer::ours()?,
-        python,
-        scratch,
-    };
+    let (_pages, workload) = (fill_page_cache()?, Workload::new(records)?);
     say(
         "polars and DuckDB read a file, not the topic. \"+ coordinates\" is logferry with its default extra columns.",
     )?;
@@ -82,20 +74,31 @@ pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
 }
 
 impl Workload {
+    fn new(records: u64) -> Result<Self> {
+        let (python, scratch) = (python()?, Scratch::new("logferry-speed-")?);
+        generate(&python, scratch.path(), records)?;
+        Ok(Self {
+            records,
+            checksum: output(script(&python, "checksum.py", scratch.path()).arg("input"))?,
+            broker: Peer::ours()?,
+            python,
+            scratch,
+        })
+    }
+
     fn produce(&self, format: &'static str) -> Result<()> {
         self.broker.create_topic(format, 6)?;
         let mut produce = logferry();
         produce.args(["produce", format, "--brokers", &self.broker.address]);
-        if format == "avro" {
-            let schema = format!("{SCRIPTS}/event.avsc");
+        if let Some(schema) = schema_file(format) {
             produce.args(["--framing", "bare", "--schema", &schema]);
         }
-        output(
-            produce
-                .arg("--file")
-                .arg(self.scratch.path().join("events.json")),
-        )?;
-        Ok(())
+        let file = if format == "combined_log" {
+            "events.log"
+        } else {
+            "events.json"
+        };
+        output(produce.arg("--file").arg(self.scratch.path().join(file))).map(drop)
     }
 
     fn compare(&self, format: &str, rounds: usize) -> Result<()> {
@@ -143,11 +146,9 @@ impl Workload {
     /// Writes a job file, and returns the command that runs it.
     fn load_command(&self, format: &str, coordinates: bool) -> Result<Command> {
         let (directory, broker) = (self.scratch.path().display(), &self.broker.address);
-        let framing = if format == "avro" {
-            format!(", framing = 'bare', schema_file = '{SCRIPTS}/event.avsc'")
-        } else {
-            String::new()
-        };
+        let framing = schema_file(format)
+            .map(|file| format!(", framing = 'bare', schema_file = '{file}'"))
+            .unwrap_or_default();
         let job = format!(
             "source = {{ brokers = ['{broker}'], topics = ['{format}'] }}
             output.dataset = '{directory}/output'
@@ -178,6 +179,14 @@ impl Workload {
             "{loader}: rows and checksum are {found}, not {expected}"
         );
         Ok(fs::remove_dir_all(directory.join("output"))?)
+    }
+}
+
+fn schema_file(format: &str) -> Option<String> {
+    match format {
+        "avro" => Some(format!("{SCRIPTS}/event.avsc")),
+        "protobuf" => Some(format!("{SCRIPTS}/event.proto")),
+        _ => None,
     }
 }
 

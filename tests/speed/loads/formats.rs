@@ -1,0 +1,121 @@
+//! Loads the same events as Protobuf and as an access log, beside JSON, Avro and Python scripts.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use super::{Workload, script};
+use crate::cost::{Cost, cost, output};
+use crate::fill_page_cache;
+use crate::peers::logferry;
+use crate::rounds::Rounds;
+
+const ACCESS_LOG: &str = "access log";
+
+/// `earlier` is another build of logferry, which then loads JSON and Avro in turns with this one.
+pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result<()> {
+    let (_pages, workload) = (fill_page_cache()?, Workload::new(records)?);
+    let python = |name, arguments: &[&str]| {
+        let mut command = script(&workload.python, name, workload.scratch.path());
+        command.args(arguments);
+        command
+    };
+    output(&mut python("access_log.py", &[]))?;
+    for format in ["json", "avro", "protobuf", "combined_log"] {
+        workload.produce(format)?;
+    }
+    let (ours, broker) = (
+        |format| workload.load_command(format, false),
+        workload.broker.address.as_str(),
+    );
+    let protobuf = [
+        ("Protobuf", ours("protobuf")?),
+        ("Avro", ours("avro")?),
+        (
+            "Python, Confluent",
+            python("load_python.py", &["protobuf", broker, "confluent"]),
+        ),
+        (
+            "Python, Google",
+            python("load_python.py", &["protobuf", broker]),
+        ),
+    ];
+    workload.take_turns("load, Protobuf", &protobuf, rounds)?;
+    let lines = [
+        (ACCESS_LOG, workload.access_log_command()?),
+        ("JSON", ours("json")?),
+    ];
+    workload.take_turns("load, access log", &lines, rounds)?;
+    for (format, program) in ["json", "avro"]
+        .into_iter()
+        .filter_map(|format| Some((format, earlier?)))
+    {
+        let (today, mut before) = (ours(format)?, Command::new(program));
+        before.args(today.get_args());
+        workload.take_turns(
+            &format!("load, {format}"),
+            &[("this build", today), ("earlier build", before)],
+            rounds,
+        )?;
+    }
+    Ok(())
+}
+
+impl Workload {
+    fn take_turns(
+        &self,
+        title: &str,
+        loaders: &[(&'static str, Command)],
+        rounds: usize,
+    ) -> Result<()> {
+        let measure = |(name, command): &(&str, Command)| {
+            let spent = cost(command)?;
+            match *name {
+                ACCESS_LOG => self.count_lines_and_remove()?,
+                _ => self.verify_and_remove(name)?,
+            }
+            Ok(spent)
+        };
+        let costs = (0..rounds).map(|_| loaders.iter().map(measure).collect());
+        let costs: Vec<Vec<Cost>> = costs.collect::<Result<_>>()?;
+        let names: Vec<_> = loaders.iter().map(|(name, _)| *name).collect();
+        Rounds::of(&names, &costs, |cost| cost.per_cpu_second(self.records))
+            .print(title, "records/CPU s")?;
+        Rounds::of(&names, &costs, Cost::megabytes).print(title, "MB at the peak")
+    }
+
+    fn access_log_command(&self) -> Result<Command> {
+        let (directory, broker) = (self.scratch.path().display(), &self.broker.address);
+        let job = format!(
+            "source = {{ brokers = ['{broker}'], topics = ['combined_log'] }}
+            output.dataset = '{directory}/output'
+            records.format = 'combined_log'
+            grouping = {{ keys = [{{ name = 'hour', time = '%H' }}], event_time = ['time'], max_past = '36500d' }}
+            schema.coordinates = false"
+        );
+        let file = self.scratch.path().join("access_log.toml");
+        fs::write(&file, job)?;
+        let mut command = logferry();
+        command.arg("load").arg(file).args(["--create", "--json"]);
+        Ok(command)
+    }
+
+    fn count_lines_and_remove(&self) -> Result<()> {
+        let dataset = self.scratch.path().join("output");
+        let manifest: Value =
+            serde_json::from_slice(&fs::read(dataset.join("run=000001/_manifest.json"))?)?;
+        let files = manifest
+            .pointer("/body/files")
+            .and_then(Value::as_array)
+            .context("no files")?;
+        let rows: u64 = files
+            .iter()
+            .filter_map(|file| file.get("rows")?.as_u64())
+            .sum();
+        ensure!(rows == self.records, "the access log has {rows} rows");
+        Ok(fs::remove_dir_all(dataset)?)
+    }
+}
