@@ -299,25 +299,10 @@ fn a_repeated_and_a_skipped_count_are_named() {
 
 #[test]
 fn the_benchmarks_application_compiles_without_a_warning() {
-    let (jars, classes) = (
-        jars::KAFKA_STREAMS.fetch().unwrap(),
-        Scratch::new("logferry-classes-").unwrap(),
-    );
-    let mut javac = Command::new("javac");
-    javac.args([
-        "-Xlint:all,-classfile",
-        "-Werror",
-        "-cp",
-        &format!("{}/*", jars.display()),
-    ]);
-    javac.arg(concat!(
+    let source = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/tests/speed/sql/WindowCount.java"
-    ));
-    let output = javac.arg("-d").arg(classes.path()).output().unwrap();
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
     );
+    let jars = jars::KAFKA_STREAMS.fetch().unwrap();
+    test_support::compile_java_strictly(source.as_ref(), &jars).unwrap();
 }

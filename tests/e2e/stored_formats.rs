@@ -76,13 +76,13 @@ fn a_dataset_of_version_2_opens_and_a_newer_one_is_refused_by_name() {
     assert_eq!(report["untaken"]["dropped_fields"]["user"]["count"], 1);
     assert_eq!(job.load().expect(0).rows(), 1);
     let mut newer = manifest(&job, 4);
-    newer["version"] = json!(5);
+    newer["version"] = json!(6);
     fs::write(
         format!("{}/run=000004/_manifest.json", job.dataset),
         newer.to_string(),
     )
     .unwrap();
-    job.load().expect(1).says(&["has version 5", "upgrade"]);
+    job.load().expect(1).says(&["has version 6", "upgrade"]);
 }
 
 #[test]
@@ -110,4 +110,31 @@ fn a_dataset_of_version_4_opens_and_keeps_the_order_of_its_columns() {
         manifest(&job, 2)["body"]["schema"]
     );
     assert_eq!((job.rows(), &manifest(&job, 3)["version"]), (3, &json!(4)));
+}
+
+#[test]
+fn a_dataset_of_version_5_opens_with_its_stored_protobuf_schema_its_filter_and_its_masks() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let mut job = copy_of("dataset-5", &broker);
+    let keys = "[source.registry]\nurl = 'http://127.0.0.1:1'\n\
+        [records]\nformat = 'protobuf'\nfilter = [{field = 'id', is_not = [0]}]\n\
+        [privacy]\nmask = ['email']\nsecret_env = 'MASK_SECRET'\n[output]";
+    job.edit("[output]", keys);
+    job.set("MASK_SECRET", "the-secret-of-this-sample");
+    assert_eq!(
+        (job.rows(), &job.verify()["counts"]["filtered"]),
+        (1, &json!(1))
+    );
+    // The message has the id 2, and the email of the sample's row.
+    crate::avro::send(
+        &broker,
+        &[crate::avro::framed(1, &[0, 0x08, 2, 0x12, 1, b'a'])],
+    );
+    assert_eq!(job.load().expect(0).rows(), 1);
+    assert_eq!(
+        job.select("count(distinct email) over ()"),
+        json!([[1], [1]])
+    );
+    assert_eq!(manifest(&job, 2)["version"], 5);
 }

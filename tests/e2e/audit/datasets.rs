@@ -200,3 +200,27 @@ fn a_pattern_finds_topics_with_their_own_datasets_and_one_that_only_counts_name(
         json!({"complete": 1, "not_yet": 1, "unproven": 1, "missing": 0})
     );
 }
+
+#[test]
+fn filtered_records_are_present_in_the_dataset() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let job = job(
+        &broker,
+        "[records]\nfilter = [{field = 'n', matches = '0$'}]",
+    );
+    let lines = events(6000, 6300, 1000);
+    assert_success(&produce(
+        &broker.address,
+        "t",
+        &["--audit", "--format=json", "--timestamp=ts"],
+        &lines,
+    ));
+    assert_eq!(job.load().expect(0).rows(), 30);
+    let first: Value = serde_json::from_str(&lines[0]).unwrap();
+    let report = audit(&job, &["--hour", &directory(first["ts"].as_i64().unwrap())]).expect(0);
+    assert_eq!(
+        numbers(&report.json["topics"][0]).last(),
+        Some(&[300, 0, 0, 0, 0, 0])
+    );
+}

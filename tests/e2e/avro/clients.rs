@@ -7,7 +7,9 @@ use test_support::Python;
 use test_support::jars::CONFLUENT_CLIENT;
 
 use super::java::hex;
-use super::{Governed, java_program, output_of, plain, programs, record, send_records};
+use super::{
+    Governed, java_program, output_of, plain, programs, record, select_with_spark, send_records,
+};
 use crate::harness::{Job, assert_has, now_ms};
 
 #[test]
@@ -144,19 +146,5 @@ print(json.dumps([[r['id'], r['amount'], r['price'], dict(r['tags'] or []).get('
 #[ignore = "fetches Spark, 450 MB: tests/long spark"]
 fn long_spark() {
     let job = three_versions(&Governed::start());
-    let python = Python::with_packages("python-spark", &["pyspark==4.2.0"]).unwrap();
-    let mut spark = python.command();
-    spark
-        .env("SPARK_LOCAL_IP", "127.0.0.1")
-        .current_dir(job.dir.path());
-    let printed = output_of(
-        spark
-            .arg(programs().join("spark_table.py"))
-            .arg(&job.dataset)
-            .args(COLUMNS),
-    );
-    assert_eq!(
-        serde_json::from_str::<Value>(&printed).unwrap(),
-        rows_of_three_versions()
-    );
+    assert_eq!(select_with_spark(&job, &COLUMNS), rows_of_three_versions());
 }

@@ -94,10 +94,10 @@ fn avro_job(broker: &OurBroker, registry: &str, records: &str) -> Job {
 }
 
 /// The end of `[records]` in a job that loads whatever it can.
-const REJECT: &str = "bad_records = 'reject'\n[limits]\nmax_rejected_percent = 100";
+pub(crate) const REJECT: &str = "bad_records = 'reject'\n[limits]\nmax_rejected_percent = 100";
 
 /// Sends one HTTP request, and returns the status and the JSON of its response.
-fn http(address: &str, line: &str, body: &Value) -> (u16, Value) {
+pub(crate) fn http(address: &str, line: &str, body: &Value) -> (u16, Value) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(60)))
@@ -155,7 +155,7 @@ pub(crate) fn framed(id: i32, datum: &[u8]) -> Vec<u8> {
     [&[0], id.to_be_bytes().as_slice(), datum].concat()
 }
 
-fn plain(topic: &str, value: &[u8]) -> ProducerRecord {
+pub(crate) fn plain(topic: &str, value: &[u8]) -> ProducerRecord {
     ProducerRecord::new(topic.parse().unwrap(), value.to_vec())
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn send(broker: &OurBroker, values: &[Vec<u8>]) {
 }
 
 /// Produces records to partition 0, in one batch if they fit.
-fn send_records(brokers: &str, records: Vec<ProducerRecord>) {
+pub(crate) fn send_records(brokers: &str, records: Vec<ProducerRecord>) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::connect(ClientConfig::new(brokers)).await.unwrap();
         let linger = Duration::from_secs(30);
@@ -186,7 +186,7 @@ fn send_records(brokers: &str, records: Vec<ProducerRecord>) {
 }
 
 /// Returns the offset and the reason of each rejected record.
-fn rejected(job: &Job) -> Vec<(i64, String)> {
+pub(crate) fn rejected(job: &Job) -> Vec<(i64, String)> {
     let program = "
 import sys, json, duckdb
 print(json.dumps(duckdb.sql(f\"select \\\"offset\\\", reason from '{sys.argv[1]}/run=*/_rejected/*.parquet' order by 1\").fetchall()))";
@@ -199,7 +199,7 @@ print(json.dumps(duckdb.sql(f\"select \\\"offset\\\", reason from '{sys.argv[1]}
 }
 
 /// Writes a file into the job's own directory, and returns its path.
-fn save(job: &Job, name: &str, content: &impl ToString) -> String {
+pub(crate) fn save(job: &Job, name: &str, content: &impl ToString) -> String {
     let path = job.dir.path().join(name);
     fs::write(&path, content.to_string()).unwrap();
     path.display().to_string()
@@ -220,9 +220,22 @@ fn java_program(class: &str, jars: &test_support::jars::Jars) -> std::process::C
     command
 }
 
+/// Selects from a dataset with Spark: a list of rows, by offset.
+pub(crate) fn select_with_spark(job: &Job, columns: &[&str]) -> Value {
+    let python = test_support::Python::with_packages("python-spark", &["pyspark==4.2.0"]).unwrap();
+    let mut spark = python.command();
+    spark
+        .env("SPARK_LOCAL_IP", "127.0.0.1")
+        .current_dir(job.dir.path());
+    spark
+        .arg(programs().join("spark_table.py"))
+        .arg(&job.dataset);
+    serde_json::from_str(&output_of(spark.args(columns))).unwrap()
+}
+
 /// Runs a command that must succeed, and returns its output.
 #[track_caller]
-fn output_of(command: &mut std::process::Command) -> String {
+pub(crate) fn output_of(command: &mut std::process::Command) -> String {
     let output = command.output().unwrap();
     crate::harness::assert_success(&output);
     String::from_utf8(output.stdout).unwrap()

@@ -30,9 +30,14 @@ struct Kind {
     columns: fn() -> String,
     /// The fields of a record other than `ts`.
     fields: fn(&mut Rng) -> String,
-    /// More tables for the job file.
+    /// More tables for the job file, where `DIRECTORY` holds a secret and [`PROTO`].
     settings: &'static str,
+    /// Makes the line that is produced from the object with `ts` and the fields.
+    line: fn(String) -> String,
 }
+
+const PROTO: &str = "syntax = 'proto3'; message Row { int64 ts = 1; repeated Item items = 2; }
+    message Item { int64 id = 1; string text = 2; map<string, double> scores = 3; }";
 
 const TEXT: Kind = Kind {
     name: "2 KB of random text",
@@ -42,6 +47,7 @@ const TEXT: Kind = Kind {
     columns: || column("text", "string"),
     fields: |rng| text_field(rng, 2_000),
     settings: "",
+    line: |object| object,
 };
 
 const NESTED: Kind = Kind {
@@ -73,7 +79,7 @@ const WIDE: Kind = Kind {
     ..TEXT
 };
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 14] = [
     TEXT,
     Kind {
         name: "the same, row groups of 512 MiB",
@@ -131,6 +137,53 @@ const KINDS: [Kind; 10] = [
         settings: "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 90.0\n",
         ..TEXT
     },
+    Kind {
+        name: "Protobuf with lists and maps",
+        threads: 2,
+        columns: String::new,
+        fields: |rng| {
+            let item = |id| {
+                format!(
+                    r#"{{"id":{id},{},"scores":{{"a":1}}}}"#,
+                    text_field(rng, 80)
+                )
+            };
+            format!(r#""items":[{}]"#, many(20, item))
+        },
+        settings: "[records]\nformat = 'protobuf'\nschema_file = 'DIRECTORY/row.proto'\n",
+        ..TEXT
+    },
+    Kind {
+        name: "change events",
+        threads: 2,
+        columns: String::new,
+        line: |row| format!(r#"{{"op":"u","source":{{"ts_ms":0}},"before":{row},"after":{row}}}"#),
+        settings: "[records]\nenvelope = 'debezium'\n",
+        ..TEXT
+    },
+    Kind {
+        name: "access log",
+        threads: 2,
+        columns: String::new,
+        fields: |rng| text(rng, 100),
+        line: |path| {
+            format!(
+                r#"192.0.2.1 - - [10/Oct/2025:13:55:36 -0700] "GET /{} HTTP/1.1" 200 5"#,
+                path.replace('"', "")
+            )
+        },
+        settings: "[records]\nformat = 'common_log'\n",
+        ..TEXT
+    },
+    Kind {
+        name: "tiny, masked",
+        input_mib: 128,
+        threads: 2,
+        columns: || column("n", "int64"),
+        fields: |rng| format!(r#""n":{}"#, rng.below(1_000)),
+        settings: "[limits]\ntask_bytes = '96MiB'\n[privacy]\nmask = ['n']\nsecret_file = 'DIRECTORY/secret'\n",
+        ..TEXT
+    },
 ];
 
 fn column(name: &str, column_type: &str) -> String {
@@ -161,7 +214,7 @@ struct Topic {
     address: String,
     records: u64,
     _broker: Process,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Topic {
@@ -189,14 +242,20 @@ impl Topic {
         let (mut block, mut lines) = (String::new(), 0);
         while (block.len() as u64) < BLOCK_MIB * MIB {
             let ts = now - rng.below(kind.hours) * 3_600_000;
-            block += &format!("{{\"ts\":{ts},{}}}\n", (kind.fields)(&mut rng));
+            block += &((kind.line)(format!("{{\"ts\":{ts},{}}}", (kind.fields)(&mut rng))) + "\n");
             lines += 1;
         }
         fs::write(dir.path().join("block"), block).unwrap();
+        fs::write(dir.path().join("row.proto"), PROTO).unwrap();
+        fs::write(dir.path().join("secret"), text(&mut rng, 32)).unwrap();
+        let encoding = match kind.settings.contains("protobuf") {
+            true => " --schema row.proto --framing bare",
+            false => "",
+        };
         let blocks = kind.input_mib / BLOCK_MIB;
         for number in 0..blocks {
             run(format!(
-                "produce --brokers {address} rows --file block --partition {}",
+                "produce --brokers {address} rows --file block --partition {}{encoding}",
                 number % partitions
             ));
         }
@@ -205,7 +264,7 @@ impl Topic {
             address,
             records: lines * blocks,
             _broker: broker,
-            _dir: dir,
+            dir,
         }
     }
 
@@ -220,8 +279,14 @@ impl Topic {
                 column("ts", "timestamp_ms")
             ),
         };
+        let event_time = if settings.contains("_log") {
+            "record timestamp"
+        } else {
+            "ts"
+        };
+        let settings = settings.replace("DIRECTORY", self.dir.path().to_str().unwrap());
         format!(
-            "{schema}\n{settings}[grouping]\nevent_time = ['ts']\nmax_past = '100d'\n\
+            "{schema}\n{settings}[grouping]\nevent_time = ['{event_time}']\nmax_past = '100d'\n\
                  [engine]\nmemory = '{memory_mib}MiB'\nthreads = {threads}\n"
         )
     }

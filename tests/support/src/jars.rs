@@ -192,6 +192,20 @@ pub const CONFLUENT_CLIENT: Jars = Jars {
     ],
 };
 
+/// Debezium's embedded engine for PostgreSQL, and Apicurio's conversion of Connect's data to Avro.
+pub const DEBEZIUM: Jars = Jars {
+    name: "debezium",
+    version: "3.7.1.Final",
+    artifacts: &[
+        "io.debezium:debezium-api:$",
+        "io.debezium:debezium-embedded:$",
+        "io.debezium:debezium-connector-postgres:$",
+        "io.apicurio:apicurio-registry-utils-converter:2.6.13.Final io.apicurio org.apache.kafka",
+        "org.apache.avro:avro:1.12.2",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ],
+};
+
 /// Apache Hadoop's HDFS: NameNode, DataNode, shell.
 pub const HADOOP: Jars = Jars {
     name: "hadoop",

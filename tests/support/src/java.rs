@@ -77,6 +77,29 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
     })
 }
 
+/// Compiles one source file with all warnings as errors, and returns the folder of its classes.
+///
+/// # Errors
+/// If there is no JDK, or `javac` has a warning.
+pub fn compile_strictly(source: &Path, jars: &Path) -> Result<tempfile::TempDir> {
+    let classes = tempfile::tempdir()?;
+    let mut javac = Command::new(program("javac"));
+    javac.args([
+        "-Xlint:all,-classfile,-path",
+        "-proc:none",
+        "-Werror",
+        "-cp",
+    ]);
+    javac
+        .arg(format!("{}/*", jars.display()))
+        .arg("-d")
+        .arg(classes.path());
+    let output = javac.arg(source).output().context("cannot run javac")?;
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "javac failed:\n{warnings}");
+    Ok(classes)
+}
+
 /// A JVM that reads one command per line and responds to each with one line.
 ///
 /// This saves a JVM start (1 to 2 s) per command. It exits when its input closes, at the latest with the test

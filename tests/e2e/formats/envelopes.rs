@@ -1,0 +1,190 @@
+//! The envelopes of Debezium and Connect.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use test_support::jars::DEBEZIUM;
+use test_support::{Postgres, Process};
+
+use super::{client, initialised, job, json_lines, program};
+use crate::avro::{Governed, REJECT, rejected};
+use crate::harness::{Job, OurBroker, assert_has};
+
+const TABLE: &str = "
+create table items (id integer primary key, name text not null, stock integer, price numeric(12, 2), exact numeric,
+  weight double precision, sold boolean, made date, seen timestamp, shipped timestamptz, details jsonb, tags text[]);
+insert into items values
+  (1, 'é \"one\"', 5, 12.30, 1.000000000000000000000000001, 0.1, true, '1969-12-31', '2026-02-03 04:05:06.789012',
+   '2026-02-03 04:05:06.789012+02', '{\"a\": [1, null]}', '{x,y}'),
+  (2, 'two', null, null, null, null, null, null, null, null, null, null),
+  (3, 'three', 0, -0.01, -5, -1e300, false, '2026-01-01', '1900-01-01', '1900-01-01', '7', '{}')";
+
+/// Statements, and the number of events that each causes. A tombstone follows each delete.
+const CHANGES: [(&str, usize); 3] = [
+    (
+        "insert into items (id, name, price) values (4, 'four', 4), (5, 'five', 5);
+         update items set stock = 6, exact = 123456789012345678901234567890123456789012.5 where id = 2;
+         update items set stock = 7 where id = 2; delete from items where id = 4",
+        6,
+    ),
+    (
+        "alter table items add colour text; update items set colour = 'red' where id = 1; update items set id = 6 where id = 5",
+        4,
+    ),
+    (
+        "alter table items alter stock type bigint; insert into items (id, name, stock) values (4, 'again', 5000000000)",
+        1,
+    ),
+];
+
+/// The columns in the form in which both `PostgreSQL` and `DuckDB` print them.
+const COMPARED: &str = "id, name, stock, price::text, exact::text, weight, sold, made::text, seen::text, \
+     (shipped at time zone 'UTC')::text, details::text, tags, colour";
+
+/// Returns the manual's query for the current state.
+fn manuals_query() -> &'static str {
+    let page = include_str!("../../../docs/load/change-events.md");
+    page.split_once("```sql\n")
+        .unwrap()
+        .1
+        .split_once("```")
+        .unwrap()
+        .0
+}
+
+fn current_state(job: &Job, columns: &str) -> Value {
+    let program = "
+import sys, json, duckdb
+duckdb.sql('set enable_progress_bar = false')
+duckdb.sql(f\"create view items as from read_parquet('{sys.argv[1]}/run=*/dt=*/*/*.parquet', union_by_name = true)\")
+print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from ({sys.argv[3]}) order by id').fetchall()))";
+    let printed = test_support::python().run(program, &[&job.dataset, columns, manuals_query()]);
+    serde_json::from_str(&printed.unwrap()).unwrap()
+}
+
+#[test]
+fn the_manuals_query_over_debeziums_events_equals_the_table() {
+    let (world, database) = (Governed::start(), Postgres::start().unwrap());
+    let (topics, registry) = (["json", "avro", "schemaless"], world.url());
+    topics
+        .iter()
+        .for_each(|topic| world.broker.create_topic(topic, 1, &[]));
+    database.run(TABLE).unwrap();
+    let jars = DEBEZIUM.fetch().unwrap();
+    let classes = test_support::compile_java_strictly(&program("Capture.java"), &jars).unwrap();
+    let mut java = test_support::java(
+        512,
+        &format!("{}:{}/*", classes.path().display(), jars.display()),
+    );
+    java.args([
+        "Capture",
+        &database.port().to_string(),
+        &world.broker.address,
+        &registry,
+    ]);
+    let engine = Process::start("debezium", &java, &classes.path().join("log")).unwrap();
+    let wait_for = |events: usize| {
+        let has_sent = |engine: &Process| {
+            Ok(engine
+                .output()?
+                .lines()
+                .filter(|line| *line == "sent")
+                .count()
+                == events)
+        };
+        engine
+            .wait_ready(Duration::from_secs(180), has_sent)
+            .unwrap();
+    };
+
+    let mut events = 3;
+    wait_for(events);
+    let jobs = topics.map(|topic| {
+        let arguments = ["--registry", &registry];
+        initialised(
+            &world.broker,
+            topic,
+            if topic == "avro" { &arguments } else { &[] },
+        )
+    });
+    for (statements, more) in CHANGES {
+        for job in &jobs {
+            job.load().expect(0);
+        }
+        database.run(statements).unwrap();
+        events += more;
+        wait_for(events);
+    }
+
+    let table = |columns: &str| -> Value {
+        let query = format!("select json_agg(json_build_array({columns}) order by id) from items");
+        serde_json::from_str(&database.run(&query).unwrap()).unwrap()
+    };
+    for (job, topic) in jobs.iter().zip(topics) {
+        job.load().expect(0);
+        // Without schemas, nothing tells decimals and times from text and numbers.
+        let columns = if topic == "schemaless" {
+            "id, name, stock, sold, tags"
+        } else {
+            COMPARED
+        };
+        assert_eq!(current_state(job, columns), table(columns), "{topic}");
+        let ids = json_lines(&mut job.sql(
+            &[],
+            &format!(
+                "select id from ({}) order by id",
+                manuals_query().replace("items", "job")
+            ),
+        ));
+        assert_eq!(
+            ids,
+            json!([{"id": 1}, {"id": 2}, {"id": 3}, {"id": 4}, {"id": 6}]),
+            "{topic}"
+        );
+        let operations = job
+            .select("_op")
+            .to_string()
+            .replace(['[', ']', '"', ','], "");
+        assert_eq!(operations, "rrrccuududcc", "{topic}");
+        assert_eq!(
+            job.select("_source.lsn > 0 and _source_time > '2026-01-01'")[11],
+            json!([true])
+        );
+        assert_eq!(job.rows(), 12);
+    }
+}
+
+fn connect_record(payload: &Value) -> Value {
+    let price = json!({"field": "price", "type": "bytes", "optional": true,
+        "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}});
+    let day =
+        json!({"field": "day", "type": "int32", "name": "org.apache.kafka.connect.data.Date"});
+    json!({"schema": {"type": "struct", "fields": [price, day]}, "payload": payload})
+}
+
+#[test]
+fn connects_schema_gives_the_types_and_a_payload_that_contradicts_it_is_set_aside() {
+    let payloads = [
+        json!({"price": "BM4=", "day": 1}),
+        json!({"price": null, "day": "monday"}),
+        json!({"price": 1.5, "day": 0}),
+    ];
+    let broker = OurBroker::holding(&payloads.each_ref().map(connect_record)[..1]);
+    let written = initialised(&broker, "t", &[]);
+    assert_has(
+        &fs::read_to_string(&written.file).unwrap(),
+        "envelope = \"connect\"",
+    );
+    let total = json_lines(&mut client(&broker, &["sql", "select day from t"]));
+    assert_eq!(total, json!([{"day": "1970-01-02"}]));
+
+    broker.add(&payloads.each_ref().map(connect_record)[1..]);
+    let job = job(&broker, &format!("envelope = 'connect'\n{REJECT}"));
+    job.load().expect(0);
+    assert_eq!(
+        job.select("price, day"),
+        json!([["12.30", "1970-01-02"], ["1.50", "1970-01-01"]])
+    );
+    assert_has(&rejected(&job)[0].1, "day");
+}

@@ -1,0 +1,136 @@
+//! Records that are lines of text.
+
+use serde_json::json;
+
+use super::{client, initialised, job, json_lines};
+use crate::avro::{REJECT, rejected, send};
+use crate::harness::{OurBroker, assert_has};
+
+pub(super) const COMMON: &str =
+    r#"192.0.2.1 - ada [10/Oct/2025:13:55:36 -0700] "GET /a?b=%20 HTTP/1.1" 200 2326"#;
+pub(super) const SYSLOG: &str =
+    r#"<165>1 2025-10-11T22:14:15.003Z host app 17 ID47 [a@1 b="c\]"] An event"#;
+
+#[test]
+fn init_recognises_each_ready_pattern_and_groups_by_its_time() {
+    let combined = format!(r#"{COMMON} "-" "say \"hi\"""#);
+    let this_month = jiff::Timestamp::now().strftime("%b");
+    let bsd = format!("<34>{this_month}  1 00:00:15 host su[12]: it failed");
+    let cases = [
+        (
+            COMMON,
+            "dt, hour, client, ident, \"user\", method, path, status, bytes",
+            json!([
+                "2025-10-10",
+                "20",
+                "192.0.2.1",
+                null,
+                "ada",
+                "GET",
+                "/a?b=%20",
+                200,
+                2326
+            ]),
+        ),
+        (
+            &combined,
+            "referer, user_agent",
+            json!([null, r#"say \"hi\""#]),
+        ),
+        (
+            SYSLOG,
+            "dt, facility, severity, process, structured_data, message",
+            json!(["2025-10-11", 20, 5, "17", r#"[a@1 b="c\]"]"#, "An event"]),
+        ),
+        (
+            &bsd,
+            "day(time), second(time), host, app, process, message",
+            json!([1, 15, "host", "su", "12", "it failed"]),
+        ),
+    ];
+    for (line, columns, row) in cases {
+        let broker = OurBroker::start();
+        broker.create_topic("t", 1, &[]);
+        // As Unix and Windows programs send a line.
+        let saved = [
+            line.to_owned(),
+            format!("{line}\n"),
+            format!("\u{feff}{line}\r\n"),
+        ];
+        send(&broker, &saved.map(String::into_bytes));
+        let job = initialised(&broker, "t", &[]);
+        job.load().expect(0);
+        assert_eq!(job.select(columns), json!([row, row, row]), "{line}");
+        let count = json_lines(&mut client(
+            &broker,
+            &["sql", "select count(time) as n from t"],
+        ));
+        assert_eq!(count, json!([{"n": 3}]));
+    }
+}
+
+#[test]
+fn a_line_that_does_not_match_is_set_aside_alone() {
+    let odd_request = COMMON
+        .replace("GET /a?b=%20 HTTP/1.1", "-")
+        .replace("2326", "-");
+    let no_day = COMMON.replace("10/Oct", "31/Feb");
+    let broker = OurBroker::holding(&[COMMON, &COMMON[..40], &no_day, &odd_request]);
+    job(&broker, "format = 'common_log'")
+        .load()
+        .expect(65)
+        .says(&["offset 1", "common_log"]);
+    let job = job(&broker, &format!("format = 'common_log'\n{REJECT}"));
+    job.load().expect(0);
+    assert_eq!(
+        job.select("method, bytes"),
+        json!([["GET", 2326], [null, null]])
+    );
+    assert_has(&rejected(&job)[1].1, "time");
+}
+
+#[test]
+fn named_groups_become_typed_columns() {
+    let broker = OurBroker::holding(&[
+        "03.02.2026 04:05 WARN 007 1.5",
+        "04.02.2026 06:07 INFO 12 n/a",
+    ]);
+    let pattern = r"(?<at>\S+ \S+) (?<level>\w+) (?<code>\d+) (?<took>\S+)";
+    let job = job(
+        &broker,
+        &format!(
+            "format = 'regex'\npattern = '{pattern}'\nnulls = ['n/a']\ntimes.at = '%d.%m.%Y %H:%M'"
+        ),
+    );
+    job.edit(
+        "[grouping]\n",
+        "[grouping]\nevent_time = ['at']\nmax_past = '36500d'\n",
+    );
+    job.load().expect(0);
+    assert_eq!(
+        job.select("dt, hour, level, code, took"),
+        json!([
+            ["2026-02-03", "04", "WARN", "007", 1.5],
+            ["2026-02-04", "06", "INFO", "12", null]
+        ])
+    );
+    let printed = json_lines(&mut client(&broker, &["cat", "t", "--pattern", pattern]));
+    assert_eq!(printed[0]["code"], "007");
+}
+
+#[test]
+fn delimited_values_keep_their_quotes_meaning_and_a_wrong_count_is_refused() {
+    let broker = OurBroker::holding(&[r#"1;"a;""b""";"#, r#"2;"";true"#, "3;c", r#"4;"open;true"#]);
+    let job = job(
+        &broker,
+        &format!("format = 'csv'\ndelimiter = ';'\nfields = ['id', 'note', 'done']\n{REJECT}"),
+    );
+    job.load().expect(0);
+    assert_eq!(
+        job.select("id, note, done"),
+        json!([[1, "a;\"b\"", null], [2, "", true]])
+    );
+    let reasons = rejected(&job);
+    assert_has(&reasons[0].1, "2 values");
+    assert_has(&reasons[1].1, "quote");
+}

@@ -1,0 +1,96 @@
+//! Records in the formats besides plain JSON and Avro, and the keys that select what a job keeps.
+//!
+//! | Module | Subject |
+//! |---|---|
+//! | `protobuf` | generated schemas against Google's library; files, framing and bad records |
+//! | `registry` | Confluent's three serializers through three versions; verdicts on compatibility |
+//! | `envelopes` | Debezium on PostgreSQL; Connect's JSON |
+//! | `lines` | access logs, syslog, patterns and delimited values |
+//! | `tables` | `produce --format csv` with files as spreadsheets save them |
+//! | `selection` | paths, keys, filters and `source.end` |
+//! | `privacy` | masked and excluded values are stored nowhere |
+//! | `mismatches` | each format in a topic of another |
+
+mod envelopes;
+mod lines;
+mod mismatches;
+mod privacy;
+mod protobuf;
+mod registry;
+mod selection;
+mod tables;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use test_support::Python;
+
+use crate::avro::output_of;
+use crate::harness::{Job, OurBroker, assert_success, logferry};
+
+/// A job over the topic `t` with inferred columns. `records` is the text of `[records]`, and whole tables.
+fn job(broker: &OurBroker, records: &str) -> Job {
+    Job::new(
+        &broker.address,
+        "t",
+        &format!("# inferred\n[grouping]\n[records]\n{records}\n"),
+    )
+}
+
+/// A command that takes `--brokers`.
+fn client(broker: &OurBroker, arguments: &[&str]) -> Command {
+    let mut command = logferry();
+    command.args(arguments).args(["--brokers", &broker.address]);
+    command
+}
+
+/// The job that `init` writes.
+fn initialised(broker: &OurBroker, topic: &str, arguments: &[&str]) -> Job {
+    let dir = TempDir::new().unwrap();
+    let dataset = dir.path().join("dataset").display().to_string();
+    let job = Job::without_file(dir, dataset);
+    let mut init = client(broker, &["init", topic, "--dataset", &job.dataset]);
+    assert_success(
+        &init
+            .args(arguments)
+            .arg("-o")
+            .arg(&job.file)
+            .output()
+            .unwrap(),
+    );
+    job
+}
+
+/// Runs a command that must succeed, and returns its lines of JSON.
+#[track_caller]
+fn json_lines(command: &mut Command) -> Value {
+    let parse = |line| serde_json::from_str::<Value>(line).unwrap();
+    output_of(command).lines().map(parse).collect()
+}
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+fn program(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/e2e/formats/programs")
+        .join(name)
+}
+
+/// Runs a program with Google's and Confluent's libraries.
+fn python_program(name: &str) -> Command {
+    let packages = [
+        "confluent-kafka[avro,json,protobuf]==2.16.2",
+        "protobuf==7.37.1",
+        "grpcio-tools==1.86.1",
+        "pyarrow==26.0.1",
+    ];
+    let mut python = Python::with_packages("python-formats", &packages)
+        .unwrap()
+        .command();
+    python.arg(program(name));
+    python
+}

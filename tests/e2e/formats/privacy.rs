@@ -1,0 +1,170 @@
+//! `[privacy]`: masked and excluded values are stored nowhere, and neither is the secret.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use super::{job, json_lines};
+use crate::avro::{REJECT, plain, send_records};
+use crate::harness::{Job, OurBroker, assert_success, files_below, now_ms};
+
+const SECRET: &str = "the-secret-of-this-test";
+
+/// Every private value begins with it.
+const MARK: &str = "PRIVATE";
+
+fn private_job(broker: &OurBroker, records: &str, privacy: &str) -> Job {
+    let mut job = job(
+        broker,
+        &format!("{records}\n[privacy]\nsecret_env = 'MASK_SECRET'\n{privacy}"),
+    );
+    job.set("MASK_SECRET", SECRET);
+    job
+}
+
+/// Returns a record with the private value `number` in a field and in its key. Some are bad records.
+fn private_record(number: u32) -> broker_client::ProducerRecord {
+    let (email, ts) = (format!("{MARK}-{number}@example.org"), now_ms());
+    let value = match number % 10 {
+        0 => format!(r#"{{"n":{number},"ts":{ts},"email":"{email}" oops"#),
+        1 => format!("{email} is no JSON"),
+        2 => json!({"n": number, "ts": 1, "email": email}).to_string(),
+        3 => json!({"n": number, "ts": ts, "email": {email.as_str(): [email]}}).to_string(),
+        4 => json!({"n": number, "ts": ts, "user": {"card": email, "EMAIL": email, "age": 3}})
+            .to_string(),
+        5 => json!({"n": number, "ts": ts, "friends": [{"email": email}]}).to_string(),
+        6 => json!([email]).to_string(),
+        _ => json!({"n": number, "ts": ts, "email": email}).to_string(),
+    };
+    plain("t", value.as_bytes()).with_key(email.into_bytes())
+}
+
+/// Returns every byte of the files below a directory, and every decompressed value of those in Parquet.
+fn everything_below(directory: &Path) -> String {
+    let program = "
+import sys, glob, pyarrow.parquet as pq
+for file in glob.glob(sys.argv[1] + '/**/*.parquet', recursive=True):
+    print(pq.ParquetFile(file).read().to_pylist())";
+    let mut found = test_support::python()
+        .run(program, &[directory.to_str().unwrap()])
+        .unwrap();
+    for file in files_below(directory) {
+        found += &file.display().to_string();
+        found += &String::from_utf8_lossy(&std::fs::read(file).unwrap());
+    }
+    found
+}
+
+#[test]
+fn none_of_a_thousand_masked_values_is_in_the_dataset_its_state_or_a_message() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    send_records(&broker.address, (0..1_000).map(private_record).collect());
+    let declared = "[schema]\nrest_column = 'rest'\ncolumns = [{name = 'n', type = 'int64'}, {name = 'ts', type = 'timestamp_ms'}, {name = 'email', type = 'string'}]";
+    for columns in [declared, ""] {
+        let rules = format!("mask = ['*.email']\nexclude = ['user.card']\n{columns}");
+        let job = private_job(&broker, &format!("key = true\n{REJECT}"), &rules);
+        job.edit("[grouping]\n", "[grouping]\nevent_time = ['ts']\n");
+        let mut seen = String::new();
+        let mut note = |output: std::process::Output| {
+            seen += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+        };
+        job.edit("'reject'", "'fail'");
+        note(
+            job.command("load")
+                .arg("--create")
+                .env("RUST_LOG", "trace")
+                .output()
+                .unwrap(),
+        );
+        job.edit("'fail'", "'reject'");
+        note(job.sql(&[], "select * from job").output().unwrap());
+        note(
+            job.command("load")
+                .args(["--create", "--dry-run"])
+                .output()
+                .unwrap(),
+        );
+        // A killed load leaves its plan and its staged files.
+        note(job.load_killed_at("assemble.out_made=return(kill)"));
+        assert!(!job.staging().is_empty());
+        let staged = everything_below(job.dir.path());
+        note(
+            job.command("load")
+                .arg("--create")
+                .env("RUST_LOG", "trace")
+                .output()
+                .unwrap(),
+        );
+        for command in ["check", "status", "verify", "history"] {
+            note(job.command(command).output().unwrap());
+        }
+        seen += &(staged + &everything_below(job.dir.path()));
+        for hidden in [MARK, SECRET] {
+            let line = seen.lines().find(|line| line.contains(hidden));
+            assert_eq!(
+                line.map(|line| line.chars().take(2_000).collect::<String>()),
+                None
+            );
+        }
+        let counts = &job.verify()["counts"];
+        assert!(
+            counts["rows"].as_u64().unwrap() >= 500 && counts["rejected"].as_u64().unwrap() >= 300,
+            "{counts}"
+        );
+        let kept = job
+            .select("n, to_json(columns('^(rest|user)$'))")
+            .to_string();
+        assert!(kept.contains("age"), "the search saw no nested field");
+    }
+}
+
+#[test]
+fn a_mask_is_the_hmac_that_other_programs_compute_in_the_archive_and_the_tail() {
+    let broker = OurBroker::holding(&[json!({"email": "ada@example.org", "id": 7})]);
+    let job = private_job(&broker, "", "mask = ['email', 'id']");
+    job.load().expect(0);
+    broker.add(&[json!({"email": "ada@example.org", "id": 7})]);
+    let program = "import sys, hmac; print(hmac.new(sys.argv[1].encode(), sys.argv[2].encode(), 'sha256').hexdigest(), end='')";
+    let hash = |text| {
+        test_support::python()
+            .run(program, &[SECRET, text])
+            .unwrap()
+    };
+    let row = json!({"email": hash("ada@example.org"), "id": hash("7")});
+    assert_eq!(
+        json_lines(&mut job.sql(&[], "select email, id from job")),
+        json!([row, row])
+    );
+}
+
+#[test]
+fn a_changed_secret_is_refused_until_the_job_accepts_it() {
+    let broker = OurBroker::holding(&[json!({"email": "a"})]);
+    let mut job = private_job(&broker, "", "mask = ['email']");
+    job.load().expect(0);
+    broker.add(&[json!({"email": "a"})]);
+    job.set("MASK_SECRET", "another-secret-of-this-test");
+    let refused = job.load().expect(2);
+    refused.says(&["secret"]);
+    let advice = refused
+        .stderr
+        .split_once("new_secret = \"")
+        .unwrap()
+        .1
+        .split_once('"')
+        .unwrap()
+        .0;
+    job.edit("mask =", &format!("new_secret = '{advice}'\nmask ="));
+    assert_success(&job.load_command(&[]).output().unwrap());
+    let hashes = job.select("email");
+    assert_ne!(hashes[0], hashes[1]);
+}
+
+#[test]
+fn a_misspelled_field_is_refused_before_its_values_are_stored() {
+    let broker = OurBroker::holding(&[json!({"email": MARK})]);
+    let job = private_job(&broker, "", "mask = ['emial']");
+    job.load().expect(2).says(&["emial", "rare_fields"]);
+    assert!(!everything_below(job.dir.path()).contains(MARK));
+}

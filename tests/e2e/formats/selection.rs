@@ -1,0 +1,149 @@
+//! The keys that select fields and records: paths, decoded keys, filters and `source.end`.
+
+use serde_json::json;
+
+use super::{job, json_lines};
+use crate::avro::{Governed, datum, framed, plain, register, send, send_records};
+use crate::harness::{Job, OurBroker, now_ms};
+
+#[test]
+fn a_path_is_a_column_the_event_time_and_a_grouping_key() {
+    let record = json!({"after": {"id": 7, "kept": true}, "source": {"ts_ms": 1_770_091_506_000_i64, "db": "shop"}, "a.b": 1, "a": {"b": 2}});
+    let broker = OurBroker::holding(&[record]);
+    let columns = "[schema]\ncolumns = [{name = 'id', type = 'int64', field = 'after.id'}, {name = 'ab', type = 'int64', field = 'a.b'}]\n";
+    let declared = Job::new(&broker.address, "t", &format!("{columns}[grouping]\n"));
+    declared.load().expect(0);
+    assert_eq!(declared.select("id, ab"), json!([[7, 1]]));
+
+    let inferred = job(&broker, "");
+    inferred.edit(
+        "[grouping]\n",
+        "[grouping]\nevent_time = ['source.ts_ms']\nmax_past = '36500d'\nkeys = [{name = 'dt', time = '%Y-%m-%d'}, {name = 'db', column = 'source.db'}]\n",
+    );
+    inferred.load().expect(0);
+    assert_eq!(inferred.verify()["counts"]["rows"], 1);
+    let files = inferred.prints("files", &[]);
+    assert!(
+        files.contains("dt=2026-02-03") && files.contains("=shop/"),
+        "{files}"
+    );
+}
+
+#[test]
+fn a_path_reaches_into_avro() {
+    let world = Governed::start();
+    let inner =
+        json!({"type": "record", "name": "Inner", "fields": [{"name": "id", "type": "long"}]});
+    let schema =
+        json!({"type": "record", "name": "R", "fields": [{"name": "after", "type": inner}]});
+    let id = register(&world.registry, "t-value", &schema).1["id"]
+        .as_i64()
+        .unwrap();
+    send(
+        &world.broker,
+        &[framed(
+            id.try_into().unwrap(),
+            &datum(&schema, &json!({"after": {"id": 7}})),
+        )],
+    );
+    let job = world.job("[schema]\ncolumns = [{name = 'id', type = 'int64', field = 'after.id'}]");
+    job.load().expect(0);
+    assert_eq!(job.select("id"), json!([[7]]));
+}
+
+#[test]
+fn a_path_through_a_list_is_refused() {
+    let broker = OurBroker::holding(&[json!({"items": [{"id": 1, "at": now_ms()}]})]);
+    let columns =
+        "[schema]\ncolumns = [{name = 'id', type = 'int64', field = 'items.id'}]\n[grouping]\n";
+    Job::new(&broker.address, "t", columns)
+        .load()
+        .expect(2)
+        .says(&["items.id", "list"]);
+    let grouped = job(&broker, "");
+    grouped.edit("[grouping]\n", "[grouping]\nevent_time = ['items.at']\n");
+    grouped.load().expect(2).says(&["items.at", "list"]);
+    let filtered = job(&broker, "filter = [{field = 'items.id', is = [1]}]");
+    filtered.load().expect(2).says(&["items.id", "list"]);
+}
+
+#[test]
+fn keys_are_decoded_like_values() {
+    let broker = OurBroker::holding(&[json!({"n": 0})]);
+    send_records(
+        &broker.address,
+        vec![plain("t", br#"{"n":1}"#).with_key(br#"{"id":7}"#.to_vec())],
+    );
+    let job = job(&broker, "key_format = 'json'");
+    job.load().expect(0);
+    assert_eq!(job.select("n, key.id"), json!([[0, null], [1, 7]]));
+}
+
+#[test]
+fn filtered_offsets_are_counted_and_a_query_filters_the_tail_alike() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let record = |n: u32| {
+        let value = json!({"n": n, "user": {"kind": if n % 2 == 0 { "person" } else { "bot" }}});
+        plain("t", value.to_string().as_bytes())
+            .with_header("env", Some(if n % 3 == 0 { "test" } else { "live" }.into()))
+    };
+    send_records(&broker.address, (0..12).map(record).collect());
+    let job = job(
+        &broker,
+        "filter = [{field = 'user.kind', is_not = ['bot']}, {header = 'env', matches = '^live$'}]",
+    );
+    job.load().expect(0);
+    assert_eq!(job.select("n"), json!([[2], [4], [8], [10]]));
+    let counts = &job.verify()["counts"];
+    assert_eq!(
+        (&counts["rows"], &counts["filtered"]),
+        (&json!(4), &json!(8))
+    );
+    send_records(&broker.address, (12..15).map(record).collect());
+    assert_eq!(
+        json_lines(&mut job.sql(&[], "select count(*) as n from job")),
+        json!([{"n": 5}])
+    );
+}
+
+#[test]
+fn a_filter_on_a_field_that_no_record_has_is_refused_unless_it_is_declared_rare() {
+    let broker = OurBroker::holding(&[json!({"country": "de"})]);
+    let job = job(&broker, "filter = [{field = 'contry', is_not = ['de']}]");
+    job.load().expect(2).says(&["contry", "rare_fields"]);
+    job.edit("filter", "rare_fields = ['contry']\nfilter");
+    assert_eq!(job.load().expect(0).rows(), 1);
+}
+
+#[test]
+fn a_range_of_time_loads_into_a_dataset_of_its_own() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let time = |hour: i64| (now_ms() / 3_600_000 - 10 + hour) * 3_600_000;
+    let times: Vec<_> = (0..6).map(time).collect();
+    let record = |(n, at): (usize, &i64)| {
+        plain("t", json!({"n": n}).to_string().as_bytes()).with_timestamp_ms(*at)
+    };
+    send_records(
+        &broker.address,
+        times.iter().enumerate().map(record).collect(),
+    );
+    let [start, end] =
+        [times[1], times[4]].map(|at| jiff::Timestamp::from_millisecond(at).unwrap());
+    let job = job(&broker, "");
+    job.edit(
+        "[output]",
+        &format!("start = '{start}'\nend = '{end}'\n[output]"),
+    );
+    job.load().expect(0);
+    broker.add(&[json!({"n": 6})]);
+    job.load().expect(0);
+    assert_eq!(job.select("n"), json!([[1], [2], [3]]));
+    assert_eq!(
+        json_lines(&mut job.sql(&[], "select count(*) as n from job")),
+        json!([{"n": 3}])
+    );
+    job.edit(&end.to_string(), "2001-01-01T00:00:00Z");
+    job.load().expect(2).says(&["source.end"]);
+}
