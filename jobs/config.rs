@@ -316,7 +316,7 @@ pub struct ClientFile {
     /// Name and password for the brokers. Without the table: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sasl: Option<SaslConfig>,
-    /// The source of Avro schemas.
+    /// The source of schemas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistrySettings>,
     /// TLS to the ZooKeeper of `cat --zookeeper`. Without the table: plaintext.

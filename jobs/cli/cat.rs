@@ -62,7 +62,7 @@ pub(super) struct Cat {
     /// `raw`: one value per line. `json`: one object per record, with coordinates, key, value and headers.
     #[arg(long, short, default_value = "raw")]
     output: OutputFormat,
-    /// The same as --format avro. Each argument for a format prints the values as JSON.
+    /// The same as --format avro. Any format argument makes `cat` print the values as JSON.
     #[arg(long, conflicts_with = "format")]
     avro: bool,
     #[command(flatten)]

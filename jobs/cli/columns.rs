@@ -48,7 +48,7 @@ pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }
 
-/// Returns the end of a list of counts that tells the filtered records, if there are any.
+/// Returns `, N filtered`, or nothing for 0.
 pub(super) fn filtered(records: u64) -> String {
     match records {
         0 => String::new(),

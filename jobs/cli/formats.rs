@@ -83,7 +83,7 @@ pub(super) fn delimiter(text: &str) -> Result<char, String> {
         .ok_or_else(|| "expected one ASCII character, or \\t".to_owned())
 }
 
-/// Returns the format that the name of a schema file suggests, unless that is Avro.
+/// Returns Protobuf for its file extensions, and otherwise Avro.
 pub(super) fn format_of_file(path: &std::path::Path) -> RecordFormat {
     match path.extension().and_then(|end| end.to_str()) {
         Some("proto" | "desc" | "pb" | "binpb" | "protoset") => RecordFormat::Protobuf,
@@ -146,6 +146,11 @@ pub(super) fn check(
     registry: Option<&RegistrySettings>,
 ) -> Result<(), Failure> {
     let uses_registry = records.format.language().is_some() || records.key_format.is_some();
+    let mut records = records.clone();
+    if records.format == RecordFormat::Json && records.schema_file.is_none() {
+        // A registry in the client's file does not mean that JSON has a framing.
+        records.framing.get_or_insert(RecordFraming::Bare);
+    }
     let Some(mut problem) = records
         .problems(registry.filter(|_| uses_registry))
         .into_iter()

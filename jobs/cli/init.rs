@@ -42,17 +42,8 @@ pub(super) struct Init {
 }
 
 impl Init {
-    pub(super) async fn run(self) -> Outcome {
-        let topic = self.topic.as_str();
-        let dataset = match self.dataset {
-            Some(dataset) => dataset,
-            None => std::path::absolute(Path::new("warehouse").join(topic))?
-                .display()
-                .to_string(),
-        };
-        let config = self.brokers.config()?;
-        let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
-        let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
+    /// Gives the job the format and the registry that the arguments name.
+    fn describe_records(&self, job: &mut JobConfig) -> Result<(), Failure> {
         let (stated, url) = (
             self.records.format(),
             self.records.source.registry.as_deref(),
@@ -84,11 +75,27 @@ impl Init {
                 "--registry needs --format avro, protobuf or json",
             ));
         }
+        Ok(())
+    }
+
+    pub(super) async fn run(self) -> Outcome {
+        let topic = self.topic.as_str();
+        let dataset = match &self.dataset {
+            Some(dataset) => dataset.clone(),
+            None => std::path::absolute(Path::new("warehouse").join(topic))?
+                .display()
+                .to_string(),
+        };
+        let config = self.brokers.config()?;
+        let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
+        let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
+        self.describe_records(&mut job)?;
+        let stated = self.records.format();
         let (client, topics) = (
             Client::connect(config.clone()).await?,
             std::slice::from_ref(&self.topic),
         );
-        // Text and bytes are no choice: the message about JSON then names the formats that may fit.
+        // A detected text or raw format is not adopted. Inference as JSON then fails, and names the likely formats.
         let has_fields = |found: &RecordsConfig| {
             stated.is_some() || !matches!(found.format, RecordFormat::Text | RecordFormat::Raw)
         };

@@ -260,7 +260,7 @@ struct Brokers {
         global = true
     )]
     brokers: String,
-    /// File with `[tls]` and `[sasl]` tables for secured brokers, and `[registry]` for Avro.
+    /// File with `[tls]` and `[sasl]` tables for secured brokers, and `[registry]` for schemas.
     #[arg(
         long,
         env = "LOGFERRY_CLIENT_CONFIG",

@@ -66,6 +66,9 @@ pub(super) struct Produce {
     /// Unit of the numbers in that field. Default: `ms`, and numbers that look like another unit are refused.
     #[arg(long, value_name = "UNIT", requires = "timestamp")]
     timestamp_unit: Option<Unit>,
+    /// The timestamp of all records, such as 2026-11-30T12:00:00Z. It gives an old log's lines their year.
+    #[arg(long, value_name = "TIME", conflicts_with = "timestamp")]
+    time: Option<jiff::Timestamp>,
     /// Skip the first N lines of the input, to continue after a bad line.
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip_lines: u64,
@@ -137,9 +140,15 @@ impl LineWarnings {
 impl Produce {
     pub(super) async fn run(mut self) -> Outcome {
         let is_csv = self.format == InputFormat::Csv;
-        if is_csv && self.key_separator.is_some() || !is_csv && self.csv.is_given() {
+        if is_csv && self.key_separator.is_some() {
+            return Err(
+                Failure::usage("--key-separator cannot be used with --format csv")
+                    .try_this("name a column with --key"),
+            );
+        }
+        if !is_csv && self.csv.is_given() {
             return Err(Failure::usage(
-                "--delimiter, --header-line, --fields, --null and --decimal-mark need --format csv, which excludes --key-separator",
+                "--delimiter, --header-line, --fields, --null and --decimal-mark need --format csv",
             ));
         }
         if is_csv || self.schemas.schema.is_some() {
@@ -151,7 +160,10 @@ impl Produce {
             ));
         }
         if self.format == InputFormat::Lines && (self.key.is_some() || self.timestamp.is_some()) {
-            return Err(Failure::usage("--key and --timestamp need --format json"));
+            return Err(
+                Failure::usage("--key and --timestamp need --format json or csv")
+                    .try_this("for lines, use --key-separator, or --time for one timestamp"),
+            );
         }
         self.key_separator.take_if(|separator| separator.is_empty());
         let topic = topic_name(&self.topic)?;
@@ -287,6 +299,9 @@ impl Produce {
         let value = value.unwrap_or(line);
         let mut record = ProducerRecord::new(topic.clone(), value.to_vec());
         record.partition = self.partition;
+        if let Some(time) = self.time {
+            record = record.with_timestamp_ms(time.as_millisecond());
+        }
         record.key = key.map(|key| key.to_vec().into());
         if self.format == InputFormat::Lines {
             return Ok(record);

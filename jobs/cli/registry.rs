@@ -15,9 +15,8 @@ use crate::shutdown;
 
 /// Run a schema registry that Confluent's clients can use.
 ///
-/// The registry stores everything in one topic, in Confluent's format. It checks the compatibility of Avro schemas;
-/// JSON Schema and Protobuf are stored and served, and compared only for equality. Only a registry inside a broker has users. See
-/// `logferry docs registry`.
+/// The registry stores everything in one topic, in Confluent's format. It checks the compatibility of Avro, Protobuf and
+/// JSON Schema. Only a registry inside a broker has users. See `logferry docs registry`.
 #[derive(Debug, Args)]
 pub(super) struct RegistryCommand {
     /// Address to listen on.

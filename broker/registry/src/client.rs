@@ -34,7 +34,7 @@ use crate::{MAX_REFERENCES, Reference};
 /// An Avro schema, or the reason that there is none.
 pub type Lookup = Result<SchemaText, String>;
 
-/// The same in any language.
+/// A schema in any language, or the reason that there is none.
 pub type BundleLookup = Result<SchemaBundle, String>;
 
 /// Parses the result of looking `id` up.

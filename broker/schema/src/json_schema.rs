@@ -140,11 +140,27 @@ impl<'a> Subschema<'a> {
 
     /// The names and the subschemas of `properties`.
     pub fn properties(self) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
-        let properties = self.get("properties").and_then(Value::as_object);
-        properties
+        self.members("properties")
+    }
+
+    /// The names and the subschemas of a keyword that holds an object.
+    fn members(self, keyword: &str) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
+        let members = self.get(keyword).and_then(Value::as_object);
+        members
             .into_iter()
             .flatten()
             .map(move |(name, value)| (name.as_str(), self.at(value)))
+    }
+
+    /// The subschema for the item at a position of an array.
+    fn item(self, index: usize) -> Option<Self> {
+        let listed = ["prefixItems", "items"]
+            .into_iter()
+            .find_map(|keyword| self.get(keyword)?.get(index));
+        listed
+            .map(|value| self.at(value))
+            .or_else(|| self.child("items"))
+            .or_else(|| self.child("additionalItems"))
     }
 
     fn property(self, name: &str) -> Option<Self> {
@@ -164,23 +180,28 @@ impl<'a> Subschema<'a> {
     /// The types that `type` names, or else those of the constants; `None` if any is allowed.
     #[must_use]
     pub fn types(self) -> Option<Vec<&'a str>> {
-        let of_value = |value: &Value| match value {
-            Value::Null => "null",
-            Value::Bool(_) => "boolean",
-            Value::Number(number) if number.is_f64() => "number",
-            Value::Number(_) => "integer",
-            Value::String(_) => "string",
-            Value::Array(_) => "array",
-            Value::Object(_) => "object",
-        };
         let mut types: Vec<_> = match self.get("type") {
             Some(Value::String(only)) => vec![only.as_str()],
             Some(Value::Array(several)) => several.iter().filter_map(Value::as_str).collect(),
             _ if *self.value == false => Vec::new(),
-            _ => self.constants()?.iter().map(of_value).collect(),
+            _ => self.constants()?.iter().map(type_of).collect(),
         };
         types.sort_unstable();
         types.dedup();
         Some(types)
+    }
+}
+
+fn type_of(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "null",
+        Value::Bool(_) => "boolean",
+        Value::Number(number) if number.as_f64().is_some_and(|number| number.fract() != 0.0) => {
+            "number"
+        }
+        Value::Number(_) => "integer",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
     }
 }

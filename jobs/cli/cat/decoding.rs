@@ -113,7 +113,7 @@ impl RecordDecoder {
                 if let Some(Err(Refusal::Needs(id))) =
                     part.of(&record).map(|payload| decoder.row_schema(payload))
                 {
-                    let subject = format!("{topic}-{}", part.word());
+                    let subject = format!("{topic}-{}", part.subject_suffix());
                     decoder.learn_schema(
                         id,
                         look_up(self.registry.as_ref(), format, subject, id).await?,

@@ -27,7 +27,7 @@ pub(super) struct CsvArguments {
     /// The separator; `\t` is a tab [default: the one of , ; tab | that fits].
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<char>,
-    /// The number of the line with the header [default: the first that is no title].
+    /// The number of the line with the header [default: the first that is not a title].
     #[arg(long, value_name = "N", conflicts_with = "fields", value_parser = clap::value_parser!(u64).range(1..))]
     header_line: Option<u64>,
     /// The names of the columns of a table without a header, separated by commas.
@@ -115,7 +115,7 @@ impl CsvReader {
             } else if row.filled() > 0 {
                 json.clear();
                 json.extend(
-                    self.to_json(&row)
+                    self.row_as_json(&row)
                         .map_err(|bad| bad.at(row.line))?
                         .as_bytes(),
                 );
@@ -124,7 +124,7 @@ impl CsvReader {
         }
     }
 
-    fn to_json(&mut self, row: &Row) -> Result<String, BadLine> {
+    fn row_as_json(&mut self, row: &Row) -> Result<String, BadLine> {
         let (wanted, found) = (
             self.columns
                 .iter()

@@ -160,7 +160,7 @@ impl Layout {
         self.hidden().join("complete")
     }
 
-    /// The directory of the Avro schemas that registries have supplied.
+    /// The directory of the schemas that registries have supplied.
     #[must_use]
     pub fn schemas(&self) -> StorePath {
         self.hidden().join("schemas")

@@ -88,11 +88,11 @@ impl Document for Plan {
     const VERSION: u32 = 5;
 
     fn version(&self) -> u32 {
-        let has_old_format = matches!(
+        let fits_version_4 = matches!(
             self.format,
             ValueFormat::Json | ValueFormat::Avro { .. } | ValueFormat::Text | ValueFormat::Raw
         );
-        let own = if !has_old_format || self.key_format.is_some() {
+        let own = if !fits_version_4 || self.key_format.is_some() {
             5
         } else if !self.source.writer_subjects.is_empty()
             || !self.source.original_names.is_empty()

@@ -218,7 +218,7 @@ pub enum Error {
     #[error("cannot read from the source")]
     Source(#[from] broker_client::Error),
     /// A schema cannot be looked up.
-    #[error("cannot look up an Avro schema")]
+    #[error("cannot look up a schema")]
     Registry(#[from] broker_registry::client::Error),
     /// The Hive Metastore failed or refused.
     #[error("cannot use the Hive table")]

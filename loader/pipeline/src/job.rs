@@ -461,10 +461,12 @@ impl JobConfig {
                 "`completeness` claims the hours before the present, which a job with `source.end` does not load",
             ),
             (
-                self.schema
-                    .as_ref()
-                    .is_some_and(|schema| !schema.filter.is_empty() || schema.privacy.is_some()),
-                "`filter` belongs into `[records]`, and `[privacy]` is a table of its own",
+                self.schema.as_ref().is_some_and(|schema| {
+                    !schema.filter.is_empty()
+                        || schema.privacy.is_some()
+                        || !schema.aliases.is_empty()
+                }),
+                "`filter` belongs in `[records]`, and `[privacy]` is a table of its own",
             ),
         ];
         rules

@@ -37,7 +37,8 @@ pub mod source;
 pub mod tail;
 
 pub use loader_rows::{
-    columns, decode, encode, filter, partitioner, privacy, quantity, rejected, transform, untaken,
+    aliases, columns, decode, encode, filter, partitioner, privacy, quantity, rejected, transform,
+    untaken,
 };
 #[expect(deprecated, reason = "the paths of earlier releases")]
 pub use released::{

@@ -120,7 +120,7 @@ impl<S: ScanSink> Scan<'_, S> {
                 self.clock.lap(Stage::Decode);
                 match self.transform.needed_schema() {
                     Some(id) => {
-                        let schema = writer_schema(self.transform.needy_part(), id).await?;
+                        let schema = writer_schema(self.transform.needed_schema_part(), id).await?;
                         self.transform.learn_schema(id, schema);
                     }
                     None => self.drain().await?,

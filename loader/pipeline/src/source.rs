@@ -1,4 +1,4 @@
-//! Queries to a job's source: the ends of its logs, samples of its records, and their Avro schemas.
+//! Queries to a job's source: the ends of its logs, samples of its records, and their schemas.
 
 pub(crate) mod connection;
 pub mod continuity;

@@ -2,12 +2,19 @@
 
 use std::collections::HashSet;
 
-use broker_protocol::record::Headers;
+use broker_avro::binary::Reader;
+use broker_avro::schema::Schema;
+use broker_avro::to_json;
+use broker_protocol::record::{Headers, Record};
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
-use crate::columns::KEY_FIELD;
+use crate::aliases::FieldAliases;
+use crate::columns::{is_of_key, with_key};
 use crate::decode::json::{FieldLookup, lookup, string_of};
+use crate::decode::{
+    Decoder, RecordPart, Refusal, UnusableFormat, ValueFormat, compile_pattern, is_change_field,
+};
 
 /// One test of a field or a header. Exactly one of the two is set, and exactly one of the tests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,9 +56,21 @@ pub enum Literal {
 
 /// Conditions that must all hold.
 #[derive(Debug, Default)]
-pub(crate) struct Filter {
+pub struct Filter {
     headers: Vec<(String, Test)>,
-    fields: Vec<(String, Test)>,
+    values: Vec<FieldTest>,
+    keys: Vec<FieldTest>,
+    /// True if the records are Debezium's events.
+    has_changes: bool,
+}
+
+#[derive(Debug)]
+struct FieldTest {
+    /// The field's path, followed by its other spellings.
+    paths: Vec<String>,
+    /// The JSON that the reader schema gives a record without the field.
+    default: Option<String>,
+    test: Test,
 }
 
 #[derive(Debug)]
@@ -68,41 +87,109 @@ impl Condition {
     /// # Errors
     /// Names the mistake.
     pub fn check(&self) -> Result<(), String> {
-        Filter::new(std::slice::from_ref(self)).map(drop)
+        match self.field.is_some() == self.header.is_some() {
+            true => Err("a condition needs one of `field` and `header`".to_owned()),
+            false => self.test().map(drop),
+        }
     }
 
     fn test(&self) -> Result<Test, String> {
-        let text = |literal: &Literal| match literal {
-            Literal::Text(text) => text.clone().into_bytes(),
-            Literal::Integer(number) => number.to_string().into_bytes(),
-            Literal::Boolean(flag) => flag.to_string().into_bytes(),
+        let texts = |literal: &Literal| match literal {
+            Literal::Text(text) => vec![text.clone()],
+            Literal::Integer(number) => vec![number.to_string()],
+            // Lines of text spell a boolean in several ways.
+            Literal::Boolean(true) => ["true", "True", "TRUE"].map(str::to_owned).into(),
+            Literal::Boolean(false) => ["false", "False", "FALSE"].map(str::to_owned).into(),
         };
         Ok(match (&self.is, &self.is_not, &self.matches, self.exists) {
-            (Some(values), None, None, None) | (None, Some(values), None, None) if !values.is_empty() => {
-                Test::Among(values.iter().map(text).collect(), self.is.is_some())
+            (Some(values), None, None, None) | (None, Some(values), None, None)
+                if !values.is_empty() =>
+            {
+                Test::Among(
+                    values
+                        .iter()
+                        .flat_map(texts)
+                        .map(String::into_bytes)
+                        .collect(),
+                    self.is.is_some(),
+                )
             }
-            (None, None, Some(pattern), None) => Test::Matches(Regex::new(pattern).map_err(|error| format!("`matches` is invalid: {error}"))?),
+            (None, None, Some(pattern), None) => Test::Matches(
+                compile_pattern(pattern).map_err(|why| format!("`matches` is invalid: {why}"))?,
+            ),
             (None, None, None, Some(wanted)) => Test::Exists(wanted),
-            _ => return Err("a condition needs one of `is` and `is_not` with some values, `matches` and `exists`".to_owned()),
+            _ => return Err(NEEDS_TEST.to_owned()),
         })
     }
 }
 
+const NEEDS_TEST: &str = "a condition needs exactly one of `is`, `is_not`, `matches` and `exists`; a list must not be empty";
+
 impl Filter {
-    pub(crate) fn new(conditions: &[Condition]) -> Result<Self, String> {
-        let mut filter = Self::default();
+    /// Prepares conditions for values in a format.
+    ///
+    /// # Errors
+    /// A condition or the format's reader schema is invalid.
+    pub fn new(
+        conditions: &[Condition],
+        aliases: &FieldAliases,
+        format: &ValueFormat,
+    ) -> Result<Self, UnusableFormat> {
+        let (reader, mut filter) = (format.reader()?, Self::default());
+        filter.has_changes = format.has_changes();
         for condition in conditions {
-            match (&condition.field, &condition.header) {
-                (Some(field), None) => filter.fields.push((field.clone(), condition.test()?)),
-                (None, Some(header)) => filter.headers.push((header.clone(), condition.test()?)),
-                _ => return Err("a condition needs one of `field` and `header`".to_owned()),
-            }
+            let test = condition.test().map_err(UnusableFormat::Setting)?;
+            let Some(field) = &condition.field else {
+                filter
+                    .headers
+                    .push((condition.header.clone().unwrap_or_default(), test));
+                continue;
+            };
+            let tests = if is_of_key(field) {
+                &mut filter.keys
+            } else {
+                &mut filter.values
+            };
+            tests.push(FieldTest {
+                paths: aliases.spellings(field),
+                default: reader.as_ref().and_then(|reader| default_at(reader, field)),
+                test,
+            });
         }
         Ok(filter)
     }
 
-    #[inline]
-    pub(crate) fn takes_headers(&self, headers: Headers<'_>) -> bool {
+    /// Tests the conditions on a record's headers and on its value. A tombstone has no fields to test.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn takes_value(&self, record: &Record<'_>, values: &mut Decoder) -> Result<bool, Refusal> {
+        if !self.takes_headers(record.headers) {
+            return Ok(false);
+        }
+        let Some(value) = RecordPart::Value
+            .of(record)
+            .filter(|_| !self.values.is_empty())
+        else {
+            return Ok(true);
+        };
+        let row = values.render_row(value)?;
+        // A delete often has only the row's key. Without that event, the row would seem to exist for ever.
+        let lacks_row = self.has_changes
+            && matches!(lookup(&row, "_op"), FieldLookup::Found("\"d\"" | "\"t\""));
+        let applies =
+            |test: &&FieldTest| !lacks_row || test.paths.iter().any(|path| is_change_field(path));
+        // The decoder refuses a value that is no object.
+        Ok(!row.trim_start().starts_with('{')
+            || all_hold(self.values.iter().filter(applies), &row)?)
+    }
+
+    /// Tests the conditions on a key, which is given as JSON.
+    pub(crate) fn takes_key(&self, key: &str) -> Result<bool, Refusal> {
+        Ok(self.keys.is_empty() || all_hold(&self.keys, &with_key(key))?)
+    }
+
+    fn takes_headers(&self, headers: Headers<'_>) -> bool {
         self.headers.iter().all(|(wanted, test)| {
             let last = headers
                 .into_iter()
@@ -111,46 +198,66 @@ impl Filter {
             test.holds(last.and_then(|(_, value)| value))
         })
     }
+}
 
-    /// Returns true if a condition concerns the key, or one that concerns the value.
-    pub(crate) fn reads(&self, of_key: bool) -> bool {
-        self.fields
-            .iter()
-            .any(|(field, _)| is_of_key(field) == of_key)
+fn all_hold<'a>(
+    tests: impl IntoIterator<Item = &'a FieldTest>,
+    row: &str,
+) -> Result<bool, Refusal> {
+    for field in tests {
+        let text = field
+            .value(row)?
+            .filter(|value| *value != "null")
+            .map(|value| string_of(value).unwrap_or_else(|| value.into()));
+        if !field.test.holds(text.as_deref().map(str::as_bytes)) {
+            return Ok(false);
+        }
     }
+    Ok(true)
+}
 
-    /// Tests the conditions on the key, or those on the value. `json` is an object: the value, or one with the key.
-    pub(crate) fn takes_fields(&self, json: &str, of_key: bool) -> Result<bool, String> {
-        for (field, test) in self
-            .fields
-            .iter()
-            .filter(|(field, _)| is_of_key(field) == of_key)
-        {
-            let holds = match lookup(json, field) {
-                FieldLookup::Found("null") | FieldLookup::Missing | FieldLookup::InScalar => {
-                    test.holds(None)
-                }
-                FieldLookup::Found(value) => test.holds(Some(
-                    string_of(value).as_deref().unwrap_or(value).as_bytes(),
-                )),
+impl FieldTest {
+    /// Returns the field's JSON in a row.
+    fn value<'a>(&'a self, row: &'a str) -> Result<Option<&'a str>, Refusal> {
+        for path in &self.paths {
+            match lookup(row, path) {
+                FieldLookup::Found(value) => return Ok(Some(value)),
                 FieldLookup::InList(list) => {
-                    return Err(format!(
-                        "the filter's path `{field}` leads through the list `{list}`"
-                    ));
+                    return Err(Refusal::bad(format!(
+                        "the filter's path `{path}` leads through the list `{list}`"
+                    )));
                 }
-            };
-            if !holds {
-                return Ok(false);
+                FieldLookup::Missing | FieldLookup::InScalar => {}
             }
         }
-        Ok(true)
+        let has_parent = |path: &String| {
+            let parent = path.rsplit_once('.').map(|(parent, _)| lookup(row, parent));
+            parent.is_none_or(
+                |parent| matches!(parent, FieldLookup::Found(object) if object.starts_with('{')),
+            )
+        };
+        Ok(self
+            .default
+            .as_deref()
+            .filter(|_| self.paths.iter().any(has_parent)))
     }
 }
 
-/// Returns true for the field of the decoded key, and for the paths inside it.
-#[must_use]
-pub fn is_of_key(field: &str) -> bool {
-    field.split('.').next() == Some(KEY_FIELD)
+/// Returns the default of the field at a path, as JSON.
+fn default_at(reader: &Schema, path: &str) -> Option<String> {
+    let (mut id, mut found, mut json) = (reader.root(), None, String::new());
+    for segment in path.split('.') {
+        let mut fields = reader
+            .value_branches(id)
+            .into_iter()
+            .flat_map(|branch| reader.get(branch).kind.fields());
+        id = found
+            .insert(fields.find(|field| field.name == segment)?)
+            .type_id;
+    }
+    let datum = reader.default_of(found?).ok()??;
+    to_json::print(reader, id, &mut Reader::new(&datum), &mut json).ok()?;
+    Some(json)
 }
 
 impl Test {

@@ -5,7 +5,8 @@
 //!                              └───────────┴────────► rejected
 //! ```
 //! [`columns`] describes the columns, infers them from records and says how they may change.
-//! [`filter`] leaves records out, and [`privacy`] fields. [`untaken`] counts everything in the records that did not reach a column.
+//! [`filter`] leaves records out, and [`privacy`] fields; [`aliases`] lets both follow a renamed field.
+//! [`untaken`] counts everything in the records that did not reach a column.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
 //! records and settings always give the same bytes.
@@ -15,6 +16,7 @@
     reason = "Arrow has dozens of types, and the columns use few of them"
 )]
 
+pub mod aliases;
 pub mod columns;
 pub mod decode;
 pub mod encode;

@@ -19,7 +19,7 @@ use self::rules::{Action, Rules};
 use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema};
 
 /// The text whose hash identifies a secret.
-const CHECKED_TEXT: &str = "logferry secret check";
+const FINGERPRINT_INPUT: &str = "logferry secret check";
 const CHECK_DIGITS: usize = 12;
 
 /// The fields that a run has hashed or left out.
@@ -33,8 +33,11 @@ pub struct Privacy {
     pub exclude: Vec<String>,
     /// True if the record's key is stored as it is. Otherwise it is hashed, or left out if there is no secret.
     pub keeps_key: bool,
-    /// The [`MaskKey::check`] of the secret, if there is one.
+    /// The [`MaskKey::fingerprint`] of the secret, if there is one.
     pub secret_check: Option<String>,
+    /// True for Avro, where a path also leads through the branch of a union.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_unions: bool,
 }
 
 /// The secret with which values are hashed.
@@ -50,8 +53,8 @@ impl MaskKey {
 
     /// Returns a short text that differs between secrets.
     #[must_use]
-    pub fn check(&self) -> String {
-        let mut check = self.hash(CHECKED_TEXT.as_bytes());
+    pub fn fingerprint(&self) -> String {
+        let mut check = self.hash(FINGERPRINT_INPUT.as_bytes());
         check.truncate(CHECK_DIGITS);
         check
     }
@@ -88,6 +91,7 @@ impl Privacy {
             masks
                 .chain(exclusions)
                 .chain((!self.keeps_key).then_some((KEY_FIELD, of_key))),
+            self.has_unions,
         )
     }
 
@@ -97,18 +101,19 @@ impl Privacy {
         self.rules().below(path).is_err()
     }
 
-    /// Returns true if a path under which leftovers are counted is excluded.
-    pub(crate) fn excludes(&self, path: &str) -> bool {
-        matches!(
-            self.rules().below(&path.replace("[]", "")),
-            Err(Action::Exclude)
-        )
+    /// Returns true if a path under which leftovers are counted is excluded, or lies inside a masked field.
+    pub(crate) fn hides_name(&self, path: &str) -> bool {
+        let path = path.replace("[]", "");
+        let is_inside = path
+            .rsplit_once('.')
+            .is_some_and(|(parent, _)| self.covers(parent));
+        is_inside || matches!(self.rules().below(&path), Err(Action::Exclude))
     }
 
     /// Returns true if a JSON value has a field that the path of a rule selects.
     #[must_use]
-    pub fn selects(path: &str, json: &str) -> bool {
-        redact::changes(&Rules::new([(path, Action::Exclude)]), json)
+    pub fn selects(path: &str, json: &str, has_unions: bool) -> bool {
+        redact::changes(&Rules::new([(path, Action::Exclude)], has_unions), json)
     }
 
     /// Returns the columns without the excluded fields, and with the masked ones as `masked`.

@@ -317,7 +317,7 @@ impl RecordTransform {
     /// The rules were made for another secret.
     pub fn with_mask_key(mut self, key: Option<MaskKey>) -> Result<Self, TransformError> {
         if let Some(redactor) = &mut self.reader.redactor {
-            if redactor.privacy.secret_check != key.as_ref().map(MaskKey::check) {
+            if redactor.privacy.secret_check != key.as_ref().map(MaskKey::fingerprint) {
                 return Err(TransformError::Secret);
             }
             redactor.key = key;
@@ -352,8 +352,8 @@ impl RecordTransform {
 
     /// Returns the part of the record that names the [needed schema](Self::needed_schema).
     #[must_use]
-    pub const fn needy_part(&self) -> RecordPart {
-        self.reader.needy_part
+    pub const fn needed_schema_part(&self) -> RecordPart {
+        self.reader.needed_schema_part
     }
 
     /// Like [`Self::learn_schema`] for Avro.

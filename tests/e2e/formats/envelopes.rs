@@ -100,14 +100,15 @@ fn the_manuals_query_over_debeziums_events_equals_the_table() {
 
     let mut events = 3;
     wait_for(events);
-    let jobs = topics.map(|topic| {
+    let initialise = |topic| {
         let arguments = ["--registry", &registry];
         initialised(
             &world.broker,
             topic,
             if topic == "avro" { &arguments } else { &[] },
         )
-    });
+    };
+    let jobs = topics.map(initialise);
     for (statements, more) in CHANGES {
         for job in &jobs {
             job.load().expect(0);
@@ -152,6 +153,25 @@ fn the_manuals_query_over_debeziums_events_equals_the_table() {
             json!([true])
         );
         assert_eq!(job.rows(), 12);
+
+        let selective = initialise(topic);
+        selective.edit(
+            "[records]",
+            "[privacy]\nexclude = ['name']\n[records]\nfilter = [{field = 'price', exists = true}]",
+        );
+        selective.load().expect(0);
+        assert_eq!(
+            current_state(&selective, "id"),
+            json!([[1], [3], [6]]),
+            "{topic}"
+        );
+        assert!(
+            !selective
+                .select("columns(*)::text")
+                .to_string()
+                .contains("five"),
+            "{topic}"
+        );
     }
 }
 

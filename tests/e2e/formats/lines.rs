@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{client, initialised, job, json_lines};
 use crate::avro::{REJECT, rejected, send};
-use crate::harness::{OurBroker, assert_has};
+use crate::harness::{OurBroker, assert_has, assert_success, produce};
 
 pub(super) const COMMON: &str =
     r#"192.0.2.1 - ada [10/Oct/2025:13:55:36 -0700] "GET /a?b=%20 HTTP/1.1" 200 2326"#;
@@ -12,7 +12,7 @@ pub(super) const SYSLOG: &str =
     r#"<165>1 2025-10-11T22:14:15.003Z host app 17 ID47 [a@1 b="c\]"] An event"#;
 
 #[test]
-fn init_recognises_each_ready_pattern_and_groups_by_its_time() {
+fn init_recognises_each_log_format_and_groups_by_its_time() {
     let combined = format!(r#"{COMMON} "-" "say \"hi\"""#);
     let this_month = jiff::Timestamp::now().strftime("%b");
     let bsd = format!("<34>{this_month}  1 00:00:15 host su[12]: it failed");
@@ -75,7 +75,7 @@ fn a_line_that_does_not_match_is_set_aside_alone() {
         .replace("GET /a?b=%20 HTTP/1.1", "-")
         .replace("2326", "-");
     let no_day = COMMON.replace("10/Oct", "31/Feb");
-    let broker = OurBroker::holding(&[COMMON, &COMMON[..40], &no_day, &odd_request]);
+    let broker = OurBroker::holding(&[COMMON, COMMON.split_at(40).0, &no_day, &odd_request]);
     job(&broker, "format = 'common_log'")
         .load()
         .expect(65)
@@ -133,4 +133,20 @@ fn delimited_values_keep_their_quotes_meaning_and_a_wrong_count_is_refused() {
     let reasons = rejected(&job);
     assert_has(&reasons[0].1, "2 values");
     assert_has(&reasons[1].1, "quote");
+}
+
+#[test]
+fn the_time_at_which_an_old_syslog_ends_gives_its_lines_their_year() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &["retention.ms=-1"]);
+    let lines = ["Dec 31 23:59:59 host app: a", "Jan  1 00:00:01 host app: b"].map(str::to_owned);
+    assert_success(&produce(
+        &broker.address,
+        "t",
+        &["--time", "2024-01-05T00:00:00Z"],
+        &lines,
+    ));
+    let job = initialised(&broker, "t", &[]);
+    job.load().expect(0);
+    assert_eq!(job.select("dt"), json!([["2023-12-31"], ["2024-01-01"]]));
 }

@@ -7,30 +7,29 @@ use super::lines::{COMMON, SYSLOG};
 use super::protobuf::registered;
 use crate::avro::{Governed, framed, http, save, send};
 
-#[test]
-fn each_format_in_a_topic_of_another_is_named_with_its_setting() {
-    let world = Governed::start();
+const PROTO: &str = "syntax = 'proto3'; message M { int64 n = 1; }";
+
+/// Returns for each format the keys of a job, a record that it loads, and the words that name that format to a job with a
+/// registry and to one without.
+fn formats(world: &Governed) -> [(String, Vec<u8>, [&'static str; 2]); 8] {
     http(
         &world.registry,
         "PUT /config/t-value",
         &json!({"compatibility": "NONE"}),
     );
-    let proto = "syntax = 'proto3'; message M { int64 n = 1; }";
     let avro = registered(
-        &world,
+        world,
         "AVRO",
         r#"{"type":"record","name":"R","fields":[{"name":"n","type":"long"}]}"#,
     );
-    let protobuf = registered(&world, "PROTOBUF", proto);
+    let protobuf = registered(world, "PROTOBUF", PROTO);
     let json = registered(
-        &world,
+        world,
         "JSON",
         r#"{"type":"object","properties":{"n":{"type":"integer"}}}"#,
     );
     let registry = format!("\n[source.registry]\nurl = '{}'", world.url());
-    // The keys of a job, a record that it loads, and the words that name that record's format for a job with a registry
-    // and for one without.
-    let formats = [
+    [
         (
             format!("'avro'{registry}"),
             framed(avro, &[2]),
@@ -67,7 +66,13 @@ fn each_format_in_a_topic_of_another_is_named_with_its_setting() {
             b"1,two,3".to_vec(),
             ["\"csv\""; 2],
         ),
-    ];
+    ]
+}
+
+#[test]
+fn each_format_in_a_topic_of_another_is_named_with_its_setting() {
+    let world = Governed::start();
+    let formats = formats(&world);
     let mut unexplained = Vec::new();
     for (own, record, words) in &formats {
         world.broker.topics(&["delete", "t"]);
@@ -76,7 +81,7 @@ fn each_format_in_a_topic_of_another_is_named_with_its_setting() {
         for (keys, ..) in &formats {
             let job = job(&world.broker, &format!("format = {keys}"));
             if keys.contains("FILE") {
-                job.edit("FILE", &save(&job, "m.proto", &proto));
+                job.edit("FILE", &save(&job, "m.proto", &PROTO));
             }
             let loaded = job.load();
             // Nothing tells delimited values from another line of text.

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use serde_json::json;
 
+use super::protobuf::{framed_job, registered};
 use super::{job, json_lines};
-use crate::avro::{REJECT, plain, send_records};
+use crate::avro::{Governed, REJECT, datum, framed, plain, register, save, send, send_records};
 use crate::harness::{Job, OurBroker, assert_success, files_below, now_ms};
 
 const SECRET: &str = "the-secret-of-this-test";
@@ -73,7 +74,7 @@ fn none_of_a_thousand_masked_values_is_in_the_dataset_its_state_or_a_message() {
         note(
             job.command("load")
                 .arg("--create")
-                .env("RUST_LOG", "trace")
+                .env("LOGFERRY_LOG", "trace")
                 .output()
                 .unwrap(),
         );
@@ -92,7 +93,7 @@ fn none_of_a_thousand_masked_values_is_in_the_dataset_its_state_or_a_message() {
         note(
             job.command("load")
                 .arg("--create")
-                .env("RUST_LOG", "trace")
+                .env("LOGFERRY_LOG", "trace")
                 .output()
                 .unwrap(),
         );
@@ -167,4 +168,104 @@ fn a_misspelled_field_is_refused_before_its_values_are_stored() {
     let job = private_job(&broker, "", "mask = ['emial']");
     job.load().expect(2).says(&["emial", "rare_fields"]);
     assert!(!everything_below(job.dir.path()).contains(MARK));
+}
+
+/// Loads, and asserts that neither the messages nor the dataset have a private value.
+#[track_caller]
+fn assert_loads_nothing_private(job: &Job) {
+    let loaded = job.load().expect(0);
+    assert!(loaded.rows() > 0);
+    let seen = format!(
+        "{}{}{}",
+        loaded.stderr,
+        loaded.json,
+        everything_below(Path::new(&job.dataset))
+    );
+    // The second is the start of the first in base64.
+    let leak = seen
+        .lines()
+        .find(|line| line.contains(MARK) || line.contains("UFJJVkFU"));
+    assert_eq!(
+        leak.map(|line| line.chars().take(500).collect::<String>()),
+        None
+    );
+}
+
+#[test]
+fn a_protobuf_field_stays_private_when_it_is_renamed_or_leaves_the_schema() {
+    let world = Governed::start();
+    let job = framed_job(&world, "[privacy]\nexclude = ['email']");
+    for field in [
+        "string email = 2;",
+        "string address = 2;",
+        "string contact = 2;",
+        "",
+    ] {
+        let id = registered(
+            &world,
+            "PROTOBUF",
+            &format!("syntax = 'proto3'; message M {{ int32 n = 1; {field} }}"),
+        );
+        send(
+            &world.broker,
+            &[framed(id, &[&[0, 0x12, 7], MARK.as_bytes()].concat())],
+        );
+        assert_loads_nothing_private(&job);
+    }
+}
+
+#[test]
+fn an_avro_field_stays_private_inside_a_union_and_under_an_alias() {
+    let world = Governed::start();
+    let text = |name: &str| json!({"name": name, "type": "string"});
+    let branch = json!({"type": "record", "name": "x.A", "fields": [text("email"), text("kept")]});
+    let schema = json!({"type": "record", "name": "R", "fields": [{"name": "c", "type": ["int", branch]}, text("old")]});
+    let id = register(&world.registry, "t-value", &schema).1["id"]
+        .as_i64()
+        .unwrap()
+        .try_into()
+        .unwrap();
+    let value = json!({"c": {"x.A": {"email": MARK, "kept": "k"}}, "old": MARK});
+    send(&world.broker, &[framed(id, &datum(&schema, &value))]);
+    let only_rest = "[schema]\nrest_column = 'rest'\ncolumns = [{name = 'none', type = 'string'}]";
+    for path in ["c.email", "c.A.email", "c.x.A.email"] {
+        for columns in ["", only_rest] {
+            assert_loads_nothing_private(&world.job(&format!(
+                "[privacy]\nexclude = ['old', '{path}']\n{columns}"
+            )));
+        }
+    }
+    let job = world.job(
+        "schema_file = 'FILE'\n[privacy]\nexclude = ['new', 'c']\n[schema]\nrest_column = 'rest'",
+    );
+    let fields = json!([{"name": "new", "type": "string", "aliases": ["old"]}, {"name": "n", "type": "int", "default": 1}]);
+    job.edit(
+        "FILE",
+        &save(
+            &job,
+            "r.avsc",
+            &json!({"type": "record", "name": "R", "fields": fields}),
+        ),
+    );
+    assert_loads_nothing_private(&job);
+}
+
+#[test]
+fn a_kept_key_the_keys_of_a_masked_object_and_a_name_in_capitals_show_nothing() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let value = json!({"ÉMAIL": MARK, "contacts": {MARK: 1, "home": "x"}}).to_string();
+    let key = json!({"id": 1, "émail": MARK}).to_string();
+    send_records(
+        &broker.address,
+        vec![plain("t", value.as_bytes()).with_key(key.into_bytes())],
+    );
+    let rules = "mask = ['émail', 'contacts']\nkeep_key = true";
+    assert_loads_nothing_private(&private_job(&broker, "key_format = 'json'", rules));
+    let columns = "[schema]\ncolumns = [{name = 'home', type = 'string', field = 'contacts.home'}]";
+    assert_loads_nothing_private(&private_job(
+        &broker,
+        "",
+        &format!("mask = ['contacts']\n{columns}"),
+    ));
 }

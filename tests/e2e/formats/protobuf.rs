@@ -9,8 +9,7 @@ use super::{client, initialised, job, json_lines, python_program, stderr};
 use crate::avro::{Governed, REJECT, framed, http, output_of, rejected, save, send};
 use crate::harness::{Job, OurBroker, assert_has, assert_success, logferry, produce};
 
-const NODE: &str =
-    "syntax = 'proto3'; message Node { int64 id = 1; string name = 2; Node next = 3; }";
+const NODE: &str = "syntax = 'proto3'; message Node { int64 id = 1; string name = 2; Node next = 3; optional int32 small = 4; }";
 
 /// Registers a schema under `t-value`, and returns its id.
 pub(super) fn registered(world: &Governed, language: &str, schema: &str) -> i32 {
@@ -20,12 +19,13 @@ pub(super) fn registered(world: &Governed, language: &str, schema: &str) -> i32 
     answer["id"].as_i64().unwrap().try_into().unwrap()
 }
 
-fn framed_job(world: &Governed, more: &str) -> Job {
+pub(super) fn framed_job(world: &Governed, more: &str) -> Job {
     let job = world.job(more);
     job.edit("'avro'", "'protobuf'");
     job
 }
 
+#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn compare_with_google(seeds: Range<u64>) {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
     let mut oracle = python_program("protobuf_oracle.py");
@@ -117,18 +117,22 @@ fn each_bad_record_is_set_aside_alone_with_its_cause() {
         (first(&nested(10_000)), "nested"),
         (first(&[0x0a, 1, b'x']), "another type"),
         (first(&[0x12, 1, 0xff]), "UTF-8"),
+        (
+            first(&[0x20, 0x84, 0x80, 0x80, 0x80, 0x20]),
+            "does not fit its type int32",
+        ),
     ];
     for (record, _) in &bad {
         send(&world.broker, &[first(&[0x08, 1]), record.clone()]);
     }
     let job = framed_job(&world, REJECT);
-    assert_eq!(job.load().expect(0).rows(), 8);
+    assert_eq!(job.load().expect(0).rows(), 9);
     let reasons = rejected(&job);
     assert_eq!(reasons.len(), bad.len());
     for ((_, reason), (_, cause)) in reasons.iter().zip(bad) {
         assert_has(reason, cause);
     }
-    assert_eq!(job.rows(), 8);
+    assert_eq!(job.rows(), 9);
 }
 
 #[test]
@@ -194,4 +198,27 @@ fn a_file_with_several_messages_needs_the_name_of_one() {
     assert_has(&stderr(&cat.output().unwrap()), "--type");
     let printed: Value = json_lines(cat.args(["--type", "B"]));
     assert_eq!(printed, json!([{"b": true}]));
+}
+
+#[test]
+fn a_number_is_not_taken_for_the_time_that_an_earlier_version_had_under_its_name() {
+    let world = Governed::start();
+    let timed = "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; message M { google.protobuf.Timestamp at = 1; }";
+    send(
+        &world.broker,
+        &[framed(registered(&world, "PROTOBUF", timed), &[0, 0x0a, 0])],
+    );
+    let job = framed_job(&world, "");
+    job.load().expect(0);
+    let numbered = registered(
+        &world,
+        "PROTOBUF",
+        "syntax = 'proto3'; message M { int64 at = 2; }",
+    );
+    send(&world.broker, &[framed(numbered, &[0, 0x10, 5])]);
+    job.load().expect(0);
+    assert_eq!(
+        job.select("\"at\" is null, _rest"),
+        json!([[false, null], [true, r#"{"at":5}"#]])
+    );
 }

@@ -150,3 +150,26 @@ fn changes_of_a_json_schema_are_judged() {
         ],
     );
 }
+
+#[test]
+fn the_parts_of_a_combined_json_schema_are_judged_together() {
+    judge(
+        "JSON",
+        r##"{"allOf":[{"$ref":"#/$defs/a"},{"properties":{"list":{"type":"array"}}}],"required":["z"],
+        "oneOf":[{"required":["a"]},{"required":["b"]}],"patternProperties":{"^x":{"$ref":"#/$defs/x"}},
+        "$defs":{"a":{"properties":{"a":{"type":"integer"}}},"x":{"type":"number","multipleOf":0.1}}}"##,
+        &[
+            (r#""$defs":"#, r#""description":"d","$defs":"#, None),
+            ("0.1", "0.01", None),
+            (r#""array""#, r#""array","minItems":0"#, None),
+            ("integer", "string", Some("`a`")),
+            ("number", "string", Some("^x")),
+            (
+                r#""array""#,
+                r#""array","prefixItems":[{"type":"integer"}]"#,
+                Some("items"),
+            ),
+            (r#",{"required":["b"]}"#, "", Some("alternative")),
+        ],
+    );
+}

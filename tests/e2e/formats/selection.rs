@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{job, json_lines};
-use crate::avro::{Governed, datum, framed, plain, register, send, send_records};
+use crate::avro::{Governed, datum, framed, plain, register, save, send, send_records};
 use crate::harness::{Job, OurBroker, now_ms};
 
 #[test]
@@ -77,6 +77,23 @@ fn keys_are_decoded_like_values() {
     let job = job(&broker, "key_format = 'json'");
     job.load().expect(0);
     assert_eq!(job.select("n, key.id"), json!([[0, null], [1, 7]]));
+
+    let columns =
+        "[schema]\ncolumns = [{name = 'id', type = 'int64', field = '@key.id', nullable = false}]";
+    let required = super::job(
+        &broker,
+        &format!("filter = [{{field = '@key.id', exists = true}}]\nkey_format = 'json'\n{columns}"),
+    );
+    required.load().expect(0);
+    assert_eq!(required.select("id"), json!([[7]]));
+    super::job(&broker, &format!("key_format = 'json'\n{columns}"))
+        .load()
+        .expect(65)
+        .says(&["offset 0", "@key"]);
+    super::job(&broker, columns)
+        .load()
+        .expect(2)
+        .says(&["records.key_format"]);
 }
 
 #[test]
@@ -84,9 +101,12 @@ fn filtered_offsets_are_counted_and_a_query_filters_the_tail_alike() {
     let broker = OurBroker::start();
     broker.create_topic("t", 1, &[]);
     let record = |n: u32| {
-        let value = json!({"n": n, "user": {"kind": if n % 2 == 0 { "person" } else { "bot" }}});
-        plain("t", value.to_string().as_bytes())
-            .with_header("env", Some(if n % 3 == 0 { "test" } else { "live" }.into()))
+        let value =
+            json!({"n": n, "user": {"kind": if n.is_multiple_of(2) { "person" } else { "bot" }}});
+        plain("t", value.to_string().as_bytes()).with_header(
+            "env",
+            Some(if n.is_multiple_of(3) { "test" } else { "live" }.into()),
+        )
     };
     send_records(&broker.address, (0..12).map(record).collect());
     let job = job(
@@ -112,6 +132,8 @@ fn a_filter_on_a_field_that_no_record_has_is_refused_unless_it_is_declared_rare(
     let broker = OurBroker::holding(&[json!({"country": "de"})]);
     let job = job(&broker, "filter = [{field = 'contry', is_not = ['de']}]");
     job.load().expect(2).says(&["contry", "rare_fields"]);
+    let by_header = super::job(&broker, "filter = [{header = 'env', is_not = ['test']}]");
+    by_header.load().expect(2).says(&["header `env`"]);
     job.edit("filter", "rare_fields = ['contry']\nfilter");
     assert_eq!(job.load().expect(0).rows(), 1);
 }
@@ -146,4 +168,49 @@ fn a_range_of_time_loads_into_a_dataset_of_its_own() {
     );
     job.edit(&end.to_string(), "2001-01-01T00:00:00Z");
     job.load().expect(2).says(&["source.end"]);
+}
+
+#[test]
+fn filtered_records_do_not_shape_the_columns() {
+    let broker = OurBroker::holding(&[
+        json!({"kind": "a", "n": 1}),
+        json!({"kind": "b", "n": "x", "other": 1}),
+    ]);
+    let loaded = job(&broker, "filter = [{field = 'kind', is = ['a']}]")
+        .load()
+        .expect(0);
+    let columns = loaded.manifest()["schema"]["columns"].as_array().unwrap();
+    let types: Vec<_> = columns.iter().map(|column| &column["type"]).collect();
+    assert_eq!(types, ["string", "int64"]);
+}
+
+#[test]
+fn a_filter_sees_the_aliases_the_defaults_and_the_type_of_avro_records() {
+    let world = Governed::start();
+    let old =
+        json!({"type": "record", "name": "R", "fields": [{"name": "mail", "type": "string"}]});
+    let id = register(&world.registry, "t-value", &old).1["id"]
+        .as_i64()
+        .unwrap()
+        .try_into()
+        .unwrap();
+    send(
+        &world.broker,
+        &["a", "b"].map(|mail| framed(id, &datum(&old, &json!({"mail": mail})))),
+    );
+    let fields = json!([{"name": "email", "type": "string", "aliases": ["mail"]}, {"name": "country", "type": "string", "default": "de"}]);
+    let conditions = "{field = 'email', is = ['b']}, {field = 'country', is = ['de']}, {field = '@type', is = ['R']}";
+    let job = world.job(&format!(
+        "schema_file = 'FILE'\nrare_fields = ['country']\nfilter = [{conditions}]"
+    ));
+    job.edit(
+        "FILE",
+        &save(
+            &job,
+            "r.avsc",
+            &json!({"type": "record", "name": "R", "fields": fields}),
+        ),
+    );
+    job.load().expect(0);
+    assert_eq!(job.select("email, country"), json!([["b", "de"]]));
 }

@@ -99,6 +99,12 @@ fn what_is_ambiguous_is_named_with_the_argument_that_decides_it() {
             json!([{"n": 1.234, "s": "x"}]),
         ),
         (
+            "n;s\n1.234,50;x\n",
+            ["--decimal-mark", ","],
+            json!([{"n": "1.234,50", "s": "x"}]),
+            json!([{"n": 1234.5, "s": "x"}]),
+        ),
+        (
             "n\n1\nNA\n",
             ["--null", "NA"],
             json!([{"n": "1"}, {"n": "NA"}]),

@@ -192,7 +192,7 @@ pub const CONFLUENT_CLIENT: Jars = Jars {
     ],
 };
 
-/// Debezium's embedded engine for PostgreSQL, and Apicurio's conversion of Connect's data to Avro.
+/// Debezium's embedded engine for Postgres, and Apicurio's conversion of Connect's data to Avro.
 pub const DEBEZIUM: Jars = Jars {
     name: "debezium",
     version: "3.7.1.Final",

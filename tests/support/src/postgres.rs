@@ -1,4 +1,4 @@
-//! Debian's PostgreSQL on the loopback address, with logical decoding.
+//! Debian's Postgres on the loopback address, with logical decoding.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,7 +25,7 @@ impl Postgres {
     /// Starts a server, and waits until it answers.
     ///
     /// # Errors
-    /// If PostgreSQL is not installed, or does not start.
+    /// If Postgres is not installed, or does not start.
     pub fn start() -> Result<Self> {
         let missing = "PostgreSQL is missing (Debian: apt-get install postgresql)";
         let version = fs::read_dir("/usr/lib/postgresql").context(missing)?.next();

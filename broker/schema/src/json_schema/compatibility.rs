@@ -1,15 +1,15 @@
 //! Decides whether a JSON Schema accepts the documents of another.
 //!
 //! A writer is assumed to write only the properties that it declares, so an optional property may be added to any
-//! object. A keyword without a rule here must be equal in both schemas.
+//! object. Annotations, such as `format`, are ignored, and so are the keywords beside a `$ref`, as in draft 7.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use broker_avro::MAX_DEPTH;
 use broker_avro::budget::Budget;
 use serde_json::Value;
 
-use super::{JsonSchema, Subschema};
+use super::{JsonSchema, Subschema, type_of};
 
 /// The bounds that a reader may raise, and those that it may lower.
 const UPPER_BOUNDS: [&str; 6] = [
@@ -29,7 +29,7 @@ const LOWER_BOUNDS: [&str; 6] = [
     "minContains",
 ];
 /// The constraints that a reader may only drop.
-const OTHER_CONSTRAINTS: [&str; 16] = [
+const OTHER_CONSTRAINTS: [&str; 15] = [
     "$ref",
     "pattern",
     "multipleOf",
@@ -39,7 +39,6 @@ const OTHER_CONSTRAINTS: [&str; 16] = [
     "then",
     "else",
     "contains",
-    "patternProperties",
     "propertyNames",
     "dependencies",
     "dependentRequired",
@@ -53,35 +52,126 @@ pub(crate) fn check(
     writer: &JsonSchema,
     budget: &mut Budget,
 ) -> Result<(), String> {
-    Comparison {
+    let mut comparison = Comparison {
         open: Vec::new(),
         budget,
+    };
+    comparison.nested(reader.root(), [writer.root()])
+}
+
+/// The subschemas that a written value meets, all at once.
+#[derive(Clone, Default)]
+struct Written<'a> {
+    parts: Vec<Subschema<'a>>,
+    /// The number of the parts of which one alternative was chosen.
+    decided: usize,
+    /// Narrows the values to those of one type.
+    only: Option<&'a str>,
+}
+
+impl<'a> Written<'a> {
+    /// Adds subschemas, and the parts of their `allOf`.
+    fn and(mut self, more: impl IntoIterator<Item = Subschema<'a>>) -> Self {
+        let mut seen: HashSet<_> = self.parts.iter().map(|part| part.identity()).collect();
+        let mut open: Vec<_> = more.into_iter().collect();
+        while let Some(part) = open.pop() {
+            if seen.insert(part.identity()) {
+                open.extend(part.children("allOf"));
+                self.parts.push(part);
+            }
+        }
+        self
     }
-    .pair(reader.root(), writer.root(), None)
+
+    /// Returns one case for each alternative of the first part that has undecided ones.
+    fn cases(&self) -> Option<impl Iterator<Item = Self>> {
+        let mut undecided = self.parts.iter().enumerate().skip(self.decided);
+        let (index, part) = undecided.find(|(_, part)| part.alternatives().next().is_some())?;
+        Some(part.alternatives().map(move |option| {
+            Self {
+                decided: index + 1,
+                ..self.clone()
+            }
+            .and([option])
+        }))
+    }
+
+    /// The possible types; `None` if any is possible.
+    fn types(&self) -> Option<Vec<&'a str>> {
+        let stated = self.parts.iter().filter_map(|part| part.types());
+        stated
+            .chain(self.only.map(|only| vec![only]))
+            .reduce(|one, other| {
+                let common = |own: &[&'a str], wider: &[&str]| -> Vec<_> {
+                    own.iter()
+                        .copied()
+                        .filter(|found| allows(wider, found))
+                        .collect()
+                };
+                [common(&one, &other), common(&other, &one)]
+                    .concat()
+                    .into_iter()
+                    .collect::<BTreeSet<_>>()
+                    .into_iter()
+                    .collect()
+            })
+    }
+
+    fn children(&self, keyword: &str) -> Vec<Subschema<'a>> {
+        self.parts
+            .iter()
+            .filter_map(|part| part.child(keyword))
+            .collect()
+    }
+}
+
+fn allows(types: &[&str], wanted: &str) -> bool {
+    types.contains(&wanted) || (wanted == "integer" && types.contains(&"number"))
+}
+
+/// The steps that one look at a subschema takes.
+fn size(schema: Subschema<'_>) -> usize {
+    let members = schema
+        .value
+        .as_object()
+        .into_iter()
+        .flat_map(|keywords| keywords.values());
+    let items = |value: &Value| {
+        value
+            .as_array()
+            .map(Vec::len)
+            .or_else(|| Some(value.as_object()?.len()))
+    };
+    1 + members.filter_map(items).sum::<usize>()
+}
+
+fn required(schema: Subschema<'_>) -> impl Iterator<Item = &str> {
+    let names = schema.get("required").and_then(Value::as_array);
+    names.into_iter().flatten().filter_map(Value::as_str)
 }
 
 struct Comparison<'b> {
-    /// The pairs that are being compared. A recursive schema meets them again.
-    open: Vec<(usize, usize)>,
+    /// The reader's and the writer's subschemas that are being compared. A recursive schema meets them again.
+    open: Vec<(usize, Vec<usize>, usize)>,
     budget: &'b mut Budget,
 }
 
 impl Comparison<'_> {
-    /// With `only`, the comparison concerns the writer's values of that type.
-    fn pair(
+    fn nested<'a>(
         &mut self,
         read: Subschema<'_>,
-        written: Subschema<'_>,
-        only: Option<&str>,
+        written: impl IntoIterator<Item = Subschema<'a>>,
     ) -> Result<(), String> {
-        let size = |schema: Subschema<'_>| {
-            schema.properties().count() + schema.constants().map_or(0, <[_]>::len)
-        };
-        self.budget
-            .spend(1 + size(read) + size(written))
-            .map_err(|over| over.to_string())?;
-        let pair = (read.identity(), written.identity());
-        if self.open.contains(&pair) {
+        self.pair(read, &Written::default().and(written))
+    }
+
+    fn pair(&mut self, read: Subschema<'_>, written: &Written<'_>) -> Result<(), String> {
+        let steps = size(read) * written.parts.len().max(1)
+            + written.parts.iter().copied().map(size).sum::<usize>();
+        self.budget.spend(steps).map_err(|over| over.to_string())?;
+        let identities = written.parts.iter().map(|part| part.identity());
+        let pair = (read.identity(), identities.collect(), written.decided);
+        if self.open.contains(&pair) || written.types().is_some_and(|types| types.is_empty()) {
             return Ok(());
         }
         if self.open.len() >= MAX_DEPTH {
@@ -90,39 +180,31 @@ impl Comparison<'_> {
             ));
         }
         self.open.push(pair);
-        let outcome = self.combined(read, written, only);
+        let outcome = match written.cases() {
+            Some(mut cases) => cases.try_for_each(|case| self.pair(read, &case)),
+            None => self.case(read, written),
+        };
         self.open.pop();
         outcome
     }
 
-    /// Takes `oneOf`, `anyOf` and `allOf` apart.
-    fn combined(
-        &mut self,
-        read: Subschema<'_>,
-        written: Subschema<'_>,
-        only: Option<&str>,
-    ) -> Result<(), String> {
-        let types = only.map(|only| vec![only]).or_else(|| written.types());
-        let is_choice = written.alternatives().next().is_some();
-        if is_choice && written.get("type").is_none() && written.get("properties").is_none() {
-            return written
-                .alternatives()
-                .try_for_each(|option| self.pair(read, option, only));
-        }
+    /// Compares a subschema with written values that have no alternatives left.
+    fn case(&mut self, read: Subschema<'_>, written: &Written<'_>) -> Result<(), String> {
+        let types = written.types();
         if read.alternatives().next().is_some() {
-            let cases: Vec<_> = match &types {
-                _ if is_choice => written
-                    .alternatives()
-                    .map(|option| (option, only))
-                    .collect(),
-                Some(types) => types.iter().map(|one| (written, Some(*one))).collect(),
-                None => vec![(written, None)],
-            };
-            for (case, only) in cases {
+            let each_type: Vec<_> = types.as_ref().map_or(vec![None], |types| {
+                types.iter().copied().map(Some).collect()
+            });
+            for only in each_type {
+                let narrowed = Written {
+                    only,
+                    ..written.clone()
+                };
                 if !read
                     .alternatives()
-                    .any(|option| self.pair(option, case, only).is_ok())
+                    .any(|option| self.pair(option, &narrowed).is_ok())
                 {
+                    self.budget.check().map_err(|over| over.to_string())?;
                     return Err(format!(
                         "no alternative takes every {} value",
                         only.unwrap_or("earlier")
@@ -130,18 +212,13 @@ impl Comparison<'_> {
                 }
             }
         }
-        for part in read.children("allOf") {
-            if !written
-                .children("allOf")
-                .any(|own| self.pair(part, own, only).is_ok())
-            {
-                self.pair(part, written, only)?;
-            }
-        }
+        read.children("allOf")
+            .try_for_each(|part| self.pair(part, written))?;
         values(read, written, types.as_deref())?;
         let has = |wanted| types.as_ref().is_none_or(|types| types.contains(&wanted));
         if has("object") {
-            self.properties(read, written)?;
+            self.named_properties(read, written)?;
+            self.other_properties(read, written)?;
         }
         if has("array") {
             self.items(read, written)?;
@@ -149,65 +226,92 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn properties(&mut self, read: Subschema<'_>, written: Subschema<'_>) -> Result<(), String> {
-        let required = |schema: Subschema<'_>| -> HashSet<String> {
-            let names = schema
-                .get("required")
-                .and_then(Value::as_array)
-                .into_iter()
-                .flatten();
-            names.filter_map(Value::as_str).map(str::to_owned).collect()
-        };
+    fn named_properties(
+        &mut self,
+        read: Subschema<'_>,
+        written: &Written<'_>,
+    ) -> Result<(), String> {
+        let before: HashSet<_> = written.parts.iter().copied().flat_map(required).collect();
         let has_default = |name: &str| {
             read.property(name)
                 .is_some_and(|found| found.get("default").is_some())
         };
-        let (now, before) = (required(read), required(written));
-        if let Some(name) = now
-            .difference(&before)
-            .filter(|name| !has_default(name))
-            .min()
+        if let Some(name) = required(read).find(|name| !before.contains(name) && !has_default(name))
         {
             return Err(format!("`{name}` became required, and has no default"));
         }
-        let others = read.child("additionalProperties");
-        for (name, property) in written.properties() {
-            let outcome = match (read.property(name), others) {
+        let mut properties = BTreeMap::<_, Vec<_>>::new();
+        for (name, property) in written.parts.iter().flat_map(|part| part.properties()) {
+            properties.entry(name).or_default().push(property);
+        }
+        // A writer whose other properties have a schema may have written the reader's new ones.
+        let mut others = written.children("additionalProperties");
+        others.retain(|others| others.types().is_some());
+        for (name, _) in read.properties().filter(|_| !others.is_empty()) {
+            properties.entry(name).or_insert_with(|| others.clone());
+        }
+        for (name, property) in properties {
+            let outcome = match (read.property(name), read.child("additionalProperties")) {
                 (None, Some(others)) if *others.value == false => {
                     Err("the object no longer allows it".to_owned())
                 }
-                (Some(reader), _) | (None, Some(reader)) => self.pair(reader, property, None),
+                (Some(reader), _) | (None, Some(reader)) => self.nested(reader, property),
                 (None, None) => Ok(()),
             };
             outcome.map_err(|why| format!("`{name}`: {why}"))?;
         }
-        match others.zip(written.child("additionalProperties")) {
-            Some((read, written)) => self
-                .pair(read, written, None)
+        Ok(())
+    }
+
+    fn other_properties(
+        &mut self,
+        read: Subschema<'_>,
+        written: &Written<'_>,
+    ) -> Result<(), String> {
+        let (others, patterns) = (
+            read.child("additionalProperties"),
+            read.members("patternProperties"),
+        );
+        let patterns: BTreeMap<_, _> = patterns.collect();
+        for (pattern, before) in written
+            .parts
+            .iter()
+            .flat_map(|part| part.members("patternProperties"))
+        {
+            if let Some(now) = patterns.get(pattern).copied().or(others) {
+                self.nested(now, [before])
+                    .map_err(|why| format!("the properties that match `{pattern}`: {why}"))?;
+            }
+        }
+        match (others, written.children("additionalProperties")) {
+            (Some(now), before) if !before.is_empty() => self
+                .nested(now, before)
                 .map_err(|why| format!("additional properties: {why}")),
-            None => Ok(()),
+            _ => Ok(()),
         }
     }
 
-    fn items(&mut self, read: Subschema<'_>, written: Subschema<'_>) -> Result<(), String> {
-        for keyword in ["items", "additionalItems"] {
-            match (read.child(keyword), written.child(keyword)) {
-                (Some(read), Some(written)) => self
-                    .pair(read, written, None)
-                    .map_err(|why| format!("{keyword}: {why}"))?,
-                (Some(read), None) if read.types().is_some() => {
-                    return Err(format!("`{keyword}` is new"));
-                }
-                _ => {}
-            }
-        }
-        for keyword in ["items", "prefixItems"] {
-            let mut before = written.children(keyword);
-            for (index, read) in read.children(keyword).enumerate() {
-                if let Some(written) = before.next().or_else(|| written.child("items")) {
-                    self.pair(read, written, None)
-                        .map_err(|why| format!("item {index}: {why}"))?;
-                }
+    /// Compares the items at each position that either side describes, and then all later ones.
+    fn items(&mut self, read: Subschema<'_>, written: &Written<'_>) -> Result<(), String> {
+        let positions = |schema: Subschema<'_>| {
+            schema
+                .children("prefixItems")
+                .chain(schema.children("items"))
+                .count()
+        };
+        let described = written
+            .parts
+            .iter()
+            .copied()
+            .map(positions)
+            .max()
+            .unwrap_or(0)
+            .max(positions(read));
+        for index in 0..=described {
+            if let Some(now) = read.item(index) {
+                let before = written.parts.iter().filter_map(|part| part.item(index));
+                self.nested(now, before)
+                    .map_err(|why| format!("items: {why}"))?;
             }
         }
         Ok(())
@@ -217,56 +321,80 @@ impl Comparison<'_> {
 /// Compares the keywords that hold no subschema. `types` are the writer's.
 fn values(
     read: Subschema<'_>,
-    written: Subschema<'_>,
+    written: &Written<'_>,
     types: Option<&[&str]>,
 ) -> Result<(), String> {
-    if types.is_some_and(<[_]>::is_empty) {
-        return Ok(());
-    }
-    if let Some(allowed) = read.types() {
-        let is_allowed = |one: &&&str| {
-            allowed.contains(one) || (**one == "integer" && allowed.contains(&"number"))
-        };
-        if let Some(other) = types
+    if let Some(allowed) = read.types()
+        && let Some(other) = types
             .unwrap_or(&["any"])
             .iter()
-            .find(|one| !is_allowed(one))
+            .find(|one| !allows(&allowed, one))
+    {
+        return Err(format!(
+            "the type changes from {other} to [{}]",
+            allowed.join(", ")
+        ));
+    }
+    if let Some(allowed) = read.constants() {
+        let allowed: HashSet<_> = allowed.iter().map(canonical).collect();
+        let lists = written.parts.iter().filter_map(|part| part.constants());
+        let before = lists.min_by_key(|list| list.len());
+        let before = before
+            .or_else(|| (types == Some(&["null"])).then_some(&[Value::Null]))
+            .ok_or("`enum` is new")?;
+        let is_possible = |value: &&Value| types.is_none_or(|types| allows(types, type_of(value)));
+        if let Some(gone) = before
+            .iter()
+            .filter(is_possible)
+            .find(|value| !allowed.contains(&canonical(value)))
         {
-            return Err(format!(
-                "the type changes from {other} to [{}]",
-                allowed.join(", ")
-            ));
+            return Err(format!("the value {gone} is no longer allowed"));
         }
     }
     if types == Some(&["null"]) {
         return Ok(());
-    }
-    if let Some(allowed) = read.constants() {
-        let allowed: HashSet<_> = allowed.iter().collect();
-        let before = written.constants().ok_or("`enum` is new")?;
-        if let Some(gone) = before.iter().find(|value| !allowed.contains(value)) {
-            return Err(format!("the value {gone} is no longer allowed"));
-        }
     }
     for keyword in UPPER_BOUNDS
         .into_iter()
         .chain(LOWER_BOUNDS)
         .chain(OTHER_CONSTRAINTS)
     {
-        let (Some(now), before) = (read.get(keyword), written.get(keyword)) else {
-            continue;
-        };
-        let is_wider = now
-            .as_f64()
-            .zip(before.and_then(Value::as_f64))
-            .is_some_and(|(now, before)| match keyword {
-                "multipleOf" => before % now == 0.0,
-                _ if UPPER_BOUNDS.contains(&keyword) => now >= before,
-                _ => now <= before,
-            });
-        if !is_wider && before != Some(now) {
+        let mut before = written.parts.iter().filter_map(|part| part.get(keyword));
+        if let Some(now) = read.get(keyword).filter(|now| !has_no_effect(keyword, now))
+            && !before.any(|before| before == now || is_wider(keyword, now, before) == Some(true))
+        {
             return Err(format!("`{keyword}` is new or stricter"));
         }
     }
     Ok(())
+}
+
+/// Returns a text that is the same for `1` and `1.0`.
+fn canonical(value: &Value) -> String {
+    let text = value.to_string();
+    text.strip_suffix(".0").map(str::to_owned).unwrap_or(text)
+}
+
+fn has_no_effect(keyword: &str, value: &Value) -> bool {
+    match keyword {
+        "uniqueItems" => *value == false,
+        "minLength" | "minItems" | "minProperties" => *value == 0,
+        _ => false,
+    }
+}
+
+fn is_wider(keyword: &str, now: &Value, before: &Value) -> Option<bool> {
+    let exact = |value: &Value| value.as_number()?.as_i128();
+    let order = match exact(now).zip(exact(before)) {
+        Some((now, before)) => now.cmp(&before),
+        None => now.as_f64()?.partial_cmp(&before.as_f64()?)?,
+    };
+    Some(match keyword {
+        "multipleOf" => {
+            let times = before.as_f64()? / now.as_f64()?;
+            times >= 1.0 && (times - times.round()).abs() < 1e-9
+        }
+        _ if UPPER_BOUNDS.contains(&keyword) => order.is_ge(),
+        _ => order.is_le(),
+    })
 }

@@ -15,6 +15,9 @@ use crate::{Language, SchemaBundle};
 /// The name of a schema's own file in messages. A registry does not store one.
 const ROOT: &str = "the schema";
 
+/// The library searches all locations for each mistake, so the mistakes of a larger file are reported without a line.
+const MAX_SOURCE_LOCATIONS: usize = 2_000;
+
 /// The imports that Confluent's serializers do not register, beside Google's well-known types.
 const COMMON_TYPES: &str = include_str!("common_types.txt");
 
@@ -70,6 +73,9 @@ fn parse_file(name: &str, text: &str) -> Result<ParsedFile, String> {
         }
     };
     descriptor.name = Some(name.to_owned());
+    descriptor
+        .source_code_info
+        .take_if(|info| info.location.len() > MAX_SOURCE_LOCATIONS);
     Ok(ParsedFile {
         descriptor,
         is_text,
@@ -144,7 +150,7 @@ pub fn is_built_in(name: &str) -> bool {
 /// The bytes are not a set of descriptors.
 pub fn from_descriptor_set(bytes: &[u8]) -> Result<SchemaBundle, String> {
     let set = FileDescriptorSet::decode(bytes)
-        .map_err(|error| format!("it is no descriptor set: {error}"))?;
+        .map_err(|error| format!("it is not a descriptor set: {error}"))?;
     let named = |mut file: FileDescriptorProto| {
         file.source_code_info = None;
         (

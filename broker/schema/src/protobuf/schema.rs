@@ -222,6 +222,11 @@ impl Schema {
         self.enums.get(id).unwrap_or(&EMPTY)
     }
 
+    /// All message types, including the imported ones.
+    pub fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.messages.iter()
+    }
+
     /// The number of fields of all message types.
     #[must_use]
     pub fn field_count(&self) -> usize {

@@ -455,7 +455,7 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "Protobuf cuts a number to its field's width"
+        reason = "the width is checked, or that of the wire type"
     )]
     fn typed(
         &self,
@@ -467,6 +467,15 @@ impl<'a> Reader<'a> {
         let (low, zigzag) = (bits as u32, |bits: u64| {
             (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed()
         });
+        let fits = match field.kind {
+            Kind::Int32 | Kind::Enum(_) => i32::try_from(bits.cast_signed()).is_ok(),
+            Kind::Uint32 | Kind::Sint32 => u32::try_from(bits).is_ok(),
+            Kind::Bool => bits <= 1,
+            _ => true,
+        };
+        if !fits {
+            return Err(self.too_wide(field));
+        }
         Ok(match field.kind {
             Kind::Int64 | Kind::Sfixed64 => Value::Signed(bits.cast_signed()),
             Kind::Int32 | Kind::Sfixed32 => Value::Signed(low.cast_signed().into()),
@@ -485,6 +494,14 @@ impl<'a> Reader<'a> {
             Kind::Enum(id) => Value::Enum(self.schema.enum_type(id), low.cast_signed()),
             Kind::Message(id) | Kind::Group(id) => Value::Message(id, parts),
         })
+    }
+
+    #[cold]
+    fn too_wide(&self, field: &Field) -> Malformed {
+        let (name, kind) = (&field.name, self.schema.type_name(field.kind));
+        Malformed::WireType(
+            format!("the value of field `{name}` does not fit its type {kind}").into(),
+        )
     }
 
     /// Calls `visit` with each element of a list.

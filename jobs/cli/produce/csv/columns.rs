@@ -19,6 +19,8 @@ enum CellKind {
     Boolean,
     /// With this decimal mark.
     Number(char),
+    /// With this decimal mark, which the user has stated, and perhaps the other one between thousands.
+    GroupedNumber(char),
 }
 
 impl CellKind {
@@ -32,9 +34,22 @@ impl CellKind {
                 .parse::<bool>()
                 .ok()
                 .map(|flag| flag.to_string()),
+            Self::GroupedNumber(mark) => Self::Number(mark).read(&without_thousands(cell, mark)),
             Self::Number(',') if cell.contains('.') => None,
             Self::Number(mark) => Some(cell.replace(mark, ".")).filter(|number| is_number(number)),
         }
+    }
+}
+
+/// Removes the separators from a number such as `1.234,50`, and returns any other text as it is.
+fn without_thousands(cell: &str, mark: char) -> String {
+    let separator = if mark == '.' { ',' } else { '.' };
+    let (whole, fraction) = cell.split_once(mark).unwrap_or((cell, ""));
+    let mut groups = whole.trim_start_matches('-').split(separator).map(str::len);
+    let is_grouped = matches!(groups.next(), Some(1..=3)) && groups.all(|digits| digits == 3);
+    match is_grouped && !fraction.contains(separator) {
+        true => cell.replace(separator, ""),
+        false => cell.to_owned(),
     }
 }
 
@@ -63,7 +78,7 @@ impl CsvColumn {
             .decimal_mark
             .as_ref()
             .and_then(|mark| mark.chars().next());
-        let numbers = CellKind::Number(stated.unwrap_or('.'));
+        let numbers = stated.map_or(CellKind::Number('.'), CellKind::GroupedNumber);
         let misfits = |kind: CellKind| {
             cells
                 .iter()
@@ -96,7 +111,8 @@ impl CsvColumn {
             }
             (Some(cell), _)
                 if misfits(numbers).count() < cells.len()
-                    && misfits(numbers).all(|(_, other)| *other == cell.1) =>
+                    && misfits(numbers)
+                        .all(|(_, other)| *other == cell.1 && !is_formatted_number(other)) =>
             {
                 stays_text(cell, "if that stands for no value, name it with --null");
             }
@@ -106,7 +122,7 @@ impl CsvColumn {
             {
                 stays_text(
                     cell,
-                    "a number has no leading zero, unit or separator of thousands",
+                    "a number has no leading zero or unit, and separators of thousands need --decimal-mark",
                 );
             }
             _ => {}
@@ -128,7 +144,7 @@ impl CsvColumn {
             None => {
                 if self.kind != CellKind::Text && !std::mem::replace(&mut self.has_warned, true) {
                     warn(&format!(
-                        "line {line} has {cell:?} in column {:?}, whose first cells are no text; such cells stay text",
+                        "line {line} has {cell:?} in column {:?}, whose first cells are numbers or booleans; such cells stay text",
                         self.name
                     ));
                 }

@@ -156,9 +156,12 @@ fn check_header(header: &Row, rows: &[Row]) -> Result<(), Failure> {
         header.cells.iter().find(is_value),
         below.find(|(index, cell)| !cell.is_empty() && is_unnamed(*index)),
     ) {
-        (Some(value), _) => format!("may be no header: it has the value {value:?}"),
+        (Some(value), _) => format!("may not be a header: it has the value {value:?}"),
         (None, Some((index, _))) => {
-            format!("may be no header: it has no name for column {}", index + 1)
+            format!(
+                "may not be a header: it has no name for column {}",
+                index + 1
+            )
         }
         (None, None) => return Ok(()),
     };

@@ -99,7 +99,7 @@ fn too_long() -> BadLine {
 
 fn bad_quotes(error: QuoteError) -> BadLine {
     BadLine::new(
-        format!("is no row: {error}"),
+        format!("is not a valid row: {error}"),
         "correct the quotes, or give --delimiter",
     )
 }

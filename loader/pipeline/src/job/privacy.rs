@@ -6,8 +6,8 @@ use broker_client::SecretSource;
 use serde::{Deserialize, Serialize};
 
 use super::JobConfig;
+use crate::columns::is_of_key;
 use crate::error::{Error, config};
-use crate::filter::is_of_key;
 use crate::privacy::{MaskKey, Privacy};
 
 /// A shorter secret could be found by trying, given one value and its hash.
@@ -52,7 +52,7 @@ impl PrivacyConfig {
     pub(crate) fn rules(&self, key: Option<&MaskKey>) -> Privacy {
         let mut rules = Privacy::default();
         (rules.mask, rules.exclude) = (self.mask.clone(), self.exclude.clone());
-        (rules.keeps_key, rules.secret_check) = (self.keep_key, key.map(MaskKey::check));
+        (rules.keeps_key, rules.secret_check) = (self.keep_key, key.map(MaskKey::fingerprint));
         rules
     }
 }

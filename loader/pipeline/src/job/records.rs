@@ -8,12 +8,12 @@ use broker_client::protocol::ids::TopicName;
 use broker_registry::client::{RegistryKind, RegistrySettings};
 use serde::{Deserialize, Serialize};
 
-use crate::columns::TableSchema;
+use crate::columns::{TableSchema, is_of_key};
 use crate::decode::{
-    Envelope, Language, LineFormat, LineSyntax, ProtobufFormat, ReadyPattern, SchemaBundle,
+    Envelope, Language, LineFormat, LineSyntax, LogFormat, ProtobufFormat, SchemaBundle,
     ValueFormat,
 };
-use crate::filter::{Condition, is_of_key};
+use crate::filter::Condition;
 use crate::transform::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 
 /// `[records]`
@@ -71,7 +71,7 @@ pub struct RecordsConfig {
     /// The conditions that a record must meet to be loaded.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub filter: Vec<Condition>,
-    /// The fields in `filter` and `[privacy]` that the samples need not have.
+    /// The fields and headers in `filter` and `[privacy]` that the samples need not have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rare_fields: Vec<String>,
 }
@@ -247,10 +247,10 @@ impl RecordsConfig {
             RecordFormat::Regex => lines(LineSyntax::Pattern(
                 self.pattern.clone().unwrap_or_default(),
             )),
-            RecordFormat::CommonLog => lines(LineSyntax::Ready(ReadyPattern::CommonLog)),
-            RecordFormat::CombinedLog => lines(LineSyntax::Ready(ReadyPattern::CombinedLog)),
-            RecordFormat::Syslog => lines(LineSyntax::Ready(ReadyPattern::Syslog)),
-            RecordFormat::BsdSyslog => lines(LineSyntax::Ready(ReadyPattern::BsdSyslog)),
+            RecordFormat::CommonLog => lines(LineSyntax::Log(LogFormat::CommonLog)),
+            RecordFormat::CombinedLog => lines(LineSyntax::Log(LogFormat::CombinedLog)),
+            RecordFormat::Syslog => lines(LineSyntax::Log(LogFormat::Syslog)),
+            RecordFormat::BsdSyslog => lines(LineSyntax::Log(LogFormat::BsdSyslog)),
         };
         format.inside(self.envelope.unwrap_or(Envelope::None))
     }
@@ -314,7 +314,7 @@ impl RecordsConfig {
         let rules = self
             .schema_rules(registry)
             .into_iter()
-            .chain(self.other_rules(registry));
+            .chain(self.format_rules(registry));
         let mut problems: Vec<_> = rules
             .filter(|(is_broken, _)| *is_broken)
             .map(|(_, problem)| problem.to_owned())
@@ -340,7 +340,7 @@ impl RecordsConfig {
     }
 
     /// Returns each rule on lines, envelopes and keys, with whether it is broken.
-    fn other_rules(&self, registry: Option<&RegistrySettings>) -> Vec<(bool, &'static str)> {
+    fn format_rules(&self, registry: Option<&RegistrySettings>) -> Vec<(bool, &'static str)> {
         use RecordFormat::{Avro, Csv, Json, Protobuf, Regex, Text};
         let (format, envelope) = (self.format, self.envelope.unwrap_or(Envelope::None));
         let mut filtered = self
@@ -361,7 +361,7 @@ impl RecordsConfig {
                 "`records.delimiter` needs the format \"csv\"",
             ),
             (
-                !matches!(format, Csv | Regex) && !(self.nulls.is_empty() && self.times.is_empty()),
+                !matches!(format, Csv | Regex) && self.nulls.len() + self.times.len() > 0,
                 "`records.nulls` and `records.times` need the format \"csv\" or \"regex\"",
             ),
             (

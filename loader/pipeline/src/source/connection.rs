@@ -65,7 +65,9 @@ pub(crate) async fn mask_key(plan: &Plan) -> Result<Option<MaskKey>, Error> {
 pub(crate) fn stored(table: Option<&impl Serialize>) -> Result<Option<Value>, Error> {
     let value = table.map(serde_json::to_value).transpose();
     value.map_err(|error| Error::Config {
-        problems: vec![format!("`source` cannot be stored in a plan: {error}")],
+        problems: vec![format!(
+            "the job's settings cannot be stored in a plan: {error}"
+        )],
     })
 }
 

@@ -3,11 +3,15 @@
 mod avro;
 mod detection;
 mod json;
+mod key;
+mod lines;
 mod named_fields;
 mod privacy;
 mod proposal;
+mod reader_schema;
+mod row_schemas;
 mod sample;
-mod typed;
+mod sample_filter;
 mod units;
 mod warnings;
 mod writers;
@@ -15,6 +19,8 @@ mod writers;
 use std::collections::BTreeSet;
 
 use broker_client::Client;
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::record::Record;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 
@@ -22,6 +28,7 @@ pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
+pub(crate) use self::sample_filter::SampleFilter;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{CLUSTER, REST, TableSchema};
@@ -40,6 +47,7 @@ pub(crate) struct InferenceInput<'a> {
     pub(crate) schemas: SchemaResolver<'a>,
     /// `None` until a run has pinned columns.
     pub(crate) pinned: Option<PinnedSchema<'a>>,
+    pub(crate) sample_filter: SampleFilter,
 }
 
 /// The state that a later run grows from.
@@ -89,13 +97,18 @@ impl<'a> InferenceInput<'a> {
                 None,
             ),
             pinned: None,
+            sample_filter: SampleFilter::default(),
         })
     }
 
     pub(crate) async fn describe(&self) -> Result<RowFormat, Error> {
+        let aliases = self.aliases().await?;
+        self.filter_samples(&aliases).await?;
         let mut found = self.describe_unordered().await?;
-        found.schema.filter.clone_from(&self.job.records.filter);
         self.add_key_column(&mut found).await?;
+        self.sample_filter.clear();
+        (found.schema.filter, found.schema.aliases) = (self.job.records.filter.clone(), aliases);
+        found.warnings.extend(self.empty_range_warning());
         self.check_named_fields(&mut found).await?;
         self.apply_privacy(&mut found).await?;
         found.schema.file_order.clear();
@@ -125,7 +138,7 @@ impl<'a> InferenceInput<'a> {
                 }
                 Ok(RowFormat::exact(format, schema))
             }
-            _ => self.typed().await,
+            _ => self.by_row_schemas().await,
         }
     }
 
@@ -210,6 +223,21 @@ impl<'a> InferenceInput<'a> {
             && (records.has_reader_schema() || self.may_grow())
     }
 
+    fn is_idle(&self) -> bool {
+        self.pinned
+            .is_some_and(|pinned| pinned.partitions.iter().all(|p| p.start == p.end))
+    }
+
+    /// Warns if the first run of a job with `source.end` finds no record.
+    fn empty_range_warning(&self) -> Option<String> {
+        let mut logs = self.source.logs();
+        let is_empty =
+            logs.all(|(_, _, log)| log.job_end() <= log.start_at.unwrap_or(log.earliest));
+        (is_empty && self.pinned.is_none() && self.job.source.end.is_some()).then(|| {
+            "no record lies between `source.start` and `source.end`; they apply to record timestamps, not to event times".to_owned()
+        })
+    }
+
     /// Samples the new run's ranges, or for a first run the whole logs.
     async fn sample(&self, sampler: &mut sample::SampleVisitor<'_>) -> Result<(), Error> {
         let whole = self.source.logs().map(|(topic, partition, log)| {
@@ -230,7 +258,12 @@ impl<'a> InferenceInput<'a> {
                 .collect(),
             None => whole.collect(),
         };
-        sample::sample(self.client, self.job, stretches, sampler).await
+        let mut selected = |topic: &TopicName, record: &Record<'_>| {
+            if self.sample_filter.takes(record) {
+                sampler(topic, record);
+            }
+        };
+        sample::sample(self.client, self.job, stretches, &mut selected).await
     }
 
     /// Samples; after the first run a failure only delays new columns, because the rest column keeps their fields.

@@ -109,7 +109,7 @@ impl<'a> SchemaResolver<'a> {
         topic: &TopicName,
         part: RecordPart,
     ) -> Vec<String> {
-        let usual = [format!("{{topic}}-{}", part.word())];
+        let usual = [format!("{{topic}}-{}", part.subject_suffix())];
         let patterns = if self.writer_subjects.is_empty() || part == RecordPart::Key {
             &usual[..]
         } else {

@@ -1,7 +1,7 @@
 //! The target schema of a dataset, which maps a record to columns.
 //!
 //! ```text
-//! job file, inference or Avro schemas ─► TableSchema ─► pinned in the plan and the manifest (JSON)
+//! job file, inference or schemas ─► TableSchema ─► pinned in the plan and the manifest (JSON)
 //!                                            ├─► Arrow schema of every data batch and file
 //!                                            └─► the decoder's builders
 //! ```
@@ -11,10 +11,12 @@ pub mod avro;
 mod check;
 mod grow;
 mod infer;
+#[doc(hidden)]
 pub mod json_schema;
 mod lines;
 mod order;
 mod paths;
+#[doc(hidden)]
 pub mod protobuf;
 mod text;
 mod units;
@@ -25,6 +27,7 @@ use std::sync::Arc;
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
+use crate::aliases::FieldAliases;
 use crate::filter::Condition;
 use crate::privacy::Privacy;
 
@@ -34,7 +37,7 @@ pub use check::{
 pub use grow::{MAX_INFERRED_COLUMNS, REST};
 pub use infer::{Inferred, Sampler, infer};
 pub use lines::LineSampler;
-pub use paths::KEY_FIELD;
+pub use paths::{KEY_FIELD, is_of_key, with_key};
 pub(crate) use paths::{PathLayout, Positions, nested_array};
 pub use text::InvalidColumnType;
 pub use units::NumberUnit;
@@ -106,6 +109,9 @@ pub struct TableSchema {
     /// The fields that are hashed or left out. Since version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub privacy: Option<Privacy>,
+    /// The other names of the fields in `filter` and `privacy`. Since version 5.
+    #[serde(default, skip_serializing_if = "FieldAliases::is_empty")]
+    pub aliases: FieldAliases,
 }
 
 /// One column.
@@ -209,6 +215,7 @@ impl Default for TableSchema {
             paths: BTreeSet::new(),
             filter: Vec::new(),
             privacy: None,
+            aliases: FieldAliases::default(),
         }
     }
 }

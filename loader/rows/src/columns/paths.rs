@@ -14,6 +14,18 @@ use super::{Column, ColumnType, TableSchema, struct_fields};
 /// The field that stands for a record's decoded key.
 pub const KEY_FIELD: &str = "@key";
 
+/// Returns true for the field of the decoded key, and for the paths inside it.
+#[must_use]
+pub fn is_of_key(field: &str) -> bool {
+    field.split('.').next() == Some(KEY_FIELD)
+}
+
+/// Returns the object in which a key's JSON has the field [`KEY_FIELD`].
+#[must_use]
+pub fn with_key(json: &str) -> String {
+    format!("{{\"{KEY_FIELD}\":{json}}}")
+}
+
 /// The position of a column, followed by those of the fields inside it.
 pub(crate) type Positions = Vec<usize>;
 

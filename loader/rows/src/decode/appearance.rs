@@ -2,7 +2,7 @@
 
 use broker_avro::framing::WireFormat;
 
-use super::lines::ReadyPattern;
+use super::lines::LogFormat;
 use super::{LineSyntax, ValueFormat};
 
 /// The format that some bytes look like.
@@ -14,7 +14,7 @@ pub enum Appearance {
     /// A JSON object.
     Json,
     /// A line of a known log.
-    Log(ReadyPattern),
+    Log(LogFormat),
     /// Other text.
     Text,
     /// Other bytes.
@@ -30,7 +30,7 @@ impl Appearance {
             ([0, 0, _, _, _, _, ..], _) => Self::Framed,
             (_, Ok(text)) if text.trim_start().starts_with('{') => Self::Json,
             (_, Ok(text)) if !text.contains(is_control) => {
-                ReadyPattern::matching(text).map_or(Self::Text, Self::Log)
+                LogFormat::matching(text).map_or(Self::Text, Self::Log)
             }
             _ => Self::Binary,
         }
@@ -60,7 +60,7 @@ pub(super) fn advice(format: &ValueFormat, bytes: &[u8]) -> Option<String> {
         ),
         (Appearance::Json, _) => ("JSON", "the format \"json\"".to_owned()),
         (Appearance::Log(found), ValueFormat::Lines(lines))
-            if lines.syntax == LineSyntax::Ready(found) =>
+            if lines.syntax == LineSyntax::Log(found) =>
         {
             return None;
         }

@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_avro::binary::Reader;
 use broker_avro::framing::{Header, SchemaId, WireFormat};
-use broker_avro::schema::Schema;
+use broker_avro::schema::{Kind, Schema};
 use broker_avro::to_json::{self, quote};
 use broker_protocol::record::{Headers, Record};
 use broker_schema::json_schema::JsonSchema;
@@ -55,6 +56,7 @@ pub struct Payload<'a> {
 /// The schema that describes a row.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum RowSchema {
     /// An Avro schema. For a record in an envelope, it describes the row that is taken out.
     Avro(Arc<Schema>),
@@ -88,6 +90,9 @@ pub(super) struct ProtobufMessage<'a> {
     pub(super) message: MessageId,
     pub(super) bytes: &'a [u8],
 }
+
+/// A schema's id, the data, and the bytes that follow an id in Confluent's header.
+type FramedParts<'a> = (SchemaId, &'a [u8], Option<&'a [u8]>);
 
 /// Finds the contents of records in one format.
 #[derive(Debug)]
@@ -134,7 +139,7 @@ impl RecordPart {
 
     /// The end of the part's subject under Confluent's default strategy.
     #[must_use]
-    pub const fn word(self) -> &'static str {
+    pub const fn subject_suffix(self) -> &'static str {
         match self {
             Self::Value => "value",
             Self::Key => "key",
@@ -166,9 +171,9 @@ impl<'a> Payload<'a> {
             })
     }
 
-    /// Splits off a schema's id, whatever its language. Also returns the bytes that follow an id in Confluent's header.
+    /// Splits off a schema's id, whatever its language.
     #[inline]
-    fn split(self, framing: WireFormat) -> Result<(SchemaId, &'a [u8], Option<&'a [u8]>), String> {
+    fn split(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
         let split = framing
             .split(self.bytes, self.id_headers())
             .map(|(id, datum)| (id, datum, None));
@@ -376,6 +381,32 @@ impl<'a> Content<'a> {
             }
             Self::Line(_) | Self::Text(_) | Self::Raw(_) => None,
         }
+    }
+
+    /// Like [`Self::to_json`], but with the fields of a union's record at the top, where the row has them. Also
+    /// returns the name of its type, if it has one.
+    pub(super) fn to_row_json(&self) -> Result<(Cow<'a, str>, Option<&'a str>), String> {
+        let (json, name) = match *self {
+            Self::Avro(datum) => {
+                let (schema, mut from, mut text) =
+                    (&**datum.schema, Reader::new(datum.bytes), String::new());
+                let malformed = |why| format!("not a datum of {}: {why}", datum.label());
+                let id = match &schema.get(schema.root()).kind {
+                    Kind::Union(branches) => *from.choice(branches).map_err(malformed)?,
+                    _ => schema.root(),
+                };
+                to_json::print(schema, id, &mut from, &mut text)
+                    .and_then(|()| from.end())
+                    .map_err(malformed)?;
+                (text.into(), Some(schema.get(id).kind.label()))
+            }
+            Self::Protobuf(found) => (
+                self.to_json()?,
+                Some(found.schema.message(found.message).name.as_str()),
+            ),
+            _ => (self.to_json()?, None),
+        };
+        Ok((json, name))
     }
 
     /// Returns one valid JSON value. The reason for a failure may show data.

@@ -15,6 +15,7 @@ use self::connect::ConnectReader;
 use self::debezium::ChangeReader;
 pub(super) use self::debezium::SOURCE_TIME;
 pub use self::debezium::change_columns;
+pub(crate) use self::debezium::is_change_field;
 use super::content::Content;
 use super::json::members;
 
@@ -38,8 +39,16 @@ impl Envelope {
         let payload = connect::split(json.as_bytes()).map(|(_, payload)| payload);
         let fields = members(payload.unwrap_or(json).as_bytes()).unwrap_or_default();
         let has = |wanted: &str| fields.iter().any(|(key, _)| key == wanted);
+        // The events of MongoDB hold their documents as text.
+        let has_row = |wanted: &str| {
+            fields
+                .iter()
+                .any(|(key, value)| key == wanted && !value.starts_with('"'))
+        };
         match payload {
-            _ if has("op") && has("source") && has("before") && has("after") => Self::Debezium,
+            _ if has("op") && has("source") && has_row("before") && has_row("after") => {
+                Self::Debezium
+            }
             Some(_) => Self::Connect,
             None => Self::None,
         }

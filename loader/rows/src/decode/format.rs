@@ -12,8 +12,7 @@ use thiserror::Error;
 use super::envelope::SOURCE_TIME;
 use super::{Envelope, LineFormat, LineSyntax};
 use crate::ReportedType;
-use crate::columns::{Column, ColumnType, TableSchema, VALUE};
-use crate::filter::is_of_key;
+use crate::columns::{Column, ColumnType, TableSchema, VALUE, is_of_key};
 
 /// The encoding of record values.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,16 +117,28 @@ pub enum UnusableFormat {
 }
 
 impl ValueFormat {
+    /// Returns true if a Protobuf schema of the job's own gives the fields their names.
+    pub(crate) const fn has_reader(&self) -> bool {
+        matches!(self, Self::Protobuf(protobuf) if protobuf.reader.is_some())
+    }
+
+    /// Returns true if the records are Debezium's change events.
+    pub(crate) const fn has_changes(&self) -> bool {
+        matches!(
+            self,
+            Self::Enveloped {
+                envelope: Envelope::Debezium,
+                ..
+            }
+        )
+    }
+
     /// Returns the field in which this format has the time of each event, if there is one.
     #[must_use]
     pub fn time_field(&self) -> Option<&'static str> {
         match self {
-            Self::Lines(lines) if matches!(lines.syntax, LineSyntax::Ready(_)) => Some("time"),
-            Self::Enveloped {
-                envelope: Envelope::Debezium,
-                ..
-            } => Some(SOURCE_TIME),
-            _ => None,
+            Self::Lines(lines) if matches!(lines.syntax, LineSyntax::Log(_)) => Some("time"),
+            _ => self.has_changes().then_some(SOURCE_TIME),
         }
     }
 

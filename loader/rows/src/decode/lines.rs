@@ -6,7 +6,7 @@
 
 mod access_log;
 mod delimited;
-mod ready;
+mod log_formats;
 mod times;
 
 use std::collections::{BTreeMap, HashSet};
@@ -18,12 +18,12 @@ use regex::bytes::{CaptureLocations, Regex};
 use serde::{Deserialize, Serialize};
 
 pub use self::delimited::{DelimitedCell, DelimitedSplitter, QuoteError};
-pub use self::ready::ReadyPattern;
+pub use self::log_formats::LogFormat;
 use super::builder::Values;
 use super::leftovers::leftover_kind;
 use super::object::{FieldBuilder, ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
-use super::value::decode_text;
+use super::value::decode_json_text;
 use super::{Fault, JsonCursor, Reject, UnusableFormat, json};
 use crate::columns::{Column, ColumnType};
 
@@ -57,7 +57,7 @@ pub enum LineSyntax {
     /// A regular expression for the whole line. Each named group is a field.
     Pattern(String),
     /// A known log.
-    Ready(ReadyPattern),
+    Log(LogFormat),
 }
 
 /// The fields of the line that was split last.
@@ -85,7 +85,7 @@ enum Splitter {
     Delimited(Box<DelimitedSplitter>),
     /// With the numbers of the named groups.
     Pattern(Regex, CaptureLocations, Vec<usize>),
-    Ready(ReadyPattern, Option<CaptureLocations>),
+    Log(LogFormat, Option<CaptureLocations>),
 }
 
 impl LineFormat {
@@ -112,7 +112,7 @@ impl LineReader {
     pub(super) fn new(format: &LineFormat) -> Result<Self, UnusableFormat> {
         let unusable = |problem: String| UnusableFormat::Setting(problem);
         let compiled = |pattern: &str| {
-            Regex::new(pattern).map_err(|error| unusable(format!("`pattern` is invalid: {error}")))
+            compile_pattern(pattern).map_err(|why| unusable(format!("`pattern` is invalid: {why}")))
         };
         let untyped = |name: &str| (name.to_owned(), None);
         let (splitter, mut fields): (_, Vec<_>) = match &format.syntax {
@@ -138,7 +138,7 @@ impl LineReader {
                 let ((groups, fields), places) = (named.unzip(), regex.capture_locations());
                 (Splitter::Pattern(regex, places, groups), fields)
             }
-            LineSyntax::Ready(ready) => (Splitter::Ready(*ready, None), ready.fields()),
+            LineSyntax::Log(log) => (Splitter::Log(*log, None), log.fields()),
         };
         if fields.is_empty()
             || fields
@@ -155,7 +155,7 @@ impl LineReader {
             let mut numbered = fields.iter_mut().enumerate();
             let (position, (_, column_type)) = numbered
                 .find(|(_, field)| field.0 == *name)
-                .ok_or_else(|| unusable(format!("`times` names `{name}`, which is no field")))?;
+                .ok_or_else(|| unusable(format!("`times` names `{name}`, which is not a field")))?;
             *column_type = Some(
                 times::column_type(time_format)
                     .map_err(|why| unusable(format!("`times.{name}`: {why}")))?,
@@ -186,7 +186,7 @@ impl LineReader {
             Splitter::Pattern(regex, places, groups) => {
                 regex
                     .captures_read(places, line.as_bytes())
-                    .ok_or("the line does not match `pattern`")?;
+                    .ok_or("`pattern` does not match the whole line")?;
                 for found in groups.iter().map(|group| span(places, *group)) {
                     let text = found
                         .clone()
@@ -199,9 +199,9 @@ impl LineReader {
                         }));
                 }
             }
-            Splitter::Ready(ready, places) => ready
+            Splitter::Log(log, places) => log
                 .split(line, timestamp_ms, places, cells)
-                .ok_or_else(|| format!("the line does not have the format \"{}\"", ready.name()))?,
+                .ok_or_else(|| format!("the line does not have the format \"{}\"", log.name()))?,
         }
         for (position, format) in &self.times {
             if let Some(text) = cells.get(*position).filter(|text| !text.is_empty()) {
@@ -214,6 +214,20 @@ impl LineReader {
         }
         Ok(cells)
     }
+}
+
+/// Compiles a user's regular expression, or returns the mistake in one line.
+pub(crate) fn compile_pattern(pattern: &str) -> Result<Regex, String> {
+    // The library's message draws the pattern above its last line.
+    let cause = |error: regex::Error| {
+        error
+            .to_string()
+            .lines()
+            .last()
+            .unwrap_or_default()
+            .replace("error: ", "")
+    };
+    Regex::new(pattern).map_err(cause)
 }
 
 /// Returns a line without its end and its byte-order mark.
@@ -286,11 +300,19 @@ pub fn is_number(text: &str) -> bool {
     JsonCursor::new(text.as_bytes()).is_ok_and(is_whole)
 }
 
+#[derive(Debug, Clone, Copy)]
+enum Destination {
+    /// The column at this position.
+    Column(usize),
+    /// No column takes the field; the counter with this number counts it.
+    Leftover(usize),
+}
+
 /// Fills columns from cells.
 #[derive(Debug, Default)]
 pub(super) struct LineDecoder {
-    /// For each field the position of its column, or else the number of its counter. Empty before the first line.
-    destinations: Vec<Result<usize, usize>>,
+    /// One for each field. Empty before the first line.
+    destinations: Vec<Destination>,
     /// The positions of the columns that no field fills.
     absent: Vec<usize>,
     json: String,
@@ -315,13 +337,12 @@ impl LineDecoder {
     fn pair(&mut self, cells: &Cells, columns: &[Column], scratch: &mut Scratch) {
         let mut unfilled: BTreeMap<_, _> = columns.iter().map(Column::json_key).zip(0..).collect();
         for (name, _) in &cells.fields {
-            let counter = || {
-                scratch
-                    .counters
-                    .of_field(leftover_kind(scratch.rest.is_kept), "", name)
-            };
+            let kind = leftover_kind(scratch.rest.is_kept);
             self.destinations
-                .push(unfilled.remove(name.as_str()).ok_or_else(counter));
+                .push(match unfilled.remove(name.as_str()) {
+                    Some(index) => Destination::Column(index),
+                    None => Destination::Leftover(scratch.counters.of_field(kind, "", name)),
+                });
         }
         self.absent = unfilled.into_values().collect();
     }
@@ -336,9 +357,13 @@ impl LineDecoder {
             self.destinations.iter().zip(&cells.fields).enumerate()
         {
             let (text, leftover) = (cells.get(position), scratch.rest.len());
-            match (destination.map(|index| object.fields.get_mut(index)), text) {
-                (Ok(Some(field)), _) => push(field, text, &mut self.json, scratch)?,
-                (Err(counter), Some(text)) => {
+            match (*destination, text) {
+                (Destination::Column(index), _)
+                    if let Some(field) = object.fields.get_mut(index) =>
+                {
+                    push(field, text, &mut self.json, scratch)?;
+                }
+                (Destination::Leftover(counter), Some(text)) => {
                     scratch.unknown_fields += 1;
                     scratch.counters.hits.push(counter);
                     if scratch.rest.is_kept {
@@ -390,7 +415,7 @@ fn push(
         }
         (Some(text), _) => quote(text, json),
     }
-    let decoded = decode_text(&mut field.column, field.nullable, json, scratch);
+    let decoded = decode_json_text(&mut field.column, field.nullable, json, scratch);
     field.count_rounded(scratch);
     decoded.inspect_err(|_| scratch.path.push(field.key.to_string()))
 }

@@ -6,7 +6,7 @@
 //!             └─ Refusal, with the builders unchanged: the record is bad, or its schema is needed
 //! ```
 //! A decoder is strict by construction: it reads each value in one pass along the target schema,
-//! keeps no document tree and allocates nothing per record once its buffers have grown.
+//! and keeps no document tree. For plain JSON and Avro, it allocates nothing per record once its buffers have grown.
 
 mod appearance;
 mod avro;
@@ -42,15 +42,18 @@ pub use self::appearance::Appearance;
 use self::avro::AvroDecoder;
 use self::content::{Content, ContentReader};
 pub use self::content::{Payload, RecordPart, RowSchema};
+pub(crate) use self::envelope::is_change_field;
 pub use self::envelope::{Envelope, change_columns};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
 use self::lines::LineDecoder;
+pub(crate) use self::lines::compile_pattern;
 #[doc(hidden)]
 pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number};
-pub use self::lines::{LineFormat, LineSyntax, ReadyPattern};
+pub use self::lines::{LineFormat, LineSyntax, LogFormat};
 use self::protobuf::ProtobufDecoder;
 use self::rows::RowBuilder;
-use crate::columns::{PathLayout, TableSchema};
+use crate::columns::avro::TYPE_FIELD;
+use crate::columns::{KEY_FIELD, PathLayout, TableSchema};
 use crate::untaken::Untaken;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -89,7 +92,7 @@ impl Refusal {
 /// An Avro writer schema, or the reason that every record with its id is bad.
 pub type WriterSchema = Result<Arc<Schema>, String>;
 
-/// The same in any language.
+/// A schema in any language, or the reason that there is none.
 pub type FoundSchema = Result<ParsedSchema, String>;
 
 /// Decodes the values of one task into the columns of one schema (without coordinates).
@@ -104,8 +107,6 @@ pub struct Decoder {
     avro: AvroDecoder,
     protobuf: ProtobufDecoder,
     lines: LineDecoder,
-    /// True if a reason must not show a record's data.
-    withholds_data: bool,
 }
 
 impl Decoder {
@@ -146,16 +147,21 @@ impl Decoder {
             table.columns.clone_from(&layout.decoded);
             table.units = schema.units_by_field().into_iter().collect();
         }
+        // The value leaves a null in the key's column, which the key then replaces.
+        let key = table
+            .columns
+            .iter_mut()
+            .find(|column| column.json_key() == KEY_FIELD);
+        let needs_key = key.is_some_and(|column| !std::mem::replace(&mut column.nullable, true));
         Self {
             format: ValueFormat::Json,
             contents: ContentReader::for_json(),
-            rows: RowBuilder::new(&table),
+            rows: RowBuilder::new(&table, needs_key),
             table,
             layout,
             avro: AvroDecoder::default(),
             protobuf: ProtobufDecoder::default(),
             lines: LineDecoder::default(),
-            withholds_data: false,
         }
     }
 
@@ -166,13 +172,12 @@ impl Decoder {
         self
     }
 
-    /// With `withholds_data`, a reason names only the field at which decoding failed.
+    /// With `withholds_data`, a reason names only the field at which decoding failed, and Protobuf fields without a name
+    /// are dropped.
     #[must_use]
-    pub fn withholding(self, withholds_data: bool) -> Self {
-        Self {
-            withholds_data,
-            ..self
-        }
+    pub const fn withholding(mut self, withholds_data: bool) -> Self {
+        self.rows.scratch.withholds_data = withholds_data;
+        self
     }
 
     /// Like [`Self::decode`] for a JSON value.
@@ -233,6 +238,8 @@ impl Decoder {
         };
         decoded.map_err(|reject| {
             let withheld = self
+                .rows
+                .scratch
                 .withholds_data
                 .then(|| withheld(&std::mem::take(&mut self.rows.scratch.path)));
             with_advice(
@@ -248,22 +255,48 @@ impl Decoder {
     /// # Errors
     /// See [`Refusal`].
     pub fn render<'a>(&'a mut self, payload: Payload<'a>) -> Result<Cow<'a, str>, Refusal> {
+        let has_changes = self.format.has_changes();
+        self.render_with(payload, |content| match has_changes {
+            true => content.to_row_json().map(|(json, _)| json),
+            false => content.to_json(),
+        })
+    }
+
+    /// Like [`Self::render`], with the names by which columns read the fields, including `@type`.
+    ///
+    /// # Errors
+    /// See [`Refusal`].
+    pub fn render_row<'a>(&'a mut self, payload: Payload<'a>) -> Result<Cow<'a, str>, Refusal> {
+        self.render_with(payload, |content| {
+            let (json, name) = content.to_row_json()?;
+            let Some((members, name)) = json.strip_prefix('{').zip(name) else {
+                return Ok(json);
+            };
+            let comma = if members == "}" { "" } else { "," };
+            let name = serde_json::Value::from(name);
+            Ok(format!("{{\"{TYPE_FIELD}\":{name}{comma}{members}").into())
+        })
+    }
+
+    fn render_with<'a>(
+        &'a mut self,
+        payload: Payload<'a>,
+        print: impl FnOnce(Content<'a>) -> Result<Cow<'a, str>, String>,
+    ) -> Result<Cow<'a, str>, Refusal> {
         self.rows.scratch.start_record(0);
-        let format = &self.format;
-        let content = self
-            .contents
-            .read(payload)
-            .map_err(|refusal| with_advice(refusal, format, payload))?;
-        let shown = |reason| {
-            if self.withholds_data {
+        let withholds_data = self.rows.scratch.withholds_data;
+        let refused = |reason| {
+            Refusal::bad(if withholds_data {
                 withheld(&[])
             } else {
                 reason
-            }
+            })
         };
-        content
-            .to_json()
-            .map_err(|reason| with_advice(Refusal::bad(shown(reason)), format, payload))
+        let printed = self
+            .contents
+            .read(payload)
+            .and_then(|content| print(content).map_err(refused));
+        printed.map_err(|refusal| with_advice(refusal, &self.format, payload))
     }
 
     /// Returns the schema that describes a record's row, if it has one.
@@ -309,7 +342,7 @@ impl Decoder {
             Ok(())
         });
         appended.map_err(|reject| {
-            Refusal::bad(if self.withholds_data {
+            Refusal::bad(if self.rows.scratch.withholds_data {
                 withheld(&[])
             } else {
                 reject.reason

@@ -59,6 +59,8 @@ pub(super) struct Scratch {
     pub(super) counters: LeftoverCounters,
     /// The zone for times without one.
     pub(super) zone: TimeZone,
+    /// See [`super::Decoder::withholding`].
+    pub(super) withholds_data: bool,
 }
 
 /// The leftovers of a record up to some value.
@@ -91,6 +93,7 @@ impl Scratch {
             },
             counters: LeftoverCounters::default(),
             zone: TimeZone::UTC,
+            withholds_data: false,
         }
     }
 

@@ -22,11 +22,14 @@ use crate::columns::TableSchema;
 /// The occurrences for which a decoder keeps room after a large record.
 const KEPT_OCCURRENCES: usize = 1 << 16;
 
+/// The way to read a message type, or the reason that it cannot become a row.
+type Program = Result<MessageOp, String>;
+
 /// The programs for the message types that a task has met.
 #[derive(Debug, Default)]
 pub(super) struct ProtobufDecoder {
     /// By the address of the schema, which the entry keeps alive.
-    programs: BTreeMap<(usize, MessageId), (Arc<Schema>, Result<MessageOp, String>)>,
+    programs: BTreeMap<(usize, MessageId), (Arc<Schema>, Program)>,
     pub(super) ops: usize,
     buffer: Vec<Occurrence>,
 }

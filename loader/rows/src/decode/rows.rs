@@ -5,7 +5,7 @@ use arrow_schema::ArrowError;
 
 use super::builder::{ColumnBuilder, Values, slot_bytes};
 use super::object::{ObjectBuilder, Scratch};
-use super::value::decode_text;
+use super::value::decode_json_text;
 use super::{Reject, json};
 use crate::columns::{ColumnType, KEY_FIELD, TableSchema, VALUE};
 
@@ -22,10 +22,12 @@ pub(super) struct RowBuilder {
     pub(super) scratch: Scratch,
     /// The position of the column for the record's key, and the next row's key as JSON. Only if keys are decoded.
     key: Option<(usize, String)>,
+    /// True if a null key makes its record bad.
+    needs_key: bool,
 }
 
 impl RowBuilder {
-    pub(super) fn new(schema: &TableSchema) -> Self {
+    pub(super) fn new(schema: &TableSchema, needs_key: bool) -> Self {
         let rest = schema.rest_column.as_ref();
         let types = schema.columns.iter().map(|column| &column.column_type);
         Self {
@@ -34,6 +36,7 @@ impl RowBuilder {
             rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
             scratch: Scratch::new(rest.is_some()),
             key: None,
+            needs_key,
         }
     }
 
@@ -73,7 +76,7 @@ impl RowBuilder {
         scratch.rest.text.pop();
         let leftover = scratch.rest.len();
         field.column.truncate(field.column.len() - 1);
-        decode_text(&mut field.column, true, json, scratch).map_err(|fault| {
+        decode_json_text(&mut field.column, !self.needs_key, json, scratch).map_err(|fault| {
             scratch.path.push(KEY_FIELD.to_owned());
             json::describe(fault, json.as_bytes(), &scratch.path)
         })?;

@@ -29,7 +29,7 @@ pub(super) fn decode_value(
 }
 
 /// Like [`decode_value`] for the whole of a JSON text that another format's value was turned into.
-pub(super) fn decode_text(
+pub(super) fn decode_json_text(
     column: &mut ColumnBuilder,
     nullable: bool,
     json: &str,

@@ -18,6 +18,7 @@ pub(crate) struct Redactor {
     pub(crate) privacy: Privacy,
     /// Without it a masked value is left out.
     pub(crate) key: Option<MaskKey>,
+    pub(crate) is_protobuf: bool,
 }
 
 impl Redactor {
@@ -27,7 +28,10 @@ impl Redactor {
         columns: &[Column],
         arrays: &[ArrayRef],
     ) -> Result<Vec<ArrayRef>, ArrowError> {
-        let rules = self.privacy.rules();
+        let rules = match self.is_protobuf {
+            true => self.privacy.rules().without_unknown_fields(),
+            false => self.privacy.rules(),
+        };
         let mut redacted = self.fields(&rules, None, columns, arrays)?;
         if let Some(rest) = arrays.get(columns.len()) {
             let rewritten =
@@ -158,7 +162,7 @@ impl JsonRewriter<'_> {
             Some(b'{') => {
                 self.out.push('{');
                 cursor.each_member(depth, |key, quoted, cursor| {
-                    self.member(rules.below(key), quoted, cursor, depth + 1)
+                    self.member(rules.below_member(key), quoted, cursor, depth + 1)
                 })?;
                 '}'
             }
@@ -186,10 +190,17 @@ impl JsonRewriter<'_> {
     ) -> Result<(), Fault> {
         let action = match rules {
             Ok(inner) => {
+                let start = self.out.len();
                 self.out.extend([quoted_key, ":"]);
-                return self
-                    .value(&inner, cursor, depth)
-                    .map(|()| self.out.push(','));
+                let had_changed = std::mem::take(&mut self.has_changed);
+                self.value(&inner, cursor, depth)?;
+                // An object that held only excluded fields goes with them.
+                match self.has_changed && self.out.ends_with(":{}") {
+                    true => self.out.truncate(start),
+                    false => self.out.push(','),
+                }
+                self.has_changed |= had_changed;
+                return Ok(());
             }
             Err(action) => action,
         };

@@ -7,8 +7,9 @@ use broker_protocol::record::Record;
 use jiff::tz::TimeZone;
 
 use super::{TransformError, TransformSettings};
-use crate::columns::{Column, KEY_FIELD, TableSchema};
-use crate::decode::{Decoder, FoundSchema, RecordPart, Refusal, UnusableFormat, ValueFormat};
+use crate::aliases::FieldAliases;
+use crate::columns::{Column, TableSchema};
+use crate::decode::{Decoder, FoundSchema, Language, RecordPart, Refusal, ValueFormat};
 use crate::filter::Filter;
 use crate::privacy::Redactor;
 use crate::untaken::{Kind, Untaken};
@@ -20,8 +21,10 @@ pub(super) struct RecordReader {
     keys: Option<Box<Decoder>>,
     filter: Option<Filter>,
     pub(super) redactor: Option<Redactor>,
+    /// The names of the private fields, if the writers' schemas give them.
+    private_fields: Option<FieldAliases>,
     /// The part whose schema the last refusal needs.
-    pub(super) needy_part: RecordPart,
+    pub(super) needed_schema_part: RecordPart,
 }
 
 impl RecordReader {
@@ -37,18 +40,21 @@ impl RecordReader {
             .as_ref()
             .map(Decoder::for_rendering)
             .transpose()?;
-        let filter = (!schema.filter.is_empty()).then(|| Filter::new(&schema.filter));
+        let filter = (!schema.filter.is_empty())
+            .then(|| Filter::new(&schema.filter, &schema.aliases, format));
         Ok(Self {
             values: Decoder::for_format(format, &schema.before_redaction())?
                 .in_zone(zone)
                 .withholding(is_private),
             keys: keys.map(|keys| Box::new(keys.withholding(is_private))),
-            filter: filter.transpose().map_err(UnusableFormat::Setting)?,
-            redactor: schema
-                .privacy
-                .clone()
-                .map(|privacy| Redactor { privacy, key: None }),
-            needy_part: RecordPart::Value,
+            filter: filter.transpose()?,
+            redactor: schema.privacy.clone().map(|privacy| Redactor {
+                privacy,
+                key: None,
+                is_protobuf: format.language() == Language::Protobuf,
+            }),
+            private_fields: (is_private && !format.has_reader()).then(|| schema.aliases.clone()),
+            needed_schema_part: RecordPart::Value,
         })
     }
 
@@ -57,21 +63,15 @@ impl RecordReader {
     pub(super) fn select(&mut self, record: &Record<'_>) -> Result<bool, Refusal> {
         match (&self.filter, &self.keys) {
             (None, None) => Ok(true),
-            _ => self.select_slowly(record),
+            _ => self.filter_and_decode_key(record),
         }
     }
 
-    fn select_slowly(&mut self, record: &Record<'_>) -> Result<bool, Refusal> {
+    fn filter_and_decode_key(&mut self, record: &Record<'_>) -> Result<bool, Refusal> {
         let filter = self.filter.as_ref();
-        if filter.is_some_and(|filter| !filter.takes_headers(record.headers)) {
-            return Ok(false);
-        }
-        self.needy_part = RecordPart::Value;
-        let by_value = filter.filter(|filter| filter.reads(false));
-        if let Some((filter, value)) = by_value.zip(RecordPart::Value.of(record))
-            && !filter
-                .takes_fields(&self.values.render(value)?, false)
-                .map_err(Refusal::bad)?
+        self.needed_schema_part = RecordPart::Value;
+        if let Some(filter) = filter
+            && !filter.takes_value(record, &mut self.values)?
         {
             return Ok(false);
         }
@@ -85,22 +85,25 @@ impl RecordReader {
         let key = key.map_err(|refusal| match refusal {
             Refusal::Bad(reject) => Refusal::bad(format!("the key: {}", reject.reason)),
             needs @ Refusal::Needs(_) => {
-                self.needy_part = RecordPart::Key;
+                self.needed_schema_part = RecordPart::Key;
                 needs
             }
         })?;
         let key = key.as_deref().unwrap_or("null");
         self.values.set_key(key);
-        match filter.filter(|filter| filter.reads(true)) {
-            Some(filter) => filter
-                .takes_fields(&format!("{{\"{KEY_FIELD}\":{key}}}"), true)
-                .map_err(Refusal::bad),
-            None => Ok(true),
-        }
+        filter.map_or(Ok(true), |filter| filter.takes_key(key))
     }
 
     pub(super) fn learn(&mut self, id: SchemaId, schema: FoundSchema) {
-        match (self.needy_part, &mut self.keys) {
+        let schema = schema.and_then(|schema| {
+            match self.private_fields.as_ref().and_then(|aliases| aliases.unknown_name(&schema)) {
+                Some((old, new)) => Err(format!(
+                    "{id} renames the field `{old}` to `{new}`; name that in `[privacy]` too, and in `records.rare_fields`"
+                )),
+                None => Ok(schema),
+            }
+        });
+        match (self.needed_schema_part, &mut self.keys) {
             (RecordPart::Key, Some(keys)) => keys.learn_schema(id, schema),
             _ => self.values.learn_schema(id, schema),
         }
@@ -122,12 +125,12 @@ impl RecordReader {
         }
     }
 
-    /// Adds the leftovers to an account, except the excluded fields.
+    /// Adds the leftovers to an account, except the excluded fields and those inside masked ones.
     pub(super) fn report(&self, schema: &TableSchema, account: &mut Untaken) {
         self.values.report(account);
         if let Some(privacy) = &schema.privacy {
             account.retain(|kind, path| {
-                !matches!(kind, Kind::RestFields | Kind::DroppedFields) || !privacy.excludes(path)
+                !matches!(kind, Kind::RestFields | Kind::DroppedFields) || !privacy.hides_name(path)
             });
         }
     }

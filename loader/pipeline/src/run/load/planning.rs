@@ -148,6 +148,7 @@ impl Load {
             client,
             job,
             source: &source,
+            sample_filter: infer::SampleFilter::default(),
             schemas: SchemaResolver::new(
                 &plan.source,
                 job.source.registry.as_ref(),

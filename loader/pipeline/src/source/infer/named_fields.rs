@@ -5,21 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{InferenceInput, RowFormat};
-use crate::columns::{Column, ColumnType, KEY_FIELD, Sampler, TableSchema};
+use crate::aliases::FieldAliases;
+use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema, is_of_key, with_key};
 use crate::decode::json::{FieldLookup, has_key, lookup};
 use crate::decode::{RecordPart, ValueFormat};
-use crate::error::{Error, config};
-use crate::filter::is_of_key;
+use crate::error::Error;
 use crate::privacy::Privacy;
-
-/// The name of the inferred column for the decoded key.
-const KEY_COLUMN: &str = "key";
 
 /// What the samples have at one path.
 #[derive(Default)]
 struct Evidence {
     is_key: bool,
     is_found: bool,
+    has_other_name: bool,
     is_in_scalar: bool,
     /// A list that the path leads through.
     list: Option<String>,
@@ -32,6 +30,8 @@ struct Survey<'a> {
     unselected: BTreeSet<&'a str>,
     /// The parts of which some record was read.
     sampled: BTreeSet<RecordPart>,
+    aliases: FieldAliases,
+    has_unions: bool,
 }
 
 fn part_of(path: &str) -> RecordPart {
@@ -42,10 +42,6 @@ fn part_of(path: &str) -> RecordPart {
     }
 }
 
-fn with_key(json: &str) -> String {
-    format!("{{\"{KEY_FIELD}\":{json}}}")
-}
-
 impl Survey<'_> {
     fn add(&mut self, part: RecordPart, json: &str) {
         self.sampled.insert(part);
@@ -54,6 +50,8 @@ impl Survey<'_> {
             .iter_mut()
             .filter(|(path, _)| part_of(path) == part)
         {
+            let is_found = |other: &String| matches!(lookup(json, other), FieldLookup::Found(_));
+            evidence.has_other_name |= self.aliases.spellings(path).iter().skip(1).any(is_found);
             match lookup(json, path) {
                 FieldLookup::Found(_) => {
                     evidence.is_found = true;
@@ -64,7 +62,9 @@ impl Survey<'_> {
                 _ => {}
             }
         }
-        self.unselected.retain(|path| !Privacy::selects(path, json));
+        let selects = |path: &String| Privacy::selects(path, json, self.has_unions);
+        self.unselected
+            .retain(|path| !self.aliases.spellings(path).iter().any(selects));
     }
 }
 
@@ -78,61 +78,7 @@ fn through_list(path: &str, list: &str) -> Error {
 }
 
 impl InferenceInput<'_> {
-    /// Adds the column for the decoded key, unless the job declares its columns.
-    pub(super) async fn add_key_column(&self, found: &mut RowFormat) -> Result<(), Error> {
-        let Some(format) = self.key_format() else {
-            return Ok(());
-        };
-        let is_keyed = |column: &&Column| is_of_key(column.json_key());
-        let pinned = self
-            .pinned
-            .and_then(|pinned| pinned.schema.columns.iter().find(is_keyed));
-        if !self.job.declares_columns() && found.schema.columns.iter().find(is_keyed).is_none() {
-            let mut sampler = Sampler::default();
-            let mut add = |json: &str| {
-                sampler.add(with_key(json).as_bytes());
-            };
-            self.sample_as_json(&format, RecordPart::Key, &mut add)
-                .await?;
-            let mut column = Column::new(
-                KEY_COLUMN,
-                sampler
-                    .columns()
-                    .pop()
-                    .map_or(ColumnType::Json, |found| found.column_type),
-            );
-            column.field = Some(KEY_FIELD.to_owned());
-            found.schema = found.schema.grown_by(
-                vec![pinned.cloned().unwrap_or(column)],
-                self.job.path_keys(),
-            );
-        }
-        if !self.job.declares_columns() {
-            found.guessed.extend(
-                found
-                    .schema
-                    .columns
-                    .iter()
-                    .find(is_keyed)
-                    .map(|column| column.name.clone()),
-            );
-        } else if found.schema.columns.iter().find(is_keyed).is_none()
-            && !self.filter_fields().any(is_of_key)
-        {
-            return Err(config(format!(
-                "`records.key_format` needs a column such as {{ name = \"key\", field = \"{KEY_FIELD}\", type = \"json\" }}"
-            )));
-        }
-        Ok(())
-    }
-
-    fn key_format(&self) -> Option<ValueFormat> {
-        self.job
-            .records
-            .decoded_key_format(self.job.source.registry.as_ref())
-    }
-
-    fn filter_fields(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn filter_fields(&self) -> impl Iterator<Item = &str> {
         self.job
             .records
             .filter
@@ -140,10 +86,74 @@ impl InferenceInput<'_> {
             .filter_map(|condition| condition.field.as_deref())
     }
 
+    fn private_fields(&self) -> impl Iterator<Item = &str> {
+        let rules = self
+            .job
+            .privacy
+            .iter()
+            .flat_map(|privacy| privacy.mask.iter().chain(&privacy.exclude));
+        rules.map(String::as_str)
+    }
+
+    /// Finds the other names of the fields that the filter and `[privacy]` name.
+    pub(super) async fn aliases(&self) -> Result<FieldAliases, Error> {
+        let (paths, mut schemas): (Vec<_>, _) = (
+            self.filter_fields().chain(self.private_fields()).collect(),
+            Vec::new(),
+        );
+        if !paths.is_empty() && self.job.records.format.language().is_some() {
+            let reader = self.reader().await?;
+            schemas.extend(reader.iter().filter_map(|reader| reader.parse().ok()));
+            let writers = self
+                .writers(&self.format_with(reader), RecordPart::Value)
+                .await?;
+            schemas.extend(
+                writers
+                    .found
+                    .into_iter()
+                    .filter_map(|(_, found)| found.ok()),
+            );
+        }
+        Ok(FieldAliases::find(
+            paths,
+            self.pinned.map(|pinned| &pinned.schema.aliases),
+            &schemas,
+        ))
+    }
+
+    /// Returns the headers that the filter names and the samples lack.
+    async fn missing_headers(&self) -> Result<BTreeSet<&str>, Error> {
+        let conditions = self.job.records.filter.iter();
+        let (mut missing, mut has_samples): (BTreeSet<_>, _) = (
+            conditions
+                .filter_map(|condition| condition.header.as_deref())
+                .collect(),
+            false,
+        );
+        if !missing.is_empty() {
+            self.try_to_sample(&mut |_, record| {
+                has_samples = true;
+                missing.retain(|wanted| {
+                    record
+                        .headers
+                        .into_iter()
+                        .all(|(name, _)| name != wanted.as_bytes())
+                });
+            })
+            .await?;
+        }
+        missing.retain(|_| has_samples);
+        Ok(missing)
+    }
+
     /// Decides which fields with a dot are paths, and checks the fields of the filter and of `[privacy]`.
     pub(super) async fn check_named_fields(&self, found: &mut RowFormat) -> Result<(), Error> {
         let undecided = self.inherit_paths(found);
-        let mut survey = Survey::default();
+        let mut survey = Survey {
+            aliases: found.schema.aliases.clone(),
+            has_unions: self.has_avro(),
+            ..Survey::default()
+        };
         let paths = undecided
             .iter()
             .map(String::as_str)
@@ -151,14 +161,9 @@ impl InferenceInput<'_> {
         survey
             .paths
             .extend(paths.map(|path| (path, Evidence::default())));
-        let rules = self
-            .job
-            .privacy
-            .iter()
-            .flat_map(|privacy| privacy.mask.iter().chain(&privacy.exclude));
         survey
             .unselected
-            .extend(rules.map(String::as_str).filter(|path| *path != KEY_FIELD));
+            .extend(self.private_fields().filter(|path| *path != KEY_FIELD));
         for (part, format) in [
             (RecordPart::Value, Some(found.format.clone())),
             (RecordPart::Key, self.key_format()),
@@ -189,18 +194,23 @@ impl InferenceInput<'_> {
             survey
                 .paths
                 .get(field)
-                .is_some_and(|evidence| !evidence.is_found)
+                .is_some_and(|evidence| !evidence.is_found && !evidence.has_other_name)
         });
-        for field in unfound.chain(survey.unselected.iter().copied()) {
-            if survey.sampled.contains(&part_of(field))
-                && !self
-                    .job
-                    .records
-                    .rare_fields
-                    .iter()
-                    .any(|rare| rare == field)
-            {
-                found.warnings.push(self.absence(field)?);
+        let fields = unfound.chain(survey.unselected.iter().copied());
+        let fields = fields
+            .filter(|field| survey.sampled.contains(&part_of(field)))
+            .map(|field| ("field", field));
+        let fields: Vec<_> = fields.collect();
+        let headers = self
+            .missing_headers()
+            .await?
+            .into_iter()
+            .map(|header| ("header", header));
+        for (kind, name) in fields.into_iter().chain(headers) {
+            if !self.job.records.rare_fields.iter().any(|rare| rare == name) {
+                found
+                    .warnings
+                    .push(self.refuse_or_warn_of_missing(kind, name)?);
             }
         }
         Ok(())
@@ -238,7 +248,7 @@ impl InferenceInput<'_> {
     }
 
     /// Refuses a field that no sample has, or only warns of it if records were loaded with it before.
-    fn absence(&self, field: &str) -> Result<String, Error> {
+    fn refuse_or_warn_of_missing(&self, kind: &str, field: &str) -> Result<String, Error> {
         let has_loaded = |pinned: &super::PinnedSchema<'_>| {
             pinned.partitions.iter().any(|planned| {
                 planned
@@ -252,7 +262,7 @@ impl InferenceInput<'_> {
                 .schema
                 .filter
                 .iter()
-                .filter_map(|condition| condition.field.as_ref());
+                .filter_map(|condition| condition.field.as_ref().or(condition.header.as_ref()));
             let mut known = pinned
                 .schema
                 .privacy
@@ -262,7 +272,7 @@ impl InferenceInput<'_> {
             known.any(|known| known == field)
         });
         let problem = format!(
-            "no sampled record has the field `{field}`, which `records.filter` or `[privacy]` names"
+            "no sampled record has the {kind} `{field}`, which `records.filter` or `[privacy]` names"
         );
         let remedy = format!(
             "check its spelling with `logferry cat`; if it is right, set `records.rare_fields = [{field:?}]`"

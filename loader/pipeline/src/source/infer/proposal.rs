@@ -102,7 +102,7 @@ pub(super) fn trial_decoder(found: &RowFormat, writers: &WriterSchemas) -> Resul
     if !found.format.is_json() {
         decoder.mark_guessed(&found.schema, &found.guessed);
     }
-    writers.teach(&mut decoder);
+    writers.add_to(&mut decoder);
     Ok(decoder)
 }
 

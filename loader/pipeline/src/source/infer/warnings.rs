@@ -170,7 +170,7 @@ async fn drops_fields(
 fn key_and_header_warnings(schema: &TableSchema) -> Vec<String> {
     let copies = [
         (
-            schema.stores_key() && schema.privacy.is_none(),
+            schema.stores_key() && schema.privacy.as_ref().is_none_or(|rules| rules.keeps_key),
             "key",
             "_key",
             "records.key",

@@ -43,7 +43,7 @@ impl WriterSchemas {
         by_short_name(self.iter().flat_map(record_types).collect())
     }
 
-    pub(super) fn teach(&self, decoder: &mut Decoder) {
+    pub(super) fn add_to(&self, decoder: &mut Decoder) {
         for (id, found) in &self.found {
             decoder.learn_schema(*id, found.clone());
         }
@@ -122,7 +122,7 @@ impl InferenceInput<'_> {
     ) -> Result<Decoder, Error> {
         let decoder = Decoder::for_rendering(format).map_err(TransformError::from)?;
         let mut decoder = decoder.withholding(self.job.privacy.is_some());
-        writers.teach(&mut decoder);
+        writers.add_to(&mut decoder);
         Ok(decoder)
     }
 
@@ -139,7 +139,7 @@ impl InferenceInput<'_> {
         );
         self.try_to_sample(&mut |_, record| match part
             .of(record)
-            .map(|payload| decoder.render(payload))
+            .map(|payload| decoder.render_row(payload))
         {
             Some(Ok(json)) => visit(&json),
             Some(Err(Refusal::Bad(reject))) => drop(obstacle.get_or_insert(reject.reason)),

@@ -15,7 +15,7 @@ use super::program::{
 use crate::columns::avro::TYPE_FIELD;
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::object::{FieldBuilder, ObjectBuilder, Scratch};
-use crate::decode::value::decode_text;
+use crate::decode::value::decode_json_text;
 use crate::decode::{Fault, parse_decimal};
 
 /// The reason that a datum does not become a row.
@@ -381,7 +381,7 @@ fn time_text(
 ) -> DatumResult {
     let mut json = String::new();
     to_json::quote(from.string()?, &mut json);
-    decode_text(column, true, &json, scratch)
+    decode_json_text(column, true, &json, scratch)
         .map_err(|_| misfit(&format!("the column cannot hold the time {json} exactly")))
 }
 

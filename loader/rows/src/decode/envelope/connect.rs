@@ -148,7 +148,7 @@ fn avro_type(connect: &Value, records: &mut usize) -> Result<Value, String> {
 /// Appends the datum of a valid JSON value.
 fn encode(schema: &Schema, id: TypeId, json: &str, out: &mut Vec<u8>) -> Result<(), String> {
     let found = schema.get(id);
-    let misfit = || format!("a value is no {found}");
+    let misfit = || format!("a value does not have the type {found}");
     // Infinities and NaN are strings.
     let float = || json.trim_matches('"');
     match &found.kind {
@@ -201,7 +201,7 @@ fn field_values<'j>(fields: &[Field], json: &'j str) -> Result<Vec<&'j str>, Str
     if let Some(pair) = elements(json).filter(|pair| pair.len() == fields.len()) {
         return Ok(pair);
     }
-    let members = members(json.as_bytes()).ok_or("a value is no struct")?;
+    let members = members(json.as_bytes()).ok_or("a value is not a struct")?;
     let count = members.len();
     let mut by_name: HashMap<_, _> = members.into_iter().collect();
     let is_distinct = by_name.len() == count;

@@ -23,7 +23,7 @@ pub(super) const VARIABLE_DECIMAL: &str = "VariableScaleDecimal";
 /// The number of event schemas that a reader keeps.
 const MAX_KEPT_SCHEMAS: usize = 64;
 
-const NO_EVENT: &str = "not one of Debezium's change events, which have `op`, `source`, `before` and `after`; see `records.envelope`";
+const NO_EVENT: &str = "not one of Debezium's change events, which have `op`, `source` and the objects `before` and `after`; the envelope \"none\" loads it whole";
 
 /// Returns the columns of a change log whose types no JSON shows.
 #[must_use]
@@ -32,6 +32,14 @@ pub fn change_columns() -> Vec<Column> {
         Column::new(OPERATION, ColumnType::String),
         Column::new(SOURCE_TIME, ColumnType::TimestampMs),
     ]
+}
+
+/// Returns true for a path into the fields that every change has beside its row.
+pub(crate) fn is_change_field(path: &str) -> bool {
+    matches!(
+        path.split('.').next(),
+        Some(OPERATION | SOURCE_TIME | SOURCE)
+    )
 }
 
 #[derive(Debug, Default)]

@@ -96,11 +96,12 @@ pub fn lookup<'a>(json: &'a str, path: &str) -> FieldLookup<'a> {
     if let Some(value) = value_of(path) {
         return FieldLookup::Found(value);
     }
-    match path
-        .split_once('.')
-        .and_then(|(first, rest)| Some((first, value_of(first)?, rest)))
-    {
-        None | Some((_, "null", _)) => FieldLookup::Missing,
+    let split = |(at, _)| {
+        let (first, rest) = (path.get(..at)?, path.get(at + 1..)?);
+        Some((first, value_of(first)?, rest))
+    };
+    match path.match_indices('.').find_map(split) {
+        None | Some((_, "null" | "[]", _)) => FieldLookup::Missing,
         Some((_, inner, rest)) if inner.starts_with('{') => lookup(inner, rest),
         Some((first, inner, _)) if inner.starts_with('[') => FieldLookup::InList(first.to_owned()),
         Some(_) => FieldLookup::InScalar,

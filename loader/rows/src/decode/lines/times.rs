@@ -96,6 +96,9 @@ pub(super) fn column_type(format: &str) -> Result<ColumnType, String> {
         .at(13, 4, 5, 0)
         .to_zoned_datetime(TimeZone::UTC)
         .map_err(|error| error.to_string())?;
+    if format.contains("%Z") {
+        return Err("`%Z` is ambiguous; use `%z`, or write the zone's name as it is and set `grouping.zone`".to_owned());
+    }
     let text = strtime::format(format, &sample).map_err(|error| error.to_string())?;
     match to_iso(format, &text) {
         Some(iso) if iso.starts_with("2026-11-30T13") => Ok(ColumnType::TimestampUs),

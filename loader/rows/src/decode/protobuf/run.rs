@@ -8,7 +8,7 @@ use super::program::{Destination, MessageOp};
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::leftovers::leftover_kind;
 use crate::decode::object::{ObjectBuilder, Scratch};
-use crate::decode::value::decode_text;
+use crate::decode::value::decode_json_text;
 use crate::decode::{Fault, FaultKind};
 use crate::untaken::Kind;
 
@@ -84,12 +84,13 @@ pub(super) fn message(
     }
     while let Some((number, occurrences)) = from.unknown_field(&mut open) {
         let (name, leftover) = (format!("#{number}"), scratch.rest.len());
-        let counter =
-            scratch
-                .counters
-                .of_field(leftover_kind(scratch.rest.is_kept), &op.prefix, &name);
-        leave(counter, scratch, |out| {
-            to_json::unknown_field(from, occurrences, out)
+        let is_kept = scratch.rest.is_kept && !scratch.withholds_data;
+        let counter = scratch
+            .counters
+            .of_field(leftover_kind(is_kept), &op.prefix, &name);
+        leave(counter, scratch, |out| match is_kept {
+            true => to_json::unknown_field(from, occurrences, out),
+            false => Ok(()),
         })?;
         scratch.rest.name(rest_start, leftover, &name);
     }
@@ -293,10 +294,14 @@ fn uncommon<'a>(
         {
             values.push(bytes)?
         }
-        // JSON would store their base64 as if it were the text.
-        (bytes @ Value::Bytes(_), Values::String(_), _) if target.column.is_guessed => {
+        // JSON would take the base64 for text, the text for base64, and the number for microseconds.
+        (other @ Value::Bytes(_), Values::String(_), _)
+        | (other @ Value::Enum(..), Values::Binary(_), _)
+        | (other @ (Value::Signed(_) | Value::Unsigned(_)), Values::TimestampUs(_), _)
+            if target.column.is_guessed =>
+        {
             target.column.discard_misfit(scratch.mark(), scratch);
-            return Ok(to_json::value(from, bytes, &mut scratch.rest.text)?);
+            return Ok(to_json::value(from, other, &mut scratch.rest.text)?);
         }
         (Value::Bytes(_), Values::String(_), _) => {
             return Err(MessageError::Misfit(
@@ -390,21 +395,23 @@ fn well_known<'a, 't>(
 
 /// Fills a column from the JSON that `print` appends.
 fn through_json(
-    target: Target<'_>,
+    Target {
+        column, nullable, ..
+    }: Target<'_>,
     scratch: &mut Scratch,
     print: impl FnOnce(&mut String) -> Result<(), Malformed>,
 ) -> Outcome {
     let mut text = String::new();
     print(&mut text)?;
     expand(text.len(), scratch)?;
-    match &mut target.column.values {
+    match &mut column.values {
         // A message may be nested deeper than a JSON record.
         Values::Json(values) if text != "null" => values.push(text.as_bytes())?,
         _ => {
-            return decode_text(target.column, target.nullable, &text, scratch)
+            return decode_json_text(column, nullable, &text, scratch)
                 .map_err(|fault| MessageError::Misfit(fault, text.into()));
         }
     }
-    target.column.mark_valid();
+    column.mark_valid();
     Ok(())
 }

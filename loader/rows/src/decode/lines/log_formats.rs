@@ -17,7 +17,7 @@ const RFC_5424: &str = r#"<([0-9]{1,3})>1 ([^ ]+) ([^ ]+) ([^ ]+) ([^ ]+) ([^ ]+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum ReadyPattern {
+pub enum LogFormat {
     /// The combined access log of Apache and nginx.
     CombinedLog,
     /// The common access log.
@@ -28,7 +28,7 @@ pub enum ReadyPattern {
     BsdSyslog,
 }
 
-impl ReadyPattern {
+impl LogFormat {
     const ALL: [Self; 4] = [
         Self::CombinedLog,
         Self::CommonLog,
@@ -50,9 +50,8 @@ impl ReadyPattern {
     /// Returns the most specific pattern that a line matches.
     pub(crate) fn matching(line: &str) -> Option<Self> {
         let line = without_end(line);
-        Self::ALL.into_iter().find(|ready| {
-            ready
-                .split(line, 0, &mut None, &mut Cells::default())
+        Self::ALL.into_iter().find(|log| {
+            log.split(line, 0, &mut None, &mut Cells::default())
                 .is_some()
         })
     }

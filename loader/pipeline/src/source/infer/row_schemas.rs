@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::avro::{no_columns, no_samples};
+use super::reader_schema::{no_columns, no_samples};
 use super::writers::by_short_name;
 use super::{InferenceInput, RowFormat};
 use crate::columns::avro::{AvroColumns, NoColumns, is_among};
-use crate::columns::{Column, LineSampler, REST, Sampler, TableSchema, json_schema, protobuf};
+use crate::columns::{Column, REST, Sampler, TableSchema, json_schema, protobuf};
 use crate::decode::{
-    Envelope, LineFormat, ParsedSchema, RecordPart, Refusal, RowSchema, SchemaBundle, ValueFormat,
+    Envelope, ParsedSchema, RecordPart, Refusal, RowSchema, SchemaBundle, ValueFormat,
     change_columns,
 };
 use crate::error::Error;
@@ -59,7 +59,7 @@ fn add_columns(schema: &RowSchema, columns: &mut AvroColumns) -> Result<(), NoCo
 }
 
 impl InferenceInput<'_> {
-    pub(super) async fn typed(&self) -> Result<RowFormat, Error> {
+    pub(super) async fn by_row_schemas(&self) -> Result<RowFormat, Error> {
         let reader = self.reader().await?;
         let (format, mut base) = (self.format_with(reader.clone()), self.base());
         let (read, samples) = (
@@ -217,46 +217,5 @@ impl InferenceInput<'_> {
         }
         columns.add_columns(untyped);
         Ok(())
-    }
-
-    pub(super) async fn lines(&self, lines: &LineFormat) -> Result<RowFormat, Error> {
-        let (format, base) = (ValueFormat::Lines(lines.clone()), self.base());
-        if !self.may_grow() {
-            return Ok(RowFormat::exact(format, base));
-        }
-        let (mut sampler, mut count) = (
-            LineSampler::new(lines).map_err(TransformError::from)?,
-            0_u64,
-        );
-        let mut add = |json: &str| {
-            sampler.add(json);
-            count += 1;
-        };
-        let obstacle = self
-            .sample_as_json(&format, RecordPart::Value, &mut add)
-            .await?;
-        let has_all_types = sampler.has_all_types();
-        if self.pinned.is_none() && count == 0 && (obstacle.is_some() || !has_all_types) {
-            return Err(Error::Refused {
-                problem: format!(
-                    "the columns cannot be inferred from the first and newest records: {}",
-                    obstacle.as_deref().unwrap_or("there are none")
-                ),
-                remedy: "inspect the records with `logferry cat` and correct the format's settings; if there are none yet, \
-                         produce some, or declare the columns in `[schema]`"
-                    .to_owned(),
-            });
-        }
-        let mut new = sampler.columns();
-        new.retain(|column| {
-            base.columns
-                .iter()
-                .all(|known| known.json_key() != column.name)
-        });
-        let mut found = RowFormat::exact(format, base.grown_by(new, self.job.path_keys()));
-        if !has_all_types {
-            found.guessed = self.guessed_columns(&found.schema);
-        }
-        Ok(found)
     }
 }
