@@ -161,7 +161,7 @@ impl Encoder {
         let mut value = self.prefix.clone();
         match &self.encoding {
             Encoding::Avro(schema) => {
-                from_json::encode(schema, json, &mut value).map_err(|misfit| misfit.to_string())?
+                from_json::encode(schema, json, &mut value).map_err(|misfit| misfit.to_string())?;
             }
             Encoding::Protobuf(schema, message) => schema.encode(*message, json, &mut value)?,
             Encoding::Json => {

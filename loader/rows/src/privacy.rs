@@ -141,7 +141,7 @@ impl Privacy {
             match (&stored.column_type, &decoded.column_type) {
                 (ColumnType::String, ColumnType::Json) => found.push(path),
                 (ColumnType::List(stored), ColumnType::List(decoded)) => {
-                    open.push((path, stored, decoded))
+                    open.push((path, stored, decoded));
                 }
                 (ColumnType::Struct(stored), ColumnType::Struct(decoded))
                 | (ColumnType::Union(stored), ColumnType::Union(decoded)) => {

@@ -68,7 +68,7 @@ fn none_of_a_thousand_masked_values_is_in_the_dataset_its_state_or_a_message() {
         job.edit("[grouping]\n", "[grouping]\nevent_time = ['ts']\n");
         let mut seen = String::new();
         let mut note = |output: std::process::Output| {
-            seen += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+            seen += &String::from_utf8_lossy(&[output.stdout, output.stderr].concat());
         };
         job.edit("'reject'", "'fail'");
         note(

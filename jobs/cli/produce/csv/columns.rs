@@ -91,7 +91,7 @@ impl CsvColumn {
         let stays_text = |(line, cell): &(u64, &str), advice| {
             warn(&format!(
                 "column {name:?} stays text, because line {line} has {cell:?}; {advice}"
-            ))
+            ));
         };
         match (misfits(numbers).next(), ambiguous) {
             _ if cells.is_empty() => {}

@@ -284,7 +284,7 @@ impl Cells {
             match (self.get(position), column_type) {
                 (None, _) => out.push_str("null"),
                 (Some(text), Some(ColumnType::Int32 | ColumnType::Int64)) if is_number(text) => {
-                    out.push_str(text)
+                    out.push_str(text);
                 }
                 (Some(text), _) => quote(text, out),
             }
@@ -405,7 +405,7 @@ fn push(
         (Some(text), Values::Boolean(_))
             if let Ok(flag) = text.to_ascii_lowercase().parse::<bool>() =>
         {
-            json.push_str(&flag.to_string())
+            json.push_str(&flag.to_string());
         }
         // A declared integer may be padded. In an inferred column, that text may be a code.
         (Some(text), Values::Int32(_) | Values::Int64(_))

@@ -80,7 +80,7 @@ impl<'a> Rules<'a> {
                 .unwrap_or(rule.path);
             match path.split_once('.') {
                 Some((first, path)) if is_same_name(first, segment) => {
-                    rules.push(rule.at(path, true))
+                    rules.push(rule.at(path, true));
                 }
                 None if is_same_name(path, segment)
                     || (rule.path == ANY_UNKNOWN_FIELD && segment.starts_with('#')) =>

@@ -245,7 +245,7 @@ impl Log {
     ) -> BoxStream<'static, Result<LogRows, Error>> {
         let observer = Arc::clone(&self.omissions.observer);
         let count = move |read: &LogRows| {
-            observer.advanced(std::mem::replace(&mut start, read.end).abs_diff(read.end))
+            observer.advanced(std::mem::replace(&mut start, read.end).abs_diff(read.end));
         };
         reads.inspect_ok(count).boxed()
     }

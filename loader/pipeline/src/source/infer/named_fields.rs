@@ -238,7 +238,7 @@ impl InferenceInput<'_> {
                 None if declared.clone().any(is_same)
                     && !matches!(found.format, ValueFormat::Lines(_)) =>
                 {
-                    undecided.push(field.clone())
+                    undecided.push(field.clone());
                 }
                 None => {}
             }

@@ -199,7 +199,7 @@ impl InferenceInput<'_> {
         for schema in wanted {
             match add_columns(schema, columns) {
                 Err(why) if self.pinned.is_some() => {
-                    tracing::warn!(%why, "a schema adds no columns; the rest column keeps its new fields")
+                    tracing::warn!(%why, "a schema adds no columns; the rest column keeps its new fields");
                 }
                 added => added.map_err(no_columns)?,
             }

@@ -162,10 +162,10 @@ fn collection<'a>(
 ) -> Outcome {
     match (&declared.cardinality, &mut target.column.values) {
         (Cardinality::Repeated, Values::List(builder)) => {
-            list(declared, occurrences, builder, target.inner, from, scratch)?
+            list(declared, occurrences, builder, target.inner, from, scratch)?;
         }
         (Cardinality::Map, Values::Map(builder)) => {
-            map(declared, occurrences, builder, target.inner, from, scratch)?
+            map(declared, occurrences, builder, target.inner, from, scratch)?;
         }
         _ => {
             return through_json(target, scratch, |out| {
@@ -248,15 +248,15 @@ fn value<'a>(
 ) -> Outcome {
     match (&value, &mut target.column.values) {
         (Value::Signed(number), Values::Int64(values) | Values::TimestampMs(values)) => {
-            values.push(*number)
+            values.push(*number);
         }
         (Value::String(text), Values::String(values) | Values::Binary(values)) => {
-            values.push(text.as_bytes())?
+            values.push(text.as_bytes())?;
         }
         (Value::Signed(number), Values::Int32(values))
             if let Ok(number) = i32::try_from(*number) =>
         {
-            values.push(number)
+            values.push(number);
         }
         (Value::Bool(flag), Values::Boolean(values)) => values.append(*flag),
         (Value::Double(number), Values::Float64(values)) => values.push(*number),
@@ -275,7 +275,7 @@ fn uncommon<'a>(
 ) -> Outcome {
     match (value, &mut target.column.values, target.inner) {
         (Value::Message(_, parts), Values::Struct(nested), Some(op)) => {
-            message(op, parts, &mut nested.object, from, scratch)?
+            message(op, parts, &mut nested.object, from, scratch)?;
         }
         (Value::Float(number), Values::Float32(values), _) => values.push(number),
         (Value::Float(number), Values::Float64(values), _) => values.push(number.into()),
@@ -292,7 +292,7 @@ fn uncommon<'a>(
         (Value::Bytes(bytes), Values::String(values), _)
             if simdutf8::basic::from_utf8(bytes).is_ok() =>
         {
-            values.push(bytes)?
+            values.push(bytes)?;
         }
         // JSON would take the base64 for text, the text for base64, and the number for microseconds.
         (other @ Value::Bytes(_), Values::String(_), _)
