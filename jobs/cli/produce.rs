@@ -148,7 +148,7 @@ impl Produce {
         }
         if !is_csv && self.csv.is_given() {
             return Err(Failure::usage(
-                "--delimiter, --header-line, --fields, --null and --decimal-mark need --format csv",
+                "--delimiter, --header-line, --fields, --null, --decimal-mark and --time-format need --format csv",
             ));
         }
         if is_csv || self.schemas.schema.is_some() {
@@ -278,7 +278,7 @@ impl Produce {
                 LineWarnings::count(&mut notes.expired, || {
                     format!(
                         "line {number} is older than topic {topic} keeps records (retention.ms={retention_ms}): \
-                         the broker may delete it within minutes; raise retention.ms, or leave out --timestamp"
+                         the broker may delete it within minutes; raise retention.ms, or leave out --timestamp and --time"
                     )
                 });
             }

@@ -39,6 +39,14 @@ pub(super) struct CsvArguments {
     /// The decimal mark of numbers [default: a point, unless that is ambiguous].
     #[arg(long, value_name = "MARK", value_parser = [".", ","])]
     decimal_mark: Option<String>,
+    /// The `strptime` format of a column of dates or times, such as 'day=%d.%m.%Y'; may be repeated.
+    #[arg(long, value_name = "COLUMN=FORMAT", value_parser = time_format)]
+    time_format: Vec<(String, String)>,
+}
+
+fn time_format(text: &str) -> Result<(String, String), &'static str> {
+    let (column, format) = text.split_once('=').ok_or("expected COLUMN=FORMAT")?;
+    Ok((column.to_owned(), format.to_owned()))
 }
 
 impl CsvArguments {
@@ -48,6 +56,7 @@ impl CsvArguments {
             || !self.fields.is_empty()
             || !self.null.is_empty()
             || self.decimal_mark.is_some()
+            || !self.time_format.is_empty()
     }
 }
 
@@ -68,6 +77,15 @@ impl CsvReader {
         skipped: u64,
     ) -> Result<Self, Failure> {
         let (rows, header) = layout::find(rows::first_lines(input).await?, arguments)?;
+        if let Some((name, _)) = arguments
+            .time_format
+            .iter()
+            .find(|(name, _)| !header.contains(name))
+        {
+            return Err(Failure::usage(format!(
+                "--time-format names {name:?}, but the columns are {header:?}"
+            )));
+        }
         let samples: Vec<_> = rows
             .preview()
             .into_iter()
@@ -153,7 +171,7 @@ impl CsvReader {
             .filter_map(|(column, cell)| Some((column.as_mut()?, cell)))
         {
             json.push(if json.is_empty() { '{' } else { ',' });
-            column.put_member(cell, row.line, &mut json);
+            column.put_member(cell, row.line, &mut json)?;
         }
         Ok(json + "}")
     }

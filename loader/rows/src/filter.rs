@@ -9,7 +9,7 @@ use broker_protocol::record::{Headers, Record};
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
-use crate::aliases::FieldAliases;
+use crate::aliases::PathAliases;
 use crate::columns::{is_of_key, with_key};
 use crate::decode::json::{FieldLookup, lookup, string_of};
 use crate::decode::{
@@ -43,7 +43,10 @@ pub struct Condition {
 
 /// A value in a condition. Values are compared as text, so `200` and `"200"` are the same.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged, expecting = "a string, an integer or a boolean")]
+#[serde(
+    untagged,
+    expecting = "a string, an integer or a boolean; put any other number in quotes"
+)]
 #[non_exhaustive]
 pub enum Literal {
     /// A string.
@@ -66,7 +69,7 @@ pub struct Filter {
 
 #[derive(Debug)]
 struct FieldTest {
-    /// The field's path, followed by its other spellings.
+    /// The spellings of the field's path.
     paths: Vec<String>,
     /// The JSON that the reader schema gives a record without the field.
     default: Option<String>,
@@ -132,7 +135,7 @@ impl Filter {
     /// A condition or the format's reader schema is invalid.
     pub fn new(
         conditions: &[Condition],
-        aliases: &FieldAliases,
+        aliases: &PathAliases,
         format: &ValueFormat,
     ) -> Result<Self, UnusableFormat> {
         let (reader, mut filter) = (format.reader()?, Self::default());
@@ -150,8 +153,11 @@ impl Filter {
             } else {
                 &mut filter.values
             };
+            let mut paths = aliases.spellings(field);
+            // The value of a union lies below the name of its branch.
+            paths.sort_by_key(|path| std::cmp::Reverse(path.matches('.').count()));
             tests.push(FieldTest {
-                paths: aliases.spellings(field),
+                paths,
                 default: reader.as_ref().and_then(|reader| default_at(reader, field)),
                 test,
             });
@@ -185,7 +191,10 @@ impl Filter {
     }
 
     /// Tests the conditions on a key, which is given as JSON.
-    pub(crate) fn takes_key(&self, key: &str) -> Result<bool, Refusal> {
+    ///
+    /// # Errors
+    /// A path leads through a list.
+    pub fn takes_key(&self, key: &str) -> Result<bool, Refusal> {
         Ok(self.keys.is_empty() || all_hold(&self.keys, &with_key(key))?)
     }
 

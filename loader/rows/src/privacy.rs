@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::redact::Redactor;
 use self::rules::{Action, Rules};
+use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema};
 
 /// The text whose hash identifies a secret.
@@ -35,9 +36,6 @@ pub struct Privacy {
     pub keeps_key: bool,
     /// The [`MaskKey::fingerprint`] of the secret, if there is one.
     pub secret_check: Option<String>,
-    /// True for Avro, where a path also leads through the branch of a union.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_unions: bool,
 }
 
 /// The secret with which values are hashed.
@@ -91,7 +89,6 @@ impl Privacy {
             masks
                 .chain(exclusions)
                 .chain((!self.keeps_key).then_some((KEY_FIELD, of_key))),
-            self.has_unions,
         )
     }
 
@@ -110,10 +107,22 @@ impl Privacy {
         is_inside || matches!(self.rules().below(&path), Err(Action::Exclude))
     }
 
+    /// Returns a rule, and a spelling of it in `sources` that no rule covers.
+    pub(crate) fn uncovered(
+        &self,
+        aliases: &PathAliases,
+        sources: &AliasSources,
+    ) -> Option<(&str, String)> {
+        let rules = || self.mask.iter().chain(&self.exclude).map(String::as_str);
+        let found = PathAliases::find(rules(), Some(aliases), sources);
+        let is_new = |other: &String| !self.covers(other);
+        rules().find_map(|rule| Some((rule, found.spellings(rule).into_iter().find(is_new)?)))
+    }
+
     /// Returns true if a JSON value has a field that the path of a rule selects.
     #[must_use]
-    pub fn selects(path: &str, json: &str, has_unions: bool) -> bool {
-        redact::changes(&Rules::new([(path, Action::Exclude)], has_unions), json)
+    pub fn selects(path: &str, json: &str) -> bool {
+        redact::changes(&Rules::new([(path, Action::Exclude)]), json)
     }
 
     /// Returns the columns without the excluded fields, and with the masked ones as `masked`.

@@ -6,7 +6,9 @@ use serde_json::json;
 
 use super::protobuf::{framed_job, registered};
 use super::{job, json_lines};
-use crate::avro::{Governed, REJECT, datum, framed, plain, register, save, send, send_records};
+use crate::avro::{
+    Governed, REJECT, datum, framed, http, plain, register, save, send, send_records,
+};
 use crate::harness::{Job, OurBroker, assert_success, files_below, now_ms};
 
 const SECRET: &str = "the-secret-of-this-test";
@@ -268,4 +270,40 @@ fn a_kept_key_the_keys_of_a_masked_object_and_a_name_in_capitals_show_nothing() 
         "",
         &format!("mask = ['contacts']\n{columns}"),
     ));
+}
+
+#[test]
+fn a_chain_of_aliases_is_followed_and_an_unrelated_field_of_the_same_name_stays() {
+    let world = Governed::start();
+    http(
+        &world.registry,
+        "PUT /config/t-value",
+        &json!({"compatibility": "NONE"}),
+    );
+    let product = json!({"type": "record", "name": "P", "fields": [{"name": "title", "type": "string", "aliases": ["mail"]}]});
+    for (name, alias) in [("mail", "m"), ("email", "mail"), ("contact", "email")] {
+        let fields = json!([{"name": name, "type": "string", "aliases": [alias]}, {"name": "title", "type": "string"}, {"name": "p", "type": product}]);
+        let schema = json!({"type": "record", "name": "R", "fields": fields});
+        let id = register(&world.registry, "t-value", &schema).1["id"]
+            .as_i64()
+            .unwrap()
+            .try_into()
+            .unwrap();
+        send(
+            &world.broker,
+            &[framed(
+                id,
+                &datum(
+                    &schema,
+                    &json!({name: MARK, "title": "a", "p": {"title": "b"}}),
+                ),
+            )],
+        );
+    }
+    let job = world.job("[privacy]\nexclude = ['mail']");
+    assert_loads_nothing_private(&job);
+    assert_eq!(
+        job.select("title, p.title"),
+        json!([["a", "b"], ["a", "b"], ["a", "b"]])
+    );
 }

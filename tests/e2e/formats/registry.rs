@@ -173,3 +173,30 @@ fn the_parts_of_a_combined_json_schema_are_judged_together() {
         ],
     );
 }
+
+#[test]
+fn json_schema_models_that_refer_to_each_other_can_change() {
+    let model = |own: u32| {
+        let optional = |other| {
+            (
+                format!("r{other}"),
+                json!({"anyOf": [{"$ref": format!("#/$defs/M{other}")}, {"type": "null"}]}),
+            )
+        };
+        let count = (
+            format!("n{own}"),
+            json!({"type": "integer", "exclusiveMinimum": 0}),
+        );
+        let properties: serde_json::Map<_, _> = (0..20).map(optional).chain([count]).collect();
+        (
+            format!("M{own}"),
+            json!({"type": "object", "properties": properties}),
+        )
+    };
+    let schema = json!({"$ref": "#/$defs/M0", "$defs": (0..20).map(model).collect::<serde_json::Map<_, _>>()});
+    let changes = [
+        ("exclusiveMinimum", "minimum", None),
+        (r#""n7":{"#, r#""n7":{"maximum":9,"#, Some("alternative")),
+    ];
+    judge("JSON", &schema.to_string(), &changes);
+}

@@ -154,10 +154,10 @@ fn a_range_of_time_loads_into_a_dataset_of_its_own() {
     let [start, end] =
         [times[1], times[4]].map(|at| jiff::Timestamp::from_millisecond(at).unwrap());
     let job = job(&broker, "");
-    job.edit(
-        "[output]",
-        &format!("start = '{start}'\nend = '{end}'\n[output]"),
-    );
+    let wrong_year = "start = '2001-01-01T00:00:00Z'\nend = '2001-02-01T00:00:00Z'";
+    job.edit("[output]", &format!("{wrong_year}\n[output]"));
+    job.load().expect(2).says(&["no record lies between"]);
+    job.edit(wrong_year, &format!("start = '{start}'\nend = '{end}'"));
     job.load().expect(0);
     broker.add(&[json!({"n": 6})]);
     job.load().expect(0);
@@ -176,6 +176,10 @@ fn filtered_records_do_not_shape_the_columns() {
         json!({"kind": "a", "n": 1}),
         json!({"kind": "b", "n": "x", "other": 1}),
     ]);
+    job(&broker, "filter = [{field = 'kind', is = ['A']}]")
+        .load()
+        .expect(2)
+        .says(&["no sampled record meets"]);
     let loaded = job(&broker, "filter = [{field = 'kind', is = ['a']}]")
         .load()
         .expect(0);

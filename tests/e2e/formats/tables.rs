@@ -149,3 +149,17 @@ fn a_file_that_is_no_table_is_refused_with_its_line() {
         assert_has(&stderr(&output), cause);
     }
 }
+
+#[test]
+fn a_spreadsheets_dates_become_times() {
+    let (broker, file) = (
+        OurBroker::start(),
+        b"id;at\n1;28.12.2026 10:00\n2;\n3;31.02.2026 10:00\n",
+    );
+    let (output, records) = produced(&broker, file, &["--time-format", "at=%d.%m.%Y %H:%M"]);
+    assert_eq!(
+        records,
+        json!([{"id": 1, "at": "2026-12-28T10:00:00"}, {"id": 2, "at": null}])
+    );
+    assert_has(&stderr(&output), "line 4 has \"31.02.2026 10:00\"");
+}

@@ -3,7 +3,8 @@
 //! A writer is assumed to write only the properties that it declares, so an optional property may be added to any
 //! object. Annotations, such as `format`, are ignored, and so are the keywords beside a `$ref`, as in draft 7.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use broker_avro::MAX_DEPTH;
 use broker_avro::budget::Budget;
@@ -11,40 +12,56 @@ use serde_json::Value;
 
 use super::{JsonSchema, Subschema, type_of};
 
-/// The bounds that a reader may raise, and those that it may lower.
-const UPPER_BOUNDS: [&str; 6] = [
-    "maximum",
-    "exclusiveMaximum",
-    "maxLength",
-    "maxItems",
-    "maxProperties",
-    "maxContains",
+/// The limit on the comparisons inside each other. Each level of a schema takes up to four.
+const MAX_OPEN_PAIRS: usize = 4 * MAX_DEPTH;
+
+/// The constraints that a reader may drop or loosen, by the type that they concern.
+const CONSTRAINTS: [(Option<&str>, &[&str]); 5] = [
+    (
+        Some("number"),
+        &[
+            "maximum",
+            "exclusiveMaximum",
+            "minimum",
+            "exclusiveMinimum",
+            "multipleOf",
+        ],
+    ),
+    (Some("string"), &["maxLength", "minLength", "pattern"]),
+    (
+        Some("array"),
+        &[
+            "maxItems",
+            "minItems",
+            "maxContains",
+            "minContains",
+            "contains",
+            "uniqueItems",
+            "unevaluatedItems",
+        ],
+    ),
+    (
+        Some("object"),
+        &[
+            "maxProperties",
+            "minProperties",
+            "dependencies",
+            "dependentRequired",
+            "dependentSchemas",
+            "unevaluatedProperties",
+        ],
+    ),
+    (None, &["$ref", "not", "if", "then", "else"]),
 ];
-const LOWER_BOUNDS: [&str; 6] = [
-    "minimum",
-    "exclusiveMinimum",
-    "minLength",
-    "minItems",
-    "minProperties",
-    "minContains",
-];
-/// The constraints that a reader may only drop.
-const OTHER_CONSTRAINTS: [&str; 15] = [
-    "$ref",
-    "pattern",
-    "multipleOf",
-    "uniqueItems",
-    "not",
-    "if",
-    "then",
-    "else",
-    "contains",
-    "propertyNames",
-    "dependencies",
-    "dependentRequired",
-    "dependentSchemas",
-    "unevaluatedProperties",
-    "unevaluatedItems",
+
+/// The keywords of a subschema that constrains only through its alternatives.
+const CHOICE_KEYWORDS: [&str; 6] = [
+    "oneOf",
+    "anyOf",
+    "discriminator",
+    "title",
+    "description",
+    "default",
 ];
 
 pub(crate) fn check(
@@ -53,7 +70,9 @@ pub(crate) fn check(
     budget: &mut Budget,
 ) -> Result<(), String> {
     let mut comparison = Comparison {
-        open: Vec::new(),
+        verdicts: HashMap::new(),
+        assumed: Vec::new(),
+        depth: 0,
         budget,
     };
     comparison.nested(reader.root(), [writer.root()])
@@ -87,13 +106,24 @@ impl<'a> Written<'a> {
     fn cases(&self) -> Option<impl Iterator<Item = Self>> {
         let mut undecided = self.parts.iter().enumerate().skip(self.decided);
         let (index, part) = undecided.find(|(_, part)| part.alternatives().next().is_some())?;
-        Some(part.alternatives().map(move |option| {
-            Self {
-                decided: index + 1,
-                ..self.clone()
-            }
-            .and([option])
-        }))
+        let mut rest = Self {
+            decided: index + 1,
+            ..self.clone()
+        };
+        // Without that part, cases that are the same get one verdict.
+        if part
+            .value
+            .as_object()?
+            .keys()
+            .all(|keyword| CHOICE_KEYWORDS.contains(&keyword.as_str()))
+        {
+            rest.parts.remove(index);
+            rest.decided = index;
+        }
+        Some(
+            part.alternatives()
+                .map(move |option| rest.clone().and([option])),
+        )
     }
 
     /// The possible types; `None` if any is possible.
@@ -150,9 +180,15 @@ fn required(schema: Subschema<'_>) -> impl Iterator<Item = &str> {
     names.into_iter().flatten().filter_map(Value::as_str)
 }
 
+/// The identities of the reader's and the writer's subschemas, and the rest of a [`Written`].
+type PairKey = (usize, Vec<usize>, usize, Option<String>);
+
 struct Comparison<'b> {
-    /// The reader's and the writer's subschemas that are being compared. A recursive schema meets them again.
-    open: Vec<(usize, Vec<usize>, usize)>,
+    /// A pair counts as compatible while it is being compared, because a recursive schema meets it again.
+    verdicts: HashMap<PairKey, Result<(), String>>,
+    /// The compatible pairs in their order. If one fails after all, the later ones may rest on it.
+    assumed: Vec<PairKey>,
+    depth: usize,
     budget: &'b mut Budget,
 }
 
@@ -170,31 +206,54 @@ impl Comparison<'_> {
             + written.parts.iter().copied().map(size).sum::<usize>();
         self.budget.spend(steps).map_err(|over| over.to_string())?;
         let identities = written.parts.iter().map(|part| part.identity());
-        let pair = (read.identity(), identities.collect(), written.decided);
-        if self.open.contains(&pair) || written.types().is_some_and(|types| types.is_empty()) {
-            return Ok(());
+        let key = (
+            read.identity(),
+            identities.collect(),
+            written.decided,
+            written.only.map(str::to_owned),
+        );
+        if let Some(verdict) = self.verdicts.get(&key) {
+            return verdict.clone();
         }
-        if self.open.len() >= MAX_DEPTH {
-            return Err(format!(
-                "the schemas are nested more than {MAX_DEPTH} deep, which is the limit"
-            ));
-        }
-        self.open.push(pair);
-        let outcome = match written.cases() {
+        self.depth += 1;
+        self.check_limits()?;
+        let earlier = self.assumed.len();
+        self.verdicts.insert(key.clone(), Ok(()));
+        self.assumed.push(key.clone());
+        let verdict = match written.cases() {
+            _ if written.types().is_some_and(|types| types.is_empty()) => Ok(()),
             Some(mut cases) => cases.try_for_each(|case| self.pair(read, &case)),
             None => self.case(read, written),
         };
-        self.open.pop();
-        outcome
+        self.check_limits()?;
+        self.depth -= 1;
+        if verdict.is_err() {
+            for later in self.assumed.drain(earlier..) {
+                self.verdicts.remove(&later);
+            }
+            self.verdicts.insert(key, verdict.clone());
+        }
+        verdict
+    }
+
+    /// Once a limit is exceeded, every comparison fails with it.
+    fn check_limits(&self) -> Result<(), String> {
+        match self.depth > MAX_OPEN_PAIRS {
+            true => Err(format!(
+                "the schemas are nested more than {MAX_DEPTH} deep, which is the limit"
+            )),
+            false => self.budget.check().map_err(|over| over.to_string()),
+        }
     }
 
     /// Compares a subschema with written values that have no alternatives left.
     fn case(&mut self, read: Subschema<'_>, written: &Written<'_>) -> Result<(), String> {
         let types = written.types();
         if read.alternatives().next().is_some() {
-            let each_type: Vec<_> = types.as_ref().map_or(vec![None], |types| {
-                types.iter().copied().map(Some).collect()
-            });
+            let each_type: Vec<_> = types.as_ref().map_or_else(
+                || vec![None],
+                |types| types.iter().copied().map(Some).collect(),
+            );
             for only in each_type {
                 let narrowed = Written {
                     only,
@@ -204,7 +263,6 @@ impl Comparison<'_> {
                     .alternatives()
                     .any(|option| self.pair(option, &narrowed).is_ok())
                 {
-                    self.budget.check().map_err(|over| over.to_string())?;
                     return Err(format!(
                         "no alternative takes every {} value",
                         only.unwrap_or("earlier")
@@ -246,7 +304,7 @@ impl Comparison<'_> {
         }
         // A writer whose other properties have a schema may have written the reader's new ones.
         let mut others = written.children("additionalProperties");
-        others.retain(|others| others.types().is_some());
+        others.retain(|others| *others.value != true && *others.value != serde_json::json!({}));
         for (name, _) in read.properties().filter(|_| !others.is_empty()) {
             properties.entry(name).or_insert_with(|| others.clone());
         }
@@ -283,6 +341,15 @@ impl Comparison<'_> {
                     .map_err(|why| format!("the properties that match `{pattern}`: {why}"))?;
             }
         }
+        if let Some(now) = read.child("propertyNames") {
+            let names = Written {
+                only: Some("string"),
+                ..Written::default()
+            }
+            .and(written.children("propertyNames"));
+            self.pair(now, &names)
+                .map_err(|why| format!("the names of properties: {why}"))?;
+        }
         match (others, written.children("additionalProperties")) {
             (Some(now), before) if !before.is_empty() => self
                 .nested(now, before)
@@ -307,7 +374,11 @@ impl Comparison<'_> {
             .max()
             .unwrap_or(0)
             .max(positions(read));
-        for index in 0..=described {
+        let limits = written
+            .parts
+            .iter()
+            .filter_map(|part| usize::try_from(part.get("maxItems")?.as_u64()?).ok());
+        for index in 0..limits.fold(described + 1, usize::min) {
             if let Some(now) = read.item(index) {
                 let before = written.parts.iter().filter_map(|part| part.item(index));
                 self.nested(now, before)
@@ -351,17 +422,22 @@ fn values(
             return Err(format!("the value {gone} is no longer allowed"));
         }
     }
-    if types == Some(&["null"]) {
-        return Ok(());
-    }
-    for keyword in UPPER_BOUNDS
-        .into_iter()
-        .chain(LOWER_BOUNDS)
-        .chain(OTHER_CONSTRAINTS)
-    {
-        let mut before = written.parts.iter().filter_map(|part| part.get(keyword));
-        if let Some(now) = read.get(keyword).filter(|now| !has_no_effect(keyword, now))
-            && !before.any(|before| before == now || is_wider(keyword, now, before) == Some(true))
+    let is_possible = |concerned: &str| {
+        types.is_none_or(|types| types.iter().any(|found| allows(&[concerned], found)))
+    };
+    let relevant = CONSTRAINTS
+        .iter()
+        .filter(|(concerned, _)| concerned.is_none_or(is_possible));
+    for keyword in relevant.flat_map(|(_, keywords)| *keywords) {
+        let is_implied = |now| {
+            written
+                .parts
+                .iter()
+                .any(|part| implies(*part, keyword, now) == Some(true))
+        };
+        if read
+            .get(keyword)
+            .is_some_and(|now| !has_no_effect(keyword, now) && !is_implied(now))
         {
             return Err(format!("`{keyword}` is new or stricter"));
         }
@@ -377,24 +453,39 @@ fn canonical(value: &Value) -> String {
 
 fn has_no_effect(keyword: &str, value: &Value) -> bool {
     match keyword {
-        "uniqueItems" => *value == false,
+        "uniqueItems" | "exclusiveMinimum" | "exclusiveMaximum" => *value == false,
         "minLength" | "minItems" | "minProperties" => *value == 0,
         _ => false,
     }
 }
 
-fn is_wider(keyword: &str, now: &Value, before: &Value) -> Option<bool> {
-    let exact = |value: &Value| value.as_number()?.as_i128();
-    let order = match exact(now).zip(exact(before)) {
-        Some((now, before)) => now.cmp(&before),
-        None => now.as_f64()?.partial_cmp(&before.as_f64()?)?,
+/// Returns true if the writer's subschema guarantees what the reader's keyword demands.
+fn implies(written: Subschema<'_>, keyword: &str, now: &Value) -> Option<bool> {
+    let order = |keyword| {
+        let (before, exact) = (written.get(keyword)?, |value: &Value| {
+            value.as_number()?.as_i128()
+        });
+        let whole = exact(now)
+            .zip(exact(before))
+            .map(|(now, before)| now.cmp(&before));
+        whole.or_else(|| now.as_f64()?.partial_cmp(&before.as_f64()?))
     };
+    let holds = |keyword, test: fn(Ordering) -> bool| order(keyword).is_some_and(test);
     Some(match keyword {
+        _ if written.get(keyword) == Some(now) => true,
         "multipleOf" => {
-            let times = before.as_f64()? / now.as_f64()?;
+            let times = written.get(keyword)?.as_f64()? / now.as_f64()?;
             times >= 1.0 && (times - times.round()).abs() < 1e-9
         }
-        _ if UPPER_BOUNDS.contains(&keyword) => order.is_ge(),
-        _ => order.is_le(),
+        "maximum" => {
+            holds("maximum", Ordering::is_ge) || holds("exclusiveMaximum", Ordering::is_ge)
+        }
+        "minimum" => {
+            holds("minimum", Ordering::is_le) || holds("exclusiveMinimum", Ordering::is_le)
+        }
+        "exclusiveMaximum" => holds("maximum", Ordering::is_gt) || holds(keyword, Ordering::is_ge),
+        "exclusiveMinimum" => holds("minimum", Ordering::is_lt) || holds(keyword, Ordering::is_le),
+        _ if keyword.starts_with("max") => holds(keyword, Ordering::is_ge),
+        _ => holds(keyword, Ordering::is_le),
     })
 }

@@ -223,8 +223,8 @@ impl Schema {
     }
 
     /// All message types, including the imported ones.
-    pub fn messages(&self) -> impl Iterator<Item = &Message> {
-        self.messages.iter()
+    pub fn message_ids(&self) -> impl Iterator<Item = MessageId> + use<> {
+        (0..self.messages.len()).map(MessageId)
     }
 
     /// The number of fields of all message types.

@@ -1,8 +1,9 @@
 //! The type of each column of a table: numbers or booleans if all its first cells are, and otherwise text.
 
 use broker_avro::to_json::quote;
-use loader_pipeline::decode::is_number;
+use loader_pipeline::decode::{is_number, to_iso};
 
+use super::super::input::BadLine;
 use super::CsvArguments;
 use crate::cli::warn;
 
@@ -10,6 +11,7 @@ pub(super) struct CsvColumn {
     name: String,
     kind: CellKind,
     nulls: Vec<String>,
+    time_format: Option<String>,
     has_warned: bool,
 }
 
@@ -71,6 +73,11 @@ impl CsvColumn {
             name: name.to_owned(),
             kind: CellKind::Text,
             nulls: arguments.null.clone(),
+            time_format: arguments
+                .time_format
+                .iter()
+                .rfind(|(own, _)| own == name)
+                .map(|(_, format)| format.clone()),
             has_warned: false,
         };
         let cells: Vec<_> = cells.filter(|(_, cell)| !column.is_null(cell)).collect();
@@ -94,7 +101,7 @@ impl CsvColumn {
             ));
         };
         match (misfits(numbers).next(), ambiguous) {
-            _ if cells.is_empty() => {}
+            _ if cells.is_empty() || column.time_format.is_some() => {}
             (None, None) => column.kind = numbers,
             (None, Some(cell)) => stays_text(
                 cell,
@@ -122,7 +129,7 @@ impl CsvColumn {
             {
                 stays_text(
                     cell,
-                    "a number has no leading zero or unit, and separators of thousands need --decimal-mark",
+                    "a number has no leading zero, unit or space; separators of thousands need --decimal-mark, and dates --time-format",
                 );
             }
             _ => {}
@@ -135,11 +142,25 @@ impl CsvColumn {
     }
 
     /// Appends the column's name and a cell.
-    pub(super) fn put_member(&mut self, cell: &str, line: u64, json: &mut String) {
+    pub(super) fn put_member(
+        &mut self,
+        cell: &str,
+        line: u64,
+        json: &mut String,
+    ) -> Result<(), BadLine> {
         quote(&self.name, json);
         json.push(':');
         match self.kind.read(cell) {
             _ if self.is_null(cell) => json.push_str("null"),
+            _ if let Some(format) = &self.time_format => {
+                let bad = || {
+                    BadLine::new(
+                        format!("has {cell:?}, which is not a time in the format {format}"),
+                        "correct it, or --time-format",
+                    )
+                };
+                quote(&to_iso(format, cell.trim()).ok_or_else(bad)?, json);
+            }
             Some(value) => json.push_str(&value),
             None => {
                 if self.kind != CellKind::Text && !std::mem::replace(&mut self.has_warned, true) {
@@ -151,6 +172,7 @@ impl CsvColumn {
                 quote(cell, json);
             }
         }
+        Ok(())
     }
 }
 

@@ -102,14 +102,17 @@ impl<'a> InferenceInput<'a> {
     }
 
     pub(crate) async fn describe(&self) -> Result<RowFormat, Error> {
+        self.refuse_empty_range()?;
         let aliases = self.aliases().await?;
-        self.filter_samples(&aliases).await?;
+        let has_samples = self.filter_samples(&aliases).await?;
         let mut found = self.describe_unordered().await?;
         self.add_key_column(&mut found).await?;
         self.sample_filter.clear();
         (found.schema.filter, found.schema.aliases) = (self.job.records.filter.clone(), aliases);
-        found.warnings.extend(self.empty_range_warning());
         self.check_named_fields(&mut found).await?;
+        if !has_samples {
+            self.refuse_columns_of_filtered()?;
+        }
         self.apply_privacy(&mut found).await?;
         found.schema.file_order.clear();
         found.schema.inferred_despite_table = self.infers_despite_table();
@@ -228,14 +231,25 @@ impl<'a> InferenceInput<'a> {
             .is_some_and(|pinned| pinned.partitions.iter().all(|p| p.start == p.end))
     }
 
-    /// Warns if the first run of a job with `source.end` finds no record.
-    fn empty_range_warning(&self) -> Option<String> {
+    /// Refuses a first run whose past range has no record. It would fix the start, which could then not be corrected.
+    fn refuse_empty_range(&self) -> Result<(), Error> {
+        let is_past = self
+            .job
+            .source
+            .end
+            .is_some_and(|end| end < jiff::Timestamp::now());
         let mut logs = self.source.logs();
-        let is_empty =
-            logs.all(|(_, _, log)| log.job_end() <= log.start_at.unwrap_or(log.earliest));
-        (is_empty && self.pinned.is_none() && self.job.source.end.is_some()).then(|| {
-            "no record lies between `source.start` and `source.end`; they apply to record timestamps, not to event times".to_owned()
-        })
+        match is_past
+            && self.pinned.is_none()
+            && logs.all(|(_, _, log)| log.job_end() <= log.start_at.unwrap_or(log.earliest))
+        {
+            true => Err(Error::Refused {
+                problem: "no record lies between `source.start` and `source.end`".to_owned(),
+                remedy: "correct them; they apply to record timestamps, not to event times"
+                    .to_owned(),
+            }),
+            false => Ok(()),
+        }
     }
 
     /// Samples the new run's ranges, or for a first run the whole logs.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use serde::{Deserialize, Serialize};
 
-use crate::aliases::FieldAliases;
+use crate::aliases::PathAliases;
 use crate::filter::Condition;
 use crate::privacy::Privacy;
 
@@ -109,9 +109,9 @@ pub struct TableSchema {
     /// The fields that are hashed or left out. Since version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub privacy: Option<Privacy>,
-    /// The other names of the fields in `filter` and `privacy`. Since version 5.
-    #[serde(default, skip_serializing_if = "FieldAliases::is_empty")]
-    pub aliases: FieldAliases,
+    /// The other spellings of the paths in `filter` and `privacy`. Since version 5.
+    #[serde(default, skip_serializing_if = "PathAliases::is_empty")]
+    pub aliases: PathAliases,
 }
 
 /// One column.
@@ -215,7 +215,7 @@ impl Default for TableSchema {
             paths: BTreeSet::new(),
             filter: Vec::new(),
             privacy: None,
-            aliases: FieldAliases::default(),
+            aliases: PathAliases::default(),
         }
     }
 }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::delimited::{DelimitedCell, DelimitedSplitter, QuoteError};
 pub use self::log_formats::LogFormat;
+pub use self::times::to_iso;
 use super::builder::Values;
 use super::leftovers::leftover_kind;
 use super::object::{FieldBuilder, ObjectBuilder, Scratch};
@@ -205,7 +206,7 @@ impl LineReader {
         }
         for (position, format) in &self.times {
             if let Some(text) = cells.get(*position).filter(|text| !text.is_empty()) {
-                let iso = times::to_iso(format, text).ok_or_else(|| {
+                let iso = to_iso(format, text).ok_or_else(|| {
                     format!("a time does not have the format `{format}` of `times`")
                 })?;
                 let span = cells.append(&iso);

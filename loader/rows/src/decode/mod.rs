@@ -48,7 +48,7 @@ pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
 use self::lines::LineDecoder;
 pub(crate) use self::lines::compile_pattern;
 #[doc(hidden)]
-pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number};
+pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number, to_iso};
 pub use self::lines::{LineFormat, LineSyntax, LogFormat};
 use self::protobuf::ProtobufDecoder;
 use self::rows::RowBuilder;

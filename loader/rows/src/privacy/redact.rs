@@ -162,7 +162,7 @@ impl JsonRewriter<'_> {
             Some(b'{') => {
                 self.out.push('{');
                 cursor.each_member(depth, |key, quoted, cursor| {
-                    self.member(rules.below_member(key), quoted, cursor, depth + 1)
+                    self.member(rules.below(key), quoted, cursor, depth + 1)
                 })?;
                 '}'
             }

@@ -2,13 +2,8 @@
 //!
 //! Case does not count, a list is no level, and a key may contain dots.
 
-use broker_avro::schema::short_name;
-
-use crate::aliases::is_same_name;
+use crate::aliases::{ANY_DEPTH, is_same_name};
 use crate::columns::{Column, ColumnType};
-
-/// The start of a path that applies at any depth.
-const ANY_DEPTH: &str = "*.";
 
 /// The path for the keys such as `#9`, under which JSON has the Protobuf fields that a schema lacks.
 const ANY_UNKNOWN_FIELD: &str = "*.#";
@@ -20,118 +15,71 @@ pub(super) enum Action {
     Exclude,
 }
 
-/// The rules for the inside of one value.
+/// The rules for the inside of one value, each with the rest of its path.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Rules<'a> {
-    rules: Vec<Rule<'a>>,
-    /// True if a key in JSON may be the name of a union's branch.
-    has_unions: bool,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Rule<'a> {
-    /// The rest of the path.
-    path: &'a str,
-    action: Action,
-    /// True directly below a field of the path, which may be a union.
-    may_meet_branch: bool,
-}
+pub(super) struct Rules<'a>(Vec<(&'a str, Action)>);
 
 impl<'a> Rules<'a> {
-    pub(super) fn new(
-        rules: impl IntoIterator<Item = (&'a str, Action)>,
-        has_unions: bool,
-    ) -> Self {
-        let rule = |(path, action)| Rule {
-            path,
-            action,
-            may_meet_branch: false,
-        };
-        Self {
-            rules: rules.into_iter().map(rule).collect(),
-            has_unions,
-        }
+    pub(super) fn new(rules: impl IntoIterator<Item = (&'a str, Action)>) -> Self {
+        Self(rules.into_iter().collect())
     }
 
     /// Adds a rule that excludes the Protobuf fields without a name, any of which may be a private one.
     pub(super) fn without_unknown_fields(mut self) -> Self {
-        self.rules
-            .extend(Self::new([(ANY_UNKNOWN_FIELD, Action::Exclude)], false).rules);
+        self.0.push((ANY_UNKNOWN_FIELD, Action::Exclude));
         self
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.rules.is_empty()
+        self.0.is_empty()
     }
 
-    /// Returns the rules for the inside of a field, or the action if one selects the field itself.
+    /// Returns the rules for the inside of a member, or the action if one selects the member itself.
     pub(super) fn below(&self, key: &str) -> Result<Self, Action> {
-        key.split('.')
-            .try_fold(self.clone(), |rules, segment| rules.below_segment(segment))
+        let mut rules = self.clone();
+        for segment in key.split('.') {
+            rules = rules.below_segment(segment)?;
+        }
+        Ok(rules)
     }
 
     fn below_segment(&self, segment: &str) -> Result<Self, Action> {
-        let (mut rules, mut selected) = (Vec::new(), None);
-        for &rule in &self.rules {
-            let path = rule
-                .path
+        let (mut inner, mut selected) = (Vec::new(), None);
+        for &(whole, action) in &self.0 {
+            let path = whole
                 .strip_prefix(ANY_DEPTH)
-                .inspect(|_| rules.push(rule))
-                .unwrap_or(rule.path);
+                .inspect(|_| inner.push((whole, action)))
+                .unwrap_or(whole);
             match path.split_once('.') {
-                Some((first, path)) if is_same_name(first, segment) => {
-                    rules.push(rule.at(path, true));
+                Some((first, rest)) if is_same_name(first, segment) => {
+                    inner.push((rest, action));
                 }
                 None if is_same_name(path, segment)
-                    || (rule.path == ANY_UNKNOWN_FIELD && segment.starts_with('#')) =>
+                    || (whole == ANY_UNKNOWN_FIELD && is_field_number(segment)) =>
                 {
-                    selected = selected.max(Some(rule.action));
+                    selected = selected.max(Some(action));
                 }
                 _ => {}
             }
         }
-        selected.map_or(Ok(Self { rules, ..*self }), Err)
+        selected.map_or(Ok(Self(inner)), Err)
     }
 
-    /// Like [`Self::below`] for a union's branch. A path may name it with or without its namespace, or leave it out.
-    fn below_branch(&self, label: &str) -> Result<Self, Action> {
-        let (mut inner, name) = (self.below(label)?, short_name(label));
-        for &rule in self.rules.iter().filter(|rule| rule.may_meet_branch) {
-            // The items of a list may be a union too.
-            inner.rules.push(rule.at(rule.path, label == "array"));
-            let mut segments = rule.path.split_inclusive('.');
-            if segments.any(|segment| is_same_name(segment.trim_end_matches('.'), name)) {
-                match rule
-                    .path
-                    .get(rule.path.len() - segments.map(str::len).sum::<usize>()..)
-                {
-                    None | Some("") => return Err(rule.action),
-                    Some(path) => inner.rules.push(rule.at(path, true)),
-                }
-            }
-        }
-        Ok(inner)
-    }
-
-    /// Like [`Self::below`] for a member of a JSON object.
-    pub(super) fn below_member(&self, key: &str) -> Result<Self, Action> {
-        if self.has_unions {
-            self.below_branch(key)
-        } else {
-            self.below(key)
-        }
-    }
-
-    /// Like [`Self::below`] for a field of a column.
+    /// Like [`Self::below`] for a field of a column. The branches of a union may be left out of a path.
     pub(super) fn below_field(
         &self,
         parent: Option<&ColumnType>,
         field: &Column,
     ) -> Result<Self, Action> {
-        match parent {
-            Some(ColumnType::Union(_)) => self.below_branch(field.json_key()),
-            _ => self.below(field.json_key()),
+        let mut inner = self.below(field.json_key())?;
+        if let Some(ColumnType::Union(_)) = parent {
+            inner.0.extend(
+                self.0
+                    .iter()
+                    .filter(|(path, _)| !path.starts_with(ANY_DEPTH)),
+            );
         }
+        Ok(inner)
     }
 
     /// Drops the excluded columns, and gives the masked ones the type `masked`.
@@ -177,12 +125,7 @@ impl<'a> Rules<'a> {
     }
 }
 
-impl<'a> Rule<'a> {
-    const fn at(self, path: &'a str, may_meet_branch: bool) -> Self {
-        Self {
-            path,
-            action: self.action,
-            may_meet_branch,
-        }
-    }
+fn is_field_number(key: &str) -> bool {
+    key.strip_prefix('#')
+        .is_some_and(|number| number.parse::<u32>().is_ok())
 }

@@ -7,9 +7,11 @@ use broker_protocol::record::Record;
 use jiff::tz::TimeZone;
 
 use super::{TransformError, TransformSettings};
-use crate::aliases::FieldAliases;
+use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, TableSchema};
-use crate::decode::{Decoder, FoundSchema, Language, RecordPart, Refusal, ValueFormat};
+use crate::decode::{
+    Decoder, FoundSchema, Language, ParsedSchema, RecordPart, Refusal, ValueFormat,
+};
 use crate::filter::Filter;
 use crate::privacy::Redactor;
 use crate::untaken::{Kind, Untaken};
@@ -21,8 +23,9 @@ pub(super) struct RecordReader {
     keys: Option<Box<Decoder>>,
     filter: Option<Filter>,
     pub(super) redactor: Option<Redactor>,
-    /// The names of the private fields, if the writers' schemas give them.
-    private_fields: Option<FieldAliases>,
+    aliases: PathAliases,
+    /// The types of the rows; `None` if their fields have the names of the job's own schema.
+    writer_types: Option<Vec<String>>,
     /// The part whose schema the last refusal needs.
     pub(super) needed_schema_part: RecordPart,
 }
@@ -53,7 +56,8 @@ impl RecordReader {
                 key: None,
                 is_protobuf: format.language() == Language::Protobuf,
             }),
-            private_fields: (is_private && !format.has_reader()).then(|| schema.aliases.clone()),
+            aliases: schema.aliases.clone(),
+            writer_types: (!format.has_reader()).then(|| schema.record_types.clone()),
             needed_schema_part: RecordPart::Value,
         })
     }
@@ -95,17 +99,33 @@ impl RecordReader {
     }
 
     pub(super) fn learn(&mut self, id: SchemaId, schema: FoundSchema) {
-        let schema = schema.and_then(|schema| {
-            match self.private_fields.as_ref().and_then(|aliases| aliases.unknown_name(&schema)) {
-                Some((old, new)) => Err(format!(
-                    "{id} renames the field `{old}` to `{new}`; name that in `[privacy]` too, and in `records.rare_fields`"
-                )),
-                None => Ok(schema),
-            }
-        });
+        let schema =
+            schema.and_then(|schema| self.check_private_fields(id, &schema).map(|()| schema));
         match (self.needed_schema_part, &mut self.keys) {
             (RecordPart::Key, Some(keys)) => keys.learn_schema(id, schema),
             _ => self.values.learn_schema(id, schema),
+        }
+    }
+
+    /// Refuses a schema that the plan's samples lacked, if it has a private field under a new name.
+    fn check_private_fields(&self, id: SchemaId, schema: &ParsedSchema) -> Result<(), String> {
+        let mut sources = AliasSources::default();
+        match (self.needed_schema_part, &self.writer_types) {
+            (RecordPart::Key, _) => sources.keys.push(schema.clone()),
+            (_, Some(types)) => {
+                (sources.values, sources.types) = (vec![schema.clone()], types.clone())
+            }
+            (_, None) => {}
+        }
+        match self
+            .redactor
+            .as_ref()
+            .and_then(|redactor| redactor.privacy.uncovered(&self.aliases, &sources))
+        {
+            Some((old, new)) => Err(format!(
+                "{id} has the field `{old}` as `{new}`; name that in `[privacy]` too, and in `records.rare_fields`"
+            )),
+            None => Ok(()),
         }
     }
 

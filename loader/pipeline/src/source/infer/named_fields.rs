@@ -4,12 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::writers::WriterSchemas;
 use super::{InferenceInput, RowFormat};
-use crate::aliases::FieldAliases;
+use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema, is_of_key, with_key};
 use crate::decode::json::{FieldLookup, has_key, lookup};
-use crate::decode::{RecordPart, ValueFormat};
+use crate::decode::{Envelope, RecordPart, ValueFormat};
 use crate::error::Error;
+use crate::job::RecordFormat;
 use crate::privacy::Privacy;
 
 /// What the samples have at one path.
@@ -30,8 +32,7 @@ struct Survey<'a> {
     unselected: BTreeSet<&'a str>,
     /// The parts of which some record was read.
     sampled: BTreeSet<RecordPart>,
-    aliases: FieldAliases,
-    has_unions: bool,
+    aliases: PathAliases,
 }
 
 fn part_of(path: &str) -> RecordPart {
@@ -62,7 +63,7 @@ impl Survey<'_> {
                 _ => {}
             }
         }
-        let selects = |path: &String| Privacy::selects(path, json, self.has_unions);
+        let selects = |path: &String| Privacy::selects(path, json);
         self.unselected
             .retain(|path| !self.aliases.spellings(path).iter().any(selects));
     }
@@ -95,29 +96,46 @@ impl InferenceInput<'_> {
         rules.map(String::as_str)
     }
 
-    /// Finds the other names of the fields that the filter and `[privacy]` name.
-    pub(super) async fn aliases(&self) -> Result<FieldAliases, Error> {
-        let (paths, mut schemas): (Vec<_>, _) = (
-            self.filter_fields().chain(self.private_fields()).collect(),
-            Vec::new(),
-        );
+    /// Finds the other spellings of the paths that the filter and `[privacy]` name.
+    pub(super) async fn aliases(&self) -> Result<PathAliases, Error> {
+        let private = self
+            .private_fields()
+            .flat_map(|path| self.private_paths(path));
+        let paths: Vec<_> = self
+            .filter_fields()
+            .map(str::to_owned)
+            .chain(private)
+            .collect();
+        let parsed = |writers: WriterSchemas| {
+            writers
+                .found
+                .into_iter()
+                .filter_map(|(_, found)| found.ok())
+        };
+        let mut sources = AliasSources::default();
         if !paths.is_empty() && self.job.records.format.language().is_some() {
             let reader = self.reader().await?;
-            schemas.extend(reader.iter().filter_map(|reader| reader.parse().ok()));
-            let writers = self
-                .writers(&self.format_with(reader), RecordPart::Value)
-                .await?;
-            schemas.extend(
-                writers
-                    .found
-                    .into_iter()
-                    .filter_map(|(_, found)| found.ok()),
-            );
+            sources
+                .values
+                .extend(reader.iter().filter_map(|reader| reader.parse().ok()));
+            sources.values.extend(parsed(
+                self.writers(&self.format_with(reader), RecordPart::Value)
+                    .await?,
+            ));
+            if self.job.records.format == RecordFormat::Protobuf {
+                sources.types = self.message_types().await?;
+            }
         }
-        Ok(FieldAliases::find(
-            paths,
-            self.pinned.map(|pinned| &pinned.schema.aliases),
-            &schemas,
+        if let Some(format) = self.key_format().filter(|_| !paths.is_empty()) {
+            sources
+                .keys
+                .extend(parsed(self.writers(&format, RecordPart::Key).await?));
+        }
+        let earlier = self.pinned.map(|pinned| &pinned.schema.aliases);
+        Ok(PathAliases::find(
+            paths.iter().map(String::as_str),
+            earlier,
+            &sources,
         ))
     }
 
@@ -151,7 +169,6 @@ impl InferenceInput<'_> {
         let undecided = self.inherit_paths(found);
         let mut survey = Survey {
             aliases: found.schema.aliases.clone(),
-            has_unions: self.has_avro(),
             ..Survey::default()
         };
         let paths = undecided
@@ -274,9 +291,19 @@ impl InferenceInput<'_> {
         let problem = format!(
             "no sampled record has the {kind} `{field}`, which `records.filter` or `[privacy]` names"
         );
-        let remedy = format!(
-            "check its spelling with `logferry cat`; if it is right, set `records.rare_fields = [{field:?}]`"
-        );
+        let has_envelope = self
+            .job
+            .records
+            .envelope
+            .is_some_and(|envelope| envelope != Envelope::None);
+        let remedy = match field.split_once('.') {
+            Some(("after" | "before" | "payload", inner)) if has_envelope => {
+                format!("name the row's field without its envelope, as `{inner}`")
+            }
+            _ => format!(
+                "check its spelling with `logferry cat`; if it is right, set `records.rare_fields = [{field:?}]`"
+            ),
+        };
         match is_known {
             true => Ok(format!("{problem}; {remedy}")),
             false => Err(Error::Refused { problem, remedy }),

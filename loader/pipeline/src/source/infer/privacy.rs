@@ -5,12 +5,25 @@ use std::collections::BTreeSet;
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, KEY_FIELD, TableSchema, is_of_key};
 use crate::error::Error;
-use crate::job::{MaskSecret, PrivacyConfig, RecordFormat};
+use crate::job::{MaskSecret, PrivacyConfig};
 
 impl InferenceInput<'_> {
-    pub(super) fn has_avro(&self) -> bool {
-        [Some(self.job.records.format), self.job.records.key_format]
-            .contains(&Some(RecordFormat::Avro))
+    fn keeps_decoded_key(&self) -> bool {
+        self.job.records.key_format.is_some()
+            && self
+                .job
+                .privacy
+                .as_ref()
+                .is_some_and(|privacy| privacy.keep_key)
+    }
+
+    /// Returns a rule's path, and the same inside a key that is kept, which often repeats a field of its value.
+    pub(super) fn private_paths(&self, path: &str) -> Vec<String> {
+        let is_repeated = self.keeps_decoded_key() && !is_of_key(path) && !path.starts_with('*');
+        [path.to_owned()]
+            .into_iter()
+            .chain(is_repeated.then(|| format!("{KEY_FIELD}.{path}")))
+            .collect()
     }
 
     pub(super) async fn apply_privacy(&self, found: &mut RowFormat) -> Result<(), Error> {
@@ -18,28 +31,15 @@ impl InferenceInput<'_> {
         schema.privacy = None;
         if let Some(config) = &self.job.privacy {
             let key = MaskSecret::read(config.secret().as_ref()).await?;
-            let (mut rules, keeps_decoded_key) = (
-                config.rules(key.as_ref()),
-                config.keep_key && self.key_format().is_some(),
-            );
-            rules.has_unions = self.has_avro();
+            let mut rules = config.rules(key.as_ref());
             for paths in [&mut rules.mask, &mut rules.exclude] {
-                *paths = paths
-                    .iter()
-                    .flat_map(|path| schema.aliases.spellings(path))
+                let stated = paths.iter().flat_map(|path| self.private_paths(path));
+                *paths = stated
+                    .flat_map(|path| schema.aliases.spellings(&path))
                     .collect();
-                // A key often repeats a field of its value.
-                let of_values = paths
-                    .iter()
-                    .filter(|path| keeps_decoded_key && !is_of_key(path) && !path.starts_with('*'));
-                paths.extend(
-                    of_values
-                        .map(|path| format!("{KEY_FIELD}.{path}"))
-                        .collect::<Vec<_>>(),
-                );
             }
             // The key's bytes would show what the rules take out of its column.
-            schema.key &= !keeps_decoded_key || self.job.records.key == Some(true);
+            schema.key &= !self.keeps_decoded_key() || self.job.records.key == Some(true);
             let stored = rules.stored_columns(&schema.columns);
             if self.job.declares_columns() {
                 refuse_declared(schema, &stored)?;

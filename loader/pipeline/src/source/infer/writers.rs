@@ -137,14 +137,16 @@ impl InferenceInput<'_> {
             self.renderer(format, &self.writers(format, part).await?)?,
             None,
         );
-        self.try_to_sample(&mut |_, record| match part
-            .of(record)
-            .map(|payload| decoder.render_row(payload))
-        {
-            Some(Ok(json)) => visit(&json),
-            Some(Err(Refusal::Bad(reject))) => drop(obstacle.get_or_insert(reject.reason)),
-            Some(Err(Refusal::Needs(_))) | None => {}
-        })
+        self.try_to_sample(
+            &mut |_, record| match part.of(record).map(|payload| match part {
+                RecordPart::Key => decoder.render(payload),
+                _ => decoder.render_row(payload),
+            }) {
+                Some(Ok(json)) => visit(&json),
+                Some(Err(Refusal::Bad(reject))) => drop(obstacle.get_or_insert(reject.reason)),
+                Some(Err(Refusal::Needs(_))) | None => {}
+            },
+        )
         .await?;
         Ok(obstacle)
     }

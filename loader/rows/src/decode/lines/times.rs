@@ -80,8 +80,9 @@ pub(super) fn of_bsd_syslog(text: &str, timestamp_ms: i64) -> Option<String> {
     Some(time.to_string())
 }
 
-/// Reads a date or a time in a format of `strptime`.
-pub(super) fn to_iso(format: &str, text: &str) -> Option<String> {
+/// Rewrites a date or a time, which has a format of `strptime`, in ISO 8601.
+#[must_use]
+pub fn to_iso(format: &str, text: &str) -> Option<String> {
     let parsed = strtime::parse(format, text).ok()?;
     Some(match parsed.to_timestamp() {
         Ok(instant) => instant.to_string(),
