@@ -11,6 +11,7 @@ mod times;
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
+use std::str::FromStr;
 
 use broker_avro::to_json::quote;
 use broker_common::saved_text::without_bom;
@@ -24,6 +25,7 @@ use super::builder::Values;
 use super::leftovers::leftover_kind;
 use super::object::{FieldBuilder, ObjectBuilder, Scratch};
 use super::rows::RowBuilder;
+use super::time::parse_time;
 use super::value::decode_json_text;
 use super::{Fault, JsonCursor, Reject, UnusableFormat, json};
 use crate::columns::{Column, ColumnType};
@@ -394,12 +396,51 @@ fn push(
     json: &mut String,
     scratch: &mut Scratch,
 ) -> Result<(), Fault> {
-    json.clear();
-    match (text, &field.column.values) {
-        (Some(text), Values::String(_) | Values::Binary(_)) => {
-            field.column.push_bytes(Some(text.as_bytes()));
+    match (text, &mut field.column.values) {
+        (None, _) if field.nullable => {
+            field.column.push_null();
             return Ok(());
         }
+        (Some(text), Values::String(values) | Values::Binary(values)) => {
+            values.push(text.as_bytes())?
+        }
+        (Some(text), Values::Int64(values)) if let Some(number) = plain_integer(text) => {
+            values.push(number)
+        }
+        (Some(text), Values::Int32(values)) if let Some(number) = plain_integer(text) => {
+            values.push(number)
+        }
+        (Some(text), Values::TimestampUs(values))
+            if let Some(micros) = whole_seconds(text, scratch) =>
+        {
+            values.push(micros)
+        }
+        _ => return push_as_json(field, text, json, scratch),
+    }
+    field.column.mark_valid();
+    Ok(())
+}
+
+/// Reads an integer that has neither a sign nor a leading zero.
+fn plain_integer<T: FromStr>(text: &str) -> Option<T> {
+    matches!(text.as_bytes(), [b'0'] | [b'1'..=b'9', ..]).then(|| text.parse().ok())?
+}
+
+/// Reads a time without a fraction, in microseconds.
+fn whole_seconds(text: &str, scratch: &Scratch) -> Option<i64> {
+    let time = parse_time(text, &scratch.zone).filter(|time| time.nanos == 0 && !time.finer)?;
+    time.seconds.checked_mul(1_000_000)
+}
+
+#[inline(never)]
+fn push_as_json(
+    field: &mut FieldBuilder,
+    text: Option<&str>,
+    json: &mut String,
+    scratch: &mut Scratch,
+) -> Result<(), Fault> {
+    json.clear();
+    match (text, &field.column.values) {
         (None | Some(""), _) => json.push_str("null"),
         (Some(text), Values::Json(_)) => quote(text, json),
         (Some(text), _) if is_number(text) => json.push_str(text),

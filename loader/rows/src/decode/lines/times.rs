@@ -36,23 +36,38 @@ fn month(name: &str) -> Option<&'static str> {
 
 /// Appends a time such as `10/Oct/2000:13:55:36 -0700` to `out`, and returns its place there.
 pub(super) fn of_access_log(text: &str, out: &mut String) -> Option<Range<usize>> {
-    let (day, rest) = text.split_once('/')?;
-    let ((name, rest), start) = (rest.split_once('/')?, out.len());
-    let (year, rest) = rest.split_once(':')?;
-    let (clock, offset) = rest.split_once(' ')?;
-    let (hours, minutes) = offset.split_at_checked(3)?;
-    out.extend([
-        year,
-        "-",
-        month(name)?,
-        "-",
-        day,
-        "T",
-        clock,
-        hours,
-        ":",
-        minutes,
-    ]);
+    let [
+        _,
+        _,
+        b'/',
+        _,
+        _,
+        _,
+        b'/',
+        _,
+        _,
+        _,
+        _,
+        b':',
+        ..,
+        b' ',
+        _,
+        _,
+        _,
+        _,
+        _,
+    ] = text.as_bytes()
+    else {
+        return None;
+    };
+    let (start, offset) = (out.len(), text.len() - 5);
+    let (day, month, year) = (text.get(..2)?, month(text.get(3..6)?)?, text.get(7..11)?);
+    let (clock, hours, minutes) = (
+        text.get(12..offset - 1)?,
+        text.get(offset..offset + 3)?,
+        text.get(offset + 3..)?,
+    );
+    out.extend([year, "-", month, "-", day, "T", clock, hours, ":", minutes]);
     Some(start..out.len())
 }
 
