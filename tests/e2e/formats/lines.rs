@@ -75,7 +75,15 @@ fn a_line_that_does_not_match_is_set_aside_alone() {
         .replace("GET /a?b=%20 HTTP/1.1", "-")
         .replace("2326", "-");
     let no_day = COMMON.replace("10/Oct", "31/Feb");
-    let broker = OurBroker::holding(&[COMMON, COMMON.split_at(40).0, &no_day, &odd_request]);
+    let two = format!("{COMMON} 5\r{COMMON} 5");
+    let broker = OurBroker::holding(&[
+        COMMON,
+        COMMON.split_at(40).0,
+        &no_day,
+        &odd_request,
+        &two,
+        " ",
+    ]);
     job(&broker, "format = 'common_log'")
         .load()
         .expect(65)
@@ -86,7 +94,11 @@ fn a_line_that_does_not_match_is_set_aside_alone() {
         job.select("method, bytes"),
         json!([["GET", 2326], [null, null]])
     );
-    assert_has(&rejected(&job)[1].1, "time");
+    let reasons = rejected(&job);
+    assert_eq!(reasons.len(), 4);
+    for ((_, reason), cause) in reasons.iter().zip(["format", "time", "CR alone", "blank"]) {
+        assert_has(reason, cause);
+    }
 }
 
 #[test]

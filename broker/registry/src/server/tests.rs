@@ -180,7 +180,7 @@ fn modes_guard_changes_and_an_import_keeps_its_id() {
 }
 
 #[test]
-fn spelling_does_not_make_a_new_schema_and_other_languages_must_be_equal() {
+fn spelling_does_not_make_a_new_schema_in_avro_or_in_json_schema() {
     let mut registry = Registry::default();
     assert_eq!(
         registry.register("a%2Fb", &json!({"schema": r#"{ "type": "int" }"#})),
@@ -203,7 +203,7 @@ fn spelling_does_not_make_a_new_schema_and_other_languages_must_be_equal() {
         registry.register("j", &of(r#"{"b":2,"a":1}"#)),
         Ok(json!(2))
     );
-    assert_eq!(registry.register("j", &of("{}")), Err(409));
+    assert_eq!(registry.register("j", &of(r#"{"type":"null"}"#)), Err(409));
 }
 
 #[test]

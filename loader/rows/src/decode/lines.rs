@@ -202,6 +202,12 @@ impl LineReader {
                         }));
                 }
             }
+            Splitter::Log(..) if line.trim_ascii().is_empty() => {
+                return Err("the line is blank".to_owned());
+            }
+            Splitter::Log(..) if has_lone_return(line) => {
+                return Err("the record has lines that end with CR alone; convert their file with tr '\\r' '\\n'".to_owned());
+            }
             Splitter::Log(log, places) => log
                 .split(line, timestamp_ms, places, cells)
                 .ok_or_else(|| format!("the line does not have the format \"{}\"", log.name()))?,
@@ -231,6 +237,11 @@ pub(crate) fn compile_pattern(pattern: &str) -> Result<Regex, String> {
             .replace("error: ", "")
     };
     Regex::new(pattern).map_err(cause)
+}
+
+fn has_lone_return(line: &str) -> bool {
+    memchr::memchr_iter(b'\r', line.as_bytes())
+        .any(|at| line.as_bytes().get(at + 1) != Some(&b'\n'))
 }
 
 /// Returns a line without its end and its byte-order mark.

@@ -47,7 +47,7 @@ pub(super) fn split(line: &str, is_combined: bool, cells: &mut Cells) -> Option<
             .extend([from.quoted()?, from.quoted()?].map(stated));
     }
     let extra = match from.rest() {
-        [] => None,
+        [] | [b' '] => None,
         [b' ', ..] => stated(from.at + 1..line.len()),
         _ => return None,
     };
