@@ -413,18 +413,18 @@ fn push(
             return Ok(());
         }
         (Some(text), Values::String(values) | Values::Binary(values)) => {
-            values.push(text.as_bytes())?
+            values.push(text.as_bytes())?;
         }
         (Some(text), Values::Int64(values)) if let Some(number) = plain_integer(text) => {
-            values.push(number)
+            values.push(number);
         }
         (Some(text), Values::Int32(values)) if let Some(number) = plain_integer(text) => {
-            values.push(number)
+            values.push(number);
         }
         (Some(text), Values::TimestampUs(values))
             if let Some(micros) = whole_seconds(text, scratch) =>
         {
-            values.push(micros)
+            values.push(micros);
         }
         _ => return push_as_json(field, text, json, scratch),
     }

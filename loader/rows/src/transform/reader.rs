@@ -113,7 +113,7 @@ impl RecordReader {
         match (self.needed_schema_part, &self.writer_types) {
             (RecordPart::Key, _) => sources.keys.push(schema.clone()),
             (_, Some(types)) => {
-                (sources.values, sources.types) = (vec![schema.clone()], types.clone())
+                (sources.values, sources.types) = (vec![schema.clone()], types.clone());
             }
             (_, None) => {}
         }
