@@ -179,7 +179,7 @@ const KINDS: [Kind; 14] = [
         name: "tiny, masked",
         input_mib: 128,
         threads: 2,
-        columns: || column("n", "int64"),
+        columns: || column("n", "string"),
         fields: |rng| format!(r#""n":{}"#, rng.below(1_000)),
         settings: "[limits]\ntask_bytes = '96MiB'\n[privacy]\nmask = ['n']\nsecret_file = 'DIRECTORY/secret'\n",
         ..TEXT
