@@ -30,7 +30,7 @@ const BAD_VALUES: [(&[u8], &str); 16] = [
     (b"\0\0\0\0\x01\x02x\0\0\x02\x01\0\x02", "a boolean is neither"),
     (b"\0\0\0\0\x02\x02x\0\0\x02\x01\x02\0", "neither the symbol `B` nor a default"),
     (b"\0\0\0\0\x63", "the registry does not know schema 99"),
-    (b"\0\0\0\0\x04", "it is a PROTOBUF schema"),
+    (b"\0\0\0\0\x04", "it is Protobuf"),
     (br#"{"name": "x"}"#, "looks like JSON"),
     (b"\xc3\x01abcdefgh", "looks like the single-object encoding"),
     (b"", "it is empty"),
