@@ -543,7 +543,9 @@ fn any_topic_loads_as_text_or_raw_and_every_format_can_keep_headers() {
         text.select("value, _key, _headers"),
         json!([[r#"{"n": 1}"#, "b'k'", headers], ["", null, []]])
     );
-    assert_eq!(rejected(&text), [(1, "not UTF-8 at byte 0".to_owned())]);
+    let (offsets, reasons): (Vec<_>, String) = rejected(&text).into_iter().unzip();
+    assert_eq!(offsets, [1]);
+    assert_has(&reasons, "not UTF-8 at byte 0; if this is binary data");
     assert_eq!(
         load("format = 'raw'").select("hex(value)"),
         json!([["7B226E223A20317D"], ["FF"], [""]])
