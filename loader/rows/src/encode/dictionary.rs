@@ -126,11 +126,10 @@ impl DistinctEstimator {
 fn hash(bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mut state = u64::try_from(bytes.len()).unwrap_or(0).wrapping_mul(FACTOR);
-    for part in bytes.chunks(8) {
-        let word = part
-            .iter()
-            .rev()
-            .fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let (words, rest) = bytes.as_chunks();
+    let last = (rest.iter().rev()).fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let words = words.iter().map(|word| u64::from_le_bytes(*word));
+    for word in words.chain((!rest.is_empty()).then_some(last)) {
         state = (state ^ word).wrapping_mul(FACTOR);
         state ^= state >> 32;
     }

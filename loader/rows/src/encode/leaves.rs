@@ -81,8 +81,18 @@ impl Leaf {
         source: &mut dyn LeafSource,
         mut write: impl FnMut(&ArrayRef) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        let mut cut = RowGroupCut::new(STEP_ROWS, STEP_BYTES);
-        let mut step = Vec::new();
+        let cut = RowGroupCut::new(STEP_ROWS, STEP_BYTES);
+        self.in_parts(source, cut, |parts| write(&joined(parts)?))
+    }
+
+    /// Hands the leaf's values to `write` in the groups that `cut` makes, each as slices of the source's pieces.
+    pub(super) fn in_parts(
+        &self,
+        source: &mut dyn LeafSource,
+        mut cut: RowGroupCut,
+        mut write: impl FnMut(Vec<ArrayRef>) -> Result<(), EncodeError>,
+    ) -> Result<(), EncodeError> {
+        let mut parts = Vec::new();
         for number in 0.. {
             let Some(piece) = source.piece(number, self)? else {
                 break;
@@ -91,13 +101,13 @@ impl Leaf {
                 column_bytes(&piece, start, end)
             }) {
                 if part.starts_group {
-                    write(&joined(std::mem::take(&mut step))?)?;
+                    write(std::mem::take(&mut parts))?;
                 }
-                step.push(piece.slice(part.rows.start, part.rows.len()));
+                parts.push(piece.slice(part.rows.start, part.rows.len()));
             }
         }
-        if !step.is_empty() {
-            write(&joined(step)?)?;
+        if !parts.is_empty() {
+            write(parts)?;
         }
         Ok(())
     }

@@ -10,6 +10,7 @@
 
 pub mod avro;
 mod dictionary;
+mod flat;
 mod hive3;
 mod leaves;
 pub mod parquet;

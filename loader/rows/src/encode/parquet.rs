@@ -14,13 +14,15 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
+use broker_common::sync::Mutex;
 use bytesize::ByteSize;
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{
-    ArrowColumnWriter, ArrowRowGroupWriterFactory, InMemoryPageStoreFactory, PageStoreFactory,
-    compute_leaves,
+    ArrowColumnWriter, ArrowRowGroupWriterFactory, InMemoryPageStoreFactory, PageStore,
+    PageStoreArgs, PageStoreFactory, compute_leaves,
 };
 use parquet::basic::{Compression as Codec, Encoding, GzipLevel, Type as PhysicalType, ZstdLevel};
+use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::SerializedFileWriter;
@@ -28,6 +30,7 @@ use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::dictionary::ColumnSample;
+use super::flat::FlatColumn;
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
 
@@ -36,9 +39,7 @@ pub use crate::released::ParquetOptions;
 
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
-pub const CREATED_BY: &str = "logferry version 3";
-/// The writer name of a file whose footer has keys for Hive.
-const CREATED_BY_V4: &str = "logferry version 4";
+pub const CREATED_BY: &str = "logferry version 5";
 
 /// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
 /// level: `zstd:1`.
@@ -278,9 +279,21 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         *file.inner_mut() = output;
         let properties = Arc::clone(file.properties());
         let compatibility = self.options.compatibility;
-        let mut descriptors = file.schema_descr().columns().to_vec().into_iter();
+        let mut descriptors = file
+            .schema_descr()
+            .columns()
+            .to_vec()
+            .into_iter()
+            .peekable();
         let mut group = file.next_row_group()?;
         for leaf in &leaves {
+            let column = descriptors.peek();
+            if let Some(flat) = column.and_then(|column| FlatColumn::new(leaf, column, &properties))
+            {
+                flat.write(rows, new_page_store(pages)?, &mut group)?;
+                descriptors.next();
+                continue;
+            }
             let is_int96 = compatibility.is_int96(leaf.field.data_type());
             let field = match is_int96 {
                 true => hive3::int96_field(&leaf.field),
@@ -348,13 +361,8 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let codec = codec.map_err(|problem| EncodeError::Options { problem })?;
         let page = in_bytes(options.data_page_bytes);
         let keys = self.keys_for_hive();
-        let writer = if keys.is_empty() {
-            CREATED_BY
-        } else {
-            CREATED_BY_V4
-        };
         let mut properties = WriterProperties::builder()
-            .set_created_by(writer.to_owned())
+            .set_created_by(CREATED_BY.to_owned())
             .set_key_value_metadata(Some(keys).filter(|keys| !keys.is_empty()))
             .set_compression(codec)
             .set_data_page_size_limit(page)
@@ -430,6 +438,34 @@ fn writers_of(
     Ok(factory
         .with_page_store_factory(Arc::clone(pages))
         .create_column_writers(0)?)
+}
+
+/// Only the library can ask a factory for a store. It does so for a throwaway writer, from which the store is withheld.
+fn new_page_store(pages: &Arc<dyn PageStoreFactory>) -> Result<Box<dyn PageStore>, EncodeError> {
+    struct Withholding(Arc<dyn PageStoreFactory>, Mutex<Option<Box<dyn PageStore>>>);
+
+    impl fmt::Debug for Withholding {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            self.0.fmt(f)
+        }
+    }
+
+    impl PageStoreFactory for Withholding {
+        fn create(&self, column: &PageStoreArgs<'_>) -> Result<Box<dyn PageStore>, ParquetError> {
+            *self.1.lock() = Some(self.0.create(column)?);
+            InMemoryPageStoreFactory.create(column)
+        }
+    }
+
+    let withholding = Arc::new(Withholding(Arc::clone(pages), Mutex::new(None)));
+    let (field, factory) = (
+        Field::new("", DataType::Boolean, false),
+        Arc::clone(&withholding) as _,
+    );
+    writers_of(&field, Compatibility::Standard, &Arc::default(), &factory)?;
+    let store = withholding.1.lock().take();
+    Ok(store
+        .ok_or_else(|| ParquetError::General("the writer asked for no page store".to_owned()))?)
 }
 
 /// Returns true if Parquet stores the type as INT32 or INT64.

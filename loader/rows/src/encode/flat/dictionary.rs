@@ -1,0 +1,146 @@
+//! The distinct values of a column chunk, in the order of their first appearance.
+
+use std::hash::{BuildHasher as _, Hasher as _};
+
+use arrow_array::ArrayRef;
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
+use super::bounds::Bounds;
+use super::values::FlatType;
+
+pub(super) struct Dictionary {
+    entries: HashTable<Entry>,
+    hasher: RandomState,
+    /// The values in the plain encoding.
+    plain: Vec<u8>,
+    max_bytes: usize,
+    /// The number of values, and the bytes of `plain`, that finished pages use.
+    used: (u32, usize),
+    /// The number of finished pages.
+    pages: u32,
+}
+
+struct Entry {
+    /// The place of the value in `plain`, without its length.
+    start: u32,
+    end: u32,
+    index: u32,
+    /// The last page that has the value.
+    page: u32,
+}
+
+impl Entry {
+    #[inline]
+    fn value<'a, T: FlatType>(&self, plain: &'a [u8]) -> &'a [u8] {
+        let start = self.start as usize;
+        let end = T::WIDTH.map_or(self.end as usize, |width| start + width);
+        plain.get(start..end).unwrap_or_default()
+    }
+}
+
+impl Dictionary {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self {
+            entries: HashTable::new(),
+            hasher: RandomState::default(),
+            plain: Vec::new(),
+            max_bytes,
+            used: (0, 0),
+            pages: 0,
+        }
+    }
+
+    /// Fills `indices` and `bounds` from the values of a page. Returns false if they do not fit; no page may follow then.
+    pub(super) fn index_page<'a, T: FlatType>(
+        &mut self,
+        parts: &'a [ArrayRef],
+        indices: &mut Vec<u32>,
+        bounds: &mut Bounds<'a, T>,
+    ) -> bool {
+        indices.clear();
+        let mut fits = true;
+        for part in parts {
+            T::for_each_run(part, |value, count| match self.index(value, bounds) {
+                Some(index) if count == 1 => indices.push(index),
+                Some(index) => indices.extend(std::iter::repeat_n(index, count)),
+                None => fits = false,
+            });
+        }
+        if fits {
+            self.used = (self.len(), self.plain.len());
+            self.pages += 1;
+        }
+        fits
+    }
+
+    #[inline]
+    fn index<'a, T: FlatType>(
+        &mut self,
+        value: &'a [u8],
+        bounds: &mut Bounds<'a, T>,
+    ) -> Option<u32> {
+        let (hash, plain) = (hash(&self.hasher, value), &self.plain);
+        match self
+            .entries
+            .find_mut(hash, |entry| entry.value::<T>(plain) == value)
+        {
+            Some(entry) => {
+                if entry.page != self.pages {
+                    entry.page = self.pages;
+                    bounds.add(value);
+                }
+                Some(entry.index)
+            }
+            None => {
+                bounds.add(value);
+                self.insert::<T>(hash, value)
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn insert<T: FlatType>(&mut self, value_hash: u64, value: &[u8]) -> Option<u32> {
+        if self.plain.len() + value.len() > self.max_bytes {
+            return None;
+        }
+        T::write_plain(value, &mut self.plain);
+        let entry = Entry {
+            start: u32::try_from(self.plain.len() - value.len()).ok()?,
+            end: u32::try_from(self.plain.len()).ok()?,
+            index: self.len(),
+            page: self.pages,
+        };
+        let rehash = |entry: &Entry| hash(&self.hasher, entry.value::<T>(&self.plain));
+        Some(
+            self.entries
+                .insert_unique(value_hash, entry, rehash)
+                .get()
+                .index,
+        )
+    }
+
+    fn len(&self) -> u32 {
+        u32::try_from(self.entries.len()).unwrap_or(u32::MAX)
+    }
+
+    /// The bits of the highest index.
+    pub(super) fn bit_width(&self) -> u8 {
+        let bits = u32::BITS - self.len().saturating_sub(1).leading_zeros();
+        u8::try_from(bits).unwrap_or(u8::MAX)
+    }
+
+    /// Returns the dictionary page and the number of its values, if a page refers to it.
+    pub(super) fn page(&self) -> Option<(&[u8], u32)> {
+        let (values, bytes) = self.used;
+        Some((self.plain.get(..bytes)?, values)).filter(|_| self.pages > 0)
+    }
+}
+
+/// The seed is random, which changes no index.
+#[inline]
+fn hash(state: &RandomState, value: &[u8]) -> u64 {
+    let mut hasher = state.build_hasher();
+    hasher.write(value);
+    hasher.finish()
+}
