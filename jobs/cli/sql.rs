@@ -92,7 +92,7 @@ pub struct Sql {
     pub max_lead: Option<Duration>,
     /// First record or window, unless there is a checkpoint: `earliest`, `latest` or a time as for `cat`
     /// [default: earliest].
-    #[arg(long, requires = "endless", allow_hyphen_values = true)]
+    #[arg(long, allow_hyphen_values = true)]
     from: Option<Position>,
     /// Read only this partition of the streams; may be repeated.
     #[arg(long, short, requires = "endless")]
@@ -188,8 +188,15 @@ impl Sql {
     /// Returns the value of `--from`.
     ///
     /// # Errors
-    /// It is an offset.
+    /// It is an offset, or the statement runs only once.
     pub fn start(&self) -> Result<StartArgument, Failure> {
+        if self.from.is_some() && !self.follow && self.window.is_none() {
+            return Err(
+                Failure::usage("--from needs --follow or --window").try_this(
+                    "for a single answer, add `where _timestamp >= now() - interval '1 hour'`",
+                ),
+            );
+        }
         match self.from.unwrap_or(Position::Earliest) {
             Position::Earliest => Ok(StartArgument::Earliest),
             Position::Latest => Ok(StartArgument::Latest),

@@ -16,11 +16,12 @@ pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
 
 /// Returns `None` for a statement that runs once.
 pub(crate) fn follow(arguments: &Sql) -> Result<Option<FollowSettings>, Failure> {
+    let start = arguments.start()?;
     if !arguments.follow && arguments.window.is_none() {
         return Ok(None);
     }
     let mut settings = FollowSettings::default();
-    settings.start = match arguments.start()? {
+    settings.start = match start {
         StartArgument::Latest => Start::Latest,
         StartArgument::Time(time) => Start::Time(time),
         _ => Start::Earliest,

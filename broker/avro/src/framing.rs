@@ -68,6 +68,12 @@ impl fmt::Display for SchemaId {
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
 impl WireFormat {
+    /// Returns true if each record names its schema by a registry's id.
+    #[must_use]
+    pub const fn uses_registry(self) -> bool {
+        !matches!(self, Self::Bare | Self::SingleObject)
+    }
+
     /// Splits a record into the id of its schema and its datum.
     ///
     /// # Errors

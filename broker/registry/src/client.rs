@@ -58,6 +58,18 @@ pub struct SubjectVersion {
     pub schema: SchemaText,
 }
 
+/// One version of a subject in any language.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct SubjectBundle {
+    /// The id that records carry.
+    pub id: SchemaId,
+    /// The number of the version.
+    pub version: u32,
+    /// The schema with its references.
+    pub bundle: SchemaBundle,
+}
+
 /// A registry and its directory of schema files. It connects only when a schema is not in the directory.
 #[derive(Debug, Clone)]
 pub struct RegistryClient {
@@ -292,7 +304,11 @@ impl RegistryClient {
         version: Option<u32>,
     ) -> BoxFuture<'a, Result<SubjectVersion, Error>> {
         Box::pin(async move {
-            let (id, version, bundle) = self.subject_bundle(subject, version).await?;
+            let SubjectBundle {
+                id,
+                version,
+                bundle,
+            } = self.subject_bundle(subject, version).await?;
             let unusable = |problem| Error::Subject {
                 subject: self.settings.qualified(subject),
                 problem,
@@ -305,7 +321,7 @@ impl RegistryClient {
         })
     }
 
-    /// Like [`Self::subject`] for a schema in any language. Returns its id, the number of the version, and the schema.
+    /// Like [`Self::subject`] for a schema in any language.
     ///
     /// # Errors
     /// Same as [`Self::subject`].
@@ -314,7 +330,7 @@ impl RegistryClient {
         &'a self,
         subject: &'a str,
         version: Option<u32>,
-    ) -> BoxFuture<'a, Result<(SchemaId, u32, SchemaBundle), Error>> {
+    ) -> BoxFuture<'a, Result<SubjectBundle, Error>> {
         Box::pin(async move {
             self.require_confluent()?;
             let subject = &self.settings.qualified(subject);
@@ -341,7 +357,11 @@ impl RegistryClient {
                 numbers.ok_or_else(|| unusable("the registry did not give its id".to_owned()))?;
             let part = stored.into_part(context_of(subject)).map_err(unusable)?;
             let bundle = self.resolve_references(part).await?.map_err(unusable)?;
-            Ok((SchemaId::Number(id), version, bundle))
+            Ok(SubjectBundle {
+                id: SchemaId::Number(id),
+                version,
+                bundle,
+            })
         })
     }
 

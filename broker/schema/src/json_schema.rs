@@ -177,7 +177,7 @@ impl<'a> Subschema<'a> {
         listed.or_else(|| self.get("const").map(std::slice::from_ref))
     }
 
-    /// The types that `type` names, or else those of the constants; `None` if any is allowed.
+    /// The types that `type` names, or else the constants' types; `None` if any is allowed.
     #[must_use]
     pub fn types(self) -> Option<Vec<&'a str>> {
         let mut types: Vec<_> = match self.get("type") {

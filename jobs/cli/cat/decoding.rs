@@ -8,7 +8,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{Record, Records};
 use broker_registry::client::{RegistryClient, read_bundle_file};
 use loader_pipeline::decode::{
-    Decoder, Envelope, FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat,
+    Decoder, FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat,
 };
 use loader_pipeline::job::RecordFormat;
 
@@ -37,11 +37,8 @@ impl RecordDecoder {
         brokers: &Brokers,
     ) -> Result<Option<Self>, Failure> {
         let (mut records, stated) = (arguments.records()?, arguments.format());
-        let has_envelope = records
-            .envelope
-            .is_some_and(|envelope| envelope != Envelope::None);
         let is_framed = is_avro || (stated.is_none() && arguments.source.is_given());
-        let decodes_values = is_framed || has_envelope || stated.is_some();
+        let decodes_values = is_framed || records.has_envelope() || stated.is_some();
         if !decodes_values && records.key_format.is_none() {
             return Ok(None);
         }
@@ -64,9 +61,7 @@ impl RecordDecoder {
         let formats: BTreeMap<_, _> = values.into_iter().chain(keys).collect();
         for format in formats.values() {
             Decoder::for_rendering(format).map_err(Failure::usage)?;
-            let is_named = format.framing().is_some_and(|framing| {
-                !matches!(framing, WireFormat::Bare | WireFormat::SingleObject)
-            });
+            let is_named = format.framing().is_some_and(WireFormat::uses_registry);
             if is_named && matches!(format.reader(), Ok(Some(_))) {
                 return Err(Failure::usage(
                     "--schema needs --framing bare or single-object",

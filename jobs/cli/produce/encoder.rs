@@ -83,10 +83,10 @@ impl SchemaArguments {
         };
         let (bundle, id) = match config.map(registry_client) {
             Some(registry) if !is_file => {
-                let (id, _, bundle) = registry.subject_bundle(name, None).await?;
-                (bundle, Some(id))
+                let latest = registry.subject_bundle(name, None).await?;
+                (latest.bundle, Some(latest.id))
             }
-            Some(registry) if !matches!(framing, WireFormat::Bare | WireFormat::SingleObject) => {
+            Some(registry) if framing.uses_registry() => {
                 let bundle = read_bundle_file(path, language).await?;
                 // A mistake in --type must not leave a subject behind.
                 Encoder::new(

@@ -54,7 +54,7 @@ impl BadLine {
 pub(super) struct Input {
     reader: BufReader<Box<dyn AsyncRead + Unpin>>,
     line_number: u64,
-    /// Set if the lines are those of a table, which is read one row at a time.
+    /// Set if the input is a table, which is read one row at a time.
     csv: Option<Box<CsvReader>>,
 }
 

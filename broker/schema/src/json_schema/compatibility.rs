@@ -84,7 +84,7 @@ struct Written<'a> {
     parts: Vec<Subschema<'a>>,
     /// The number of the parts of which one alternative was chosen.
     decided: usize,
-    /// Narrows the values to those of one type.
+    /// Keeps only the values of one type.
     only: Option<&'a str>,
 }
 

@@ -240,10 +240,10 @@ impl RecordsConfig {
             }
             RecordFormat::Text => ValueFormat::Text,
             RecordFormat::Raw => ValueFormat::Raw,
-            RecordFormat::Csv => lines(LineSyntax::Delimited {
-                delimiter: self.delimiter.unwrap_or(','),
-                fields: self.fields.clone(),
-            }),
+            RecordFormat::Csv => lines(LineSyntax::delimited(
+                self.delimiter.unwrap_or(','),
+                self.fields.clone(),
+            )),
             RecordFormat::Regex => lines(LineSyntax::Pattern(
                 self.pattern.clone().unwrap_or_default(),
             )),
@@ -264,12 +264,16 @@ impl RecordsConfig {
         };
         if keys.format == RecordFormat::Json {
             keys.framing = Some(RecordFraming::Bare);
-            keys.envelope = self
-                .envelope
-                .filter(|envelope| *envelope != Envelope::None)
-                .map(|_| Envelope::Connect);
+            keys.envelope = self.has_envelope().then_some(Envelope::Connect);
         }
         Some(keys.value_format(registry, None))
+    }
+
+    /// Returns true if each row is taken out of an envelope.
+    #[must_use]
+    pub fn has_envelope(&self) -> bool {
+        self.envelope
+            .is_some_and(|envelope| envelope != Envelope::None)
     }
 
     pub(crate) fn has_headers(&self) -> bool {

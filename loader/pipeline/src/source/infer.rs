@@ -23,12 +23,13 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
+use tokio::sync::OnceCell;
 
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
-pub(crate) use self::sample_filter::SampleFilter;
+use self::sample_filter::SampleFilter;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{CLUSTER, REST, TableSchema};
@@ -47,7 +48,9 @@ pub(crate) struct InferenceInput<'a> {
     pub(crate) schemas: SchemaResolver<'a>,
     /// `None` until a run has pinned columns.
     pub(crate) pinned: Option<PinnedSchema<'a>>,
-    pub(crate) sample_filter: SampleFilter,
+    sample_filter: SampleFilter,
+    /// Fetched once, so that all steps see the same latest version.
+    reader: OnceCell<Option<SchemaBundle>>,
 }
 
 /// The state that a later run grows from.
@@ -86,19 +89,27 @@ impl<'a> InferenceInput<'a> {
         job: &'a JobConfig,
         source: &'a SourceSnapshot,
     ) -> Result<Self, Error> {
-        Ok(Self {
+        let registry = job.source.registry.as_ref();
+        let schemas = SchemaResolver::new(&planned_source(job, source)?, registry, None, None);
+        Ok(Self::new(client, job, source, schemas, None))
+    }
+
+    pub(crate) fn new(
+        client: &'a Client,
+        job: &'a JobConfig,
+        source: &'a SourceSnapshot,
+        schemas: SchemaResolver<'a>,
+        pinned: Option<PinnedSchema<'a>>,
+    ) -> Self {
+        Self {
             client,
             job,
             source,
-            schemas: SchemaResolver::new(
-                &planned_source(job, source)?,
-                job.source.registry.as_ref(),
-                None,
-                None,
-            ),
-            pinned: None,
+            schemas,
+            pinned,
             sample_filter: SampleFilter::default(),
-        })
+            reader: OnceCell::new(),
+        }
     }
 
     pub(crate) async fn describe(&self) -> Result<RowFormat, Error> {
@@ -252,7 +263,8 @@ impl<'a> InferenceInput<'a> {
         }
     }
 
-    /// Samples the new run's ranges, or for a first run the whole logs.
+    /// Samples the new run's ranges, or for a first run the whole logs. Each call fetches again, so that no more than one
+    /// batch is in memory, however many partitions there are.
     async fn sample(&self, sampler: &mut sample::SampleVisitor<'_>) -> Result<(), Error> {
         let whole = self.source.logs().map(|(topic, partition, log)| {
             // A job that starts at the end of a log can only learn from older records.

@@ -267,9 +267,9 @@ impl<'a> SchemaResolver<'a> {
         );
         let name = |version: u32| format!("{prefix}{version}.json");
         let away = match registry.subject_bundle(subject, version).await {
-            Ok((_, version, schema)) => {
-                self.store(&name(version), &schema).await;
-                return Ok(schema);
+            Ok(found) => {
+                self.store(&name(found.version), &found.bundle).await;
+                return Ok(found.bundle);
             }
             Err(away @ RegistryError::Unavailable { .. }) => away,
             Err(error) => return Err(error.into()),

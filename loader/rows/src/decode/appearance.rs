@@ -41,9 +41,7 @@ impl Appearance {
 #[cold]
 pub(super) fn advice(format: &ValueFormat, bytes: &[u8]) -> Option<String> {
     let format = format.without_envelope();
-    let is_framed = format
-        .framing()
-        .is_some_and(|framing| !matches!(framing, WireFormat::Bare | WireFormat::SingleObject));
+    let is_framed = format.framing().is_some_and(WireFormat::uses_registry);
     let is_textual = matches!(
         format,
         ValueFormat::Json | ValueFormat::Lines(_) | ValueFormat::Text

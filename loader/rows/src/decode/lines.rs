@@ -51,6 +51,7 @@ pub struct LineFormat {
 #[non_exhaustive]
 pub enum LineSyntax {
     /// Values with a separator between them, quoted as in RFC 4180.
+    #[non_exhaustive]
     Delimited {
         /// The separator, an ASCII character.
         delimiter: char,
@@ -89,6 +90,14 @@ enum Splitter {
     /// With the numbers of the named groups.
     Pattern(Regex, CaptureLocations, Vec<usize>),
     Log(LogFormat, Option<CaptureLocations>),
+}
+
+impl LineSyntax {
+    /// Returns the syntax of these values with a separator between them.
+    #[must_use]
+    pub const fn delimited(delimiter: char, fields: Vec<String>) -> Self {
+        Self::Delimited { delimiter, fields }
+    }
 }
 
 impl LineFormat {

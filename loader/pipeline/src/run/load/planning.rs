@@ -144,23 +144,14 @@ impl Load {
                 .await?;
         }
         plan.skips = checked_skips(&self.skips, &plan.partitions)?;
-        let input = InferenceInput {
-            client,
-            job,
-            source: &source,
-            sample_filter: infer::SampleFilter::default(),
-            schemas: SchemaResolver::new(
-                &plan.source,
-                job.source.registry.as_ref(),
-                Some(&driver.place),
-                staging,
-            ),
-            pinned: pins.map(|run| PinnedSchema {
-                dataset: &driver.dataset,
-                schema: &run.schema,
-                partitions: &plan.partitions,
-            }),
-        };
+        let registry = job.source.registry.as_ref();
+        let schemas = SchemaResolver::new(&plan.source, registry, Some(&driver.place), staging);
+        let pinned = pins.map(|run| PinnedSchema {
+            dataset: &driver.dataset,
+            schema: &run.schema,
+            partitions: &plan.partitions,
+        });
+        let input = InferenceInput::new(client, job, &source, schemas, pinned);
         let found = input.describe().await?;
         for warning in &found.warnings {
             tracing::warn!(dataset = self.location, "{warning}");

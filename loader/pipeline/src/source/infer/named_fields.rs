@@ -9,14 +9,16 @@ use super::{InferenceInput, RowFormat};
 use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema, is_of_key, with_key};
 use crate::decode::json::{FieldLookup, has_key, lookup};
-use crate::decode::{Envelope, RecordPart, ValueFormat};
+use crate::decode::{RecordPart, ValueFormat};
 use crate::error::Error;
 use crate::job::RecordFormat;
 use crate::privacy::Privacy;
 
-/// What the samples have at one path.
+/// The findings of the samples at one path.
 #[derive(Default)]
 struct Evidence {
+    /// The other spellings of the path.
+    aliases: Vec<String>,
     is_key: bool,
     is_found: bool,
     has_other_name: bool,
@@ -29,10 +31,10 @@ struct Evidence {
 #[derive(Default)]
 struct Survey<'a> {
     paths: BTreeMap<&'a str, Evidence>,
-    unselected: BTreeSet<&'a str>,
+    /// Each with all its spellings.
+    unselected: BTreeMap<&'a str, Vec<String>>,
     /// The parts of which some record was read.
     sampled: BTreeSet<RecordPart>,
-    aliases: PathAliases,
 }
 
 fn part_of(path: &str) -> RecordPart {
@@ -52,7 +54,7 @@ impl Survey<'_> {
             .filter(|(path, _)| part_of(path) == part)
         {
             let is_found = |other: &String| matches!(lookup(json, other), FieldLookup::Found(_));
-            evidence.has_other_name |= self.aliases.spellings(path).iter().skip(1).any(is_found);
+            evidence.has_other_name |= evidence.aliases.iter().any(is_found);
             match lookup(json, path) {
                 FieldLookup::Found(_) => {
                     evidence.is_found = true;
@@ -65,7 +67,7 @@ impl Survey<'_> {
         }
         let selects = |path: &String| Privacy::selects(path, json);
         self.unselected
-            .retain(|path| !self.aliases.spellings(path).iter().any(selects));
+            .retain(|_, spellings| !spellings.iter().any(selects));
     }
 }
 
@@ -167,20 +169,22 @@ impl InferenceInput<'_> {
     /// Decides which fields with a dot are paths, and checks the fields of the filter and of `[privacy]`.
     pub(super) async fn check_named_fields(&self, found: &mut RowFormat) -> Result<(), Error> {
         let undecided = self.inherit_paths(found);
-        let mut survey = Survey {
-            aliases: found.schema.aliases.clone(),
-            ..Survey::default()
-        };
+        let (mut survey, aliases) = (Survey::default(), &found.schema.aliases);
         let paths = undecided
             .iter()
             .map(String::as_str)
             .chain(self.filter_fields());
+        let evidence = |path| Evidence {
+            aliases: aliases.spellings(path).into_iter().skip(1).collect(),
+            ..Evidence::default()
+        };
         survey
             .paths
-            .extend(paths.map(|path| (path, Evidence::default())));
+            .extend(paths.map(|path| (path, evidence(path))));
+        let private = self.private_fields().filter(|path| *path != KEY_FIELD);
         survey
             .unselected
-            .extend(self.private_fields().filter(|path| *path != KEY_FIELD));
+            .extend(private.map(|path| (path, aliases.spellings(path))));
         for (part, format) in [
             (RecordPart::Value, Some(found.format.clone())),
             (RecordPart::Key, self.key_format()),
@@ -188,7 +192,7 @@ impl InferenceInput<'_> {
             let is_wanted = survey
                 .paths
                 .keys()
-                .chain(&survey.unselected)
+                .chain(survey.unselected.keys())
                 .any(|path| part_of(path) == part);
             if let Some(format) = format.filter(|_| is_wanted && !self.is_idle()) {
                 let mut add = |json: &str| match part {
@@ -213,7 +217,7 @@ impl InferenceInput<'_> {
                 .get(field)
                 .is_some_and(|evidence| !evidence.is_found && !evidence.has_other_name)
         });
-        let fields = unfound.chain(survey.unselected.iter().copied());
+        let fields = unfound.chain(survey.unselected.keys().copied());
         let fields = fields
             .filter(|field| survey.sampled.contains(&part_of(field)))
             .map(|field| ("field", field));
@@ -291,13 +295,8 @@ impl InferenceInput<'_> {
         let problem = format!(
             "no sampled record has the {kind} `{field}`, which `records.filter` or `[privacy]` names"
         );
-        let has_envelope = self
-            .job
-            .records
-            .envelope
-            .is_some_and(|envelope| envelope != Envelope::None);
         let remedy = match field.split_once('.') {
-            Some(("after" | "before" | "payload", inner)) if has_envelope => {
+            Some(("after" | "before" | "payload", inner)) if self.job.records.has_envelope() => {
                 format!("name the row's field without its envelope, as `{inner}`")
             }
             _ => format!(

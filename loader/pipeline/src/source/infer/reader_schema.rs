@@ -12,7 +12,7 @@ use crate::decode::{SchemaBundle, ValueFormat};
 use crate::error::Error;
 
 impl InferenceInput<'_> {
-    /// Returns true if the columns are those of the schema that the job names.
+    /// Returns true if the schema that the job names gives the columns.
     pub(super) fn follows_reader(&self) -> bool {
         let declared = self.job.schema.as_ref();
         self.job.records.has_reader_schema()
@@ -38,6 +38,11 @@ impl InferenceInput<'_> {
 
     /// Returns the reader schema, unless the run has no records. Several Avro subjects give the union of their records.
     pub(super) async fn reader(&self) -> Result<Option<SchemaBundle>, Error> {
+        let reader = self.reader.get_or_try_init(|| self.fetch_reader()).await;
+        reader.cloned()
+    }
+
+    async fn fetch_reader(&self) -> Result<Option<SchemaBundle>, Error> {
         let records = &self.job.records;
         let language = records.format.language().unwrap_or_default();
         if self.is_idle() && language.is_avro() {

@@ -18,7 +18,7 @@ use crate::transform::TransformError;
 /// The limit on the schemas of rows that a plan looks at.
 const MAX_ROW_SCHEMAS: usize = 1_000;
 
-/// What the sampled records say about their columns.
+/// The columns that the schemas of the sampled records give.
 struct Samples {
     /// In the order of their first records.
     schemas: Vec<RowSchema>,

@@ -12,7 +12,7 @@ use crate::transform::TransformError;
 
 /// The filter that samples must pass, if there is one, and decoders for their values and their keys.
 #[derive(Default)]
-pub(crate) struct SampleFilter(Mutex<Option<(Filter, Decoder, Option<Decoder>)>>);
+pub(super) struct SampleFilter(Mutex<Option<(Filter, Decoder, Option<Decoder>)>>);
 
 impl SampleFilter {
     /// A record that cannot be judged is a sample, so that its reason is reported.
