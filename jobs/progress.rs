@@ -1,4 +1,4 @@
-//! Progress of a load: bars on a terminal, plain lines elsewhere, nothing with `--json`.
+//! Progress of a load or a rewrite: bars on a terminal, plain lines elsewhere, nothing with `--json`.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::error::{Error, chain};
+use loader_pipeline::maintenance::steps::StepProgress;
 use loader_pipeline::scan::progress::{Progress, Quiet};
 
 use crate::stderr;
@@ -200,5 +201,40 @@ impl Progress for OneOfSeveral {
     fn published(&self, _: &Manifest) {}
     fn column_changed(&self, change: &SchemaChange) {
         self.tell(&change.to_string());
+    }
+}
+
+/// The progress of a command that rewrites files: a bar on a terminal, and nothing elsewhere.
+#[derive(Debug)]
+pub(crate) struct StepBar(ProgressBar);
+
+impl StepBar {
+    pub(crate) fn new(json: bool) -> Self {
+        let target = if json {
+            ProgressDrawTarget::hidden()
+        } else {
+            ProgressDrawTarget::stderr()
+        };
+        let bar = ProgressBar::with_draw_target(Some(0), target);
+        if let Ok(style) = ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {msg}") {
+            bar.set_style(style);
+        }
+        Self(bar)
+    }
+
+    /// Removes the bar, so that a report can follow.
+    pub(crate) fn clear(&self) {
+        self.0.finish_and_clear();
+    }
+}
+
+impl StepProgress for StepBar {
+    fn begin(&self, step: &str, bytes: u64) {
+        self.0.reset();
+        self.0.set_length(bytes);
+        self.0.set_message(step.to_owned());
+    }
+    fn advance(&self, bytes: u64) {
+        self.0.inc(bytes);
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use loader_pipeline::error::Error;
-use loader_pipeline::job::JobConfig;
+use loader_pipeline::job::{IcebergConfig, JobConfig};
 use loader_pipeline::run::bench::{Round, round};
 use loader_pipeline::run::load::{open_place, store_patience};
 use loader_pipeline::run::session::Session;
@@ -41,6 +41,8 @@ impl Bench {
         job.engine.threads = Some(1);
         job.limits.max_offsets_per_partition = Some(self.records);
         job.source.lag_group = None;
+        // The temporary dataset gets a table of its own, outside the job's catalog.
+        job.iceberg = job.iceberg.map(|_| IcebergConfig::default());
         let stop = shutdown::on_signal()?;
         let session = Session::new(&job, store_patience(&job.engine, &stop));
         let targets = at_source(&session).await?;

@@ -1,4 +1,4 @@
-//! A change to a cluster, which is only shown until `--execute` confirms it.
+//! A change to a cluster or a dataset, which is only shown until `--execute` confirms it.
 
 use std::io;
 

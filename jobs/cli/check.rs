@@ -9,6 +9,7 @@ use clap::Args;
 use loader_dataset::commit::dataset::Dataset;
 use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::followers::hive::Shape;
+use loader_pipeline::followers::iceberg;
 use loader_pipeline::job::MetricsConfig;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
@@ -26,7 +27,7 @@ use crate::text::counted;
 /// Check everything that a job's loads need, and publish nothing.
 ///
 /// It checks the job file, the Kerberos ticket, the NameNode, a write and a rename, quotas, the brokers, retention, the
-/// schema registry, the next plan, the Hive table and the YARN client. The exit code is that of the worst failure.
+/// schema registry, the next plan, the Hive or Iceberg table and the YARN client. The exit code is that of the worst failure.
 #[derive(Debug, Args)]
 pub(super) struct Check {
     /// Job file.
@@ -164,7 +165,7 @@ async fn targets(session: &Session, findings: &mut Findings, has_source: bool) -
     }
 }
 
-/// Plans the dataset's next run, and compares its columns with the Hive table.
+/// Plans the dataset's next run, and compares its columns with the table.
 async fn plan(session: &Session, target: Target, findings: &mut Findings) {
     let load = load::load_of(session, &target);
     let location = &load.location;
@@ -193,10 +194,11 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
             found,
             warnings,
             Shape::of_plan(session.job(), &place, &plan)?,
+            iceberg::check(session.iceberg(), &place, &plan).await,
         ))
     };
     match planned.await {
-        Ok((found, warnings, shape)) => {
+        Ok((found, warnings, shape, iceberg)) => {
             findings.add("plan", Ok(found));
             for warning in warnings {
                 findings.add(
@@ -204,6 +206,8 @@ async fn plan(session: &Session, target: Target, findings: &mut Findings) {
                     Ok(CheckResult::Doubtful(format!("{location}: {warning}"))),
                 );
             }
+            let iceberg = iceberg.map(|text| text.map_or(CheckResult::Unused, CheckResult::Fine));
+            findings.add("iceberg", iceberg.map_err(Failure::from));
             let table = shape.check(session.hive()).await.map_err(Failure::from);
             let table = table.map(|text| text.map_or(CheckResult::Unused, CheckResult::Fine));
             if findings.add("hive", table) {

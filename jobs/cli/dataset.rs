@@ -1,6 +1,6 @@
 //! Selects the datasets of a command, by job file or by location.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use loader_dataset::DatasetLocation;
@@ -50,16 +50,32 @@ impl DatasetArgs {
                 places: vec![(location, place)],
             });
         };
-        let session = Session::new(&config::read_job_file(job)?, Patience::default());
-        let mut places = Vec::new();
-        for Target { location, .. } in in_store(&session).await? {
-            let place = session.locate(&location).await?;
-            places.push((location, place));
-        }
+        let (session, places) = open_job(job).await?;
         Ok(OpenedDatasets {
             session: Some(session),
             places,
         })
+    }
+}
+
+/// Returns a job's session, and its datasets with their locations as the user wrote them.
+pub(super) async fn open_job(
+    job: &Path,
+) -> Result<(Session, Vec<(String, DatasetLocation)>), Failure> {
+    let session = Session::new(&config::read_job_file(job)?, Patience::default());
+    let mut places = Vec::new();
+    for Target { location, .. } in in_store(&session).await? {
+        let place = session.locate(&location).await?;
+        places.push((location, place));
+    }
+    Ok((session, places))
+}
+
+/// Adds the dataset to a failure, if it is one of several.
+pub(super) fn naming(failure: Failure, verb: &str, location: &str, datasets: usize) -> Failure {
+    match datasets {
+        1 => failure,
+        _ => failure.concerning(format!("cannot {verb} {location}")),
     }
 }
 

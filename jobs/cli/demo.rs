@@ -15,11 +15,15 @@ use broker_schema::ParsedSchema;
 use broker_server::Broker;
 use clap::Args;
 use loader_pipeline::error::Exit;
+use loader_pipeline::followers::iceberg;
 use loader_pipeline::job::JobConfig;
+use loader_pipeline::maintenance::maintain::Maintenance;
 use loader_pipeline::maintenance::verify::{VerifyOptions, verify};
+use loader_pipeline::quantity::Period;
 use loader_pipeline::run::load::{Load, Outcome as Loaded, open_place};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::at_source;
+use loader_pipeline::scan::progress::Quiet;
 use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +40,8 @@ const JOB_FILE: &str = "page_views.toml";
 const PARTITIONS: i32 = 6;
 /// The number of past hours over which event times are spread.
 const HOURS: i64 = 3;
+
+const ICEBERG: &str = "\n[iceberg]\nmin_age = \"0s\"\n";
 
 /// The events as Avro.
 const AVRO_SCHEMA: &str = r#"{"type": "record", "name": "PageView", "fields": [
@@ -57,6 +63,7 @@ pub(super) struct Demo {
         long,
         default_value = "logferry-demo",
         default_value_if("avro", "true", "logferry-demo-avro"),
+        default_value_if("iceberg", "true", "logferry-demo-iceberg"),
         default_value_if("datacentres", "true", "logferry-demo-datacentres")
     )]
     dir: PathBuf,
@@ -66,8 +73,11 @@ pub(super) struct Demo {
     /// Produce Avro instead of JSON, with a schema registry.
     #[arg(long)]
     avro: bool,
+    /// Load into an Iceberg table, and merge its files.
+    #[arg(long)]
+    iceberg: bool,
     /// Mirror two live brokers into an offline one, load both into one dataset, and audit it.
-    #[arg(long, alias = "datacenters", conflicts_with = "avro")]
+    #[arg(long, alias = "datacenters", conflicts_with_all = ["avro", "iceberg"])]
     datacentres: bool,
 }
 
@@ -101,6 +111,7 @@ impl Demo {
         if names.is_empty()
             || job.is_ok_and(|job| {
                 job.contains("[source.registry]") == self.avro
+                    && job.contains("[iceberg]") == self.iceberg
                     && job.contains("[audit]") == self.datacentres
             })
         {
@@ -133,7 +144,10 @@ impl Demo {
         let client = Client::connect(ClientConfig::new(address)).await?;
         let topic = create_topic(&client).await?;
         let job_file = dir.join(JOB_FILE);
-        std::fs::write(&job_file, job_text(dir, address, registry))?;
+        std::fs::write(
+            &job_file,
+            job_text(dir, address, registry) + if self.iceberg { ICEBERG } else { "" },
+        )?;
         let job = config::read_job_file(&job_file)?;
         out::line(&format!("job          {}", job_file.display()))?;
         let encoder = match &job.source.registry {
@@ -153,11 +167,25 @@ impl Demo {
             out::line(&format!("produced     {} events to {TOPIC}", until - from))?;
             load_once(&job).await?;
         }
+        if self.iceberg {
+            merge_files(&job).await?;
+        }
         verify_dataset(&job).await?;
         for (path, length) in files(dir)? {
             out::line(&format!("  {path}  {length} bytes"))?;
         }
-        Ok(out::verbatim(&hints(dir, &job_file, address, registry))?)
+        let dataset = dir.join("warehouse").join(TOPIC);
+        let reader = match self.iceberg {
+            true => format!("python -c {}", shell_double_quoted(&table_script(&dataset))),
+            false => format!(
+                "duckdb -c {}",
+                shell_double_quoted(&query("dt, hour", &dataset))
+            ),
+        };
+        Ok(out::verbatim(&format!(
+            "\nread it      {reader}\n{}",
+            hints(dir, &job_file, address, registry)
+        ))?)
     }
 }
 
@@ -217,9 +245,39 @@ async fn load_once(job: &JobConfig) -> Result<(), Failure> {
                 "published    {run}: {rows} rows in {} files",
                 manifest.files.len()
             ))?;
+            iceberg::follow(
+                session.iceberg(),
+                &session.locate(&target.location).await?,
+                Some(&manifest),
+            )
+            .await?;
         }
     }
     Ok(())
+}
+
+async fn merge_files(job: &JobConfig) -> Result<(), Failure> {
+    let session = Session::new(job, Patience::default());
+    let place = session.locate(&job.output.dataset).await?;
+    let mut maintenance = Maintenance::new(&session, &Quiet, load::now_ms());
+    maintenance.snapshot_age = Some(Period::from_ms(0));
+    let report = maintenance.run(&place).await?;
+    Ok(out::line(&format!(
+        "maintained   {} files merged into {}",
+        report.merged_files, report.written_files
+    ))?)
+}
+
+/// Returns a program for pyiceberg.
+fn table_script(dataset: &Path) -> String {
+    let table = dataset
+        .join("_iceberg")
+        .to_string_lossy()
+        .replace('\\', "\\\\")
+        .replace('\'', "\\'");
+    format!(
+        "from pyiceberg.table import StaticTable; print(StaticTable.from_metadata('{table}').scan(limit=5).to_arrow())"
+    )
 }
 
 async fn verify_dataset(job: &JobConfig) -> Result<(), Failure> {
@@ -322,12 +380,10 @@ fn hints(dir: &Path, job: &Path, address: &str, registry: Option<&str>) -> Strin
         avro = format!(" --registry http://{listen} --schema {TOPIC}-value");
     }
     format!(
-        "\nread it      duckdb -c {}\n\
-         try next     {setting}{logferry} broker --data-dir {} --listen {address} &\n\
+        "try next     {setting}{logferry} broker --data-dir {} --listen {address} &\n\
          \x20            echo '{{\"event\":\"login\",\"user_id\":1,\"ts\":{}}}' | {logferry} produce --brokers {address} {TOPIC}{avro}\n\
          \x20            {logferry} load {job}\n\
          \x20            {logferry} status {job}",
-        shell_double_quoted(&query("dt, hour", &dir.join("warehouse").join(TOPIC))),
         quoted(&dir.join("broker")),
         jiff::Timestamp::now().as_millisecond(),
     )

@@ -6,6 +6,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, PublishedFile};
+use loader_dataset::removals::Removals;
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 
@@ -78,13 +79,35 @@ impl Files {
         };
         let mut out = Out::new();
         // The manifests are read a second time, so that memory holds only one of them.
-        for run in self.runs(location, place).await?.into_iter().rev() {
+        let (runs, removals) = (
+            self.runs(location, place).await?,
+            Removals::read(place).await?,
+        );
+        for run in runs.into_iter().rev() {
             let directory = place.store.uri(&place.layout.run(run));
+            let manifest = read_manifest(place, run).await?;
+            if manifest.table.is_some() && !self.rejected {
+                return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
+                    .try_this("read the table, or the snapshots that it has gained; `logferry docs tables` shows how"));
+            }
+            if self.since_run.is_some()
+                && manifest
+                    .files
+                    .iter()
+                    .any(|file| file.kind == kind && removals.has_taken(&manifest, file))
+            {
+                return Err(gone(
+                    location,
+                    run,
+                    "was pruned by date",
+                    "to continue without its files, pass it as --since-run",
+                ));
+            }
             for PublishedFile {
                 path, rows, bytes, ..
-            } in read_manifest(place, run)
+            } in removals
+                .files(place, &manifest)
                 .await?
-                .files
                 .into_iter()
                 .filter(|file| file.kind == kind)
             {
@@ -115,13 +138,6 @@ impl Files {
         location: &str,
         place: &DatasetLocation,
     ) -> Result<Vec<RunNumber>, Failure> {
-        let gone = |run: RunNumber, problem: &str, remedy: &str| {
-            Failure::new(
-                Exit::OffsetsGone,
-                anyhow::anyhow!("{location}/{} {problem}", run.directory()),
-            )
-            .try_this(remedy)
-        };
         let since = self.since_run.unwrap_or(RunNumber(0));
         let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
         if since > runs.unread().last().copied().unwrap_or(RunNumber(0)) {
@@ -137,6 +153,7 @@ impl Files {
                 RunState::Published => listed.push(manifest.number),
                 RunState::Pruned if !manifest.files.is_empty() => {
                     return Err(gone(
+                        location,
                         manifest.number,
                         "was pruned",
                         "to continue without its files, pass it as --since-run",
@@ -148,6 +165,7 @@ impl Files {
         if runs.is_rewound(since) {
             let remedy = "undo the processing of the runs that `logferry history` lists as rewound, and continue after the rewind";
             return Err(gone(
+                location,
                 since,
                 "was rewound, so later runs hold its records again",
                 remedy,
@@ -155,4 +173,12 @@ impl Files {
         }
         Ok(listed)
     }
+}
+
+fn gone(location: &str, run: RunNumber, problem: &str, remedy: &str) -> Failure {
+    Failure::new(
+        Exit::OffsetsGone,
+        anyhow::anyhow!("{location}/{} {problem}", run.directory()),
+    )
+    .try_this(remedy)
 }

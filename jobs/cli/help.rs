@@ -12,7 +12,8 @@ const TASKS: [(&str, &[&str]); 6] = [
     (
         "Inspect and maintain datasets",
         &[
-            "status", "verify", "audit", "wait", "history", "files", "schema", "prune", "rewind",
+            "status", "verify", "audit", "wait", "history", "files", "schema", "maintain",
+            "convert", "erase", "prune", "rewind",
         ],
     ),
     (

@@ -12,7 +12,8 @@ use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
 use loader_pipeline::job::{
-    JobConfig, OutputConfig, RecordFormat, RecordFraming, RecordsConfig, SourceConfig,
+    IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming, RecordsConfig,
+    SourceConfig,
 };
 use loader_pipeline::source::infer;
 use serde_json::{Value, json};
@@ -23,6 +24,12 @@ use super::formats::{self, FormatArguments, registry_config};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::text::{counted, shell_quoted};
+
+const ICEBERG: &str = r#"
+[iceberg]
+# The table lies in the dataset's `_iceberg`. For a catalog, and for expiry, see `logferry docs tables`.
+maintain_every = "1d"
+"#;
 
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
@@ -35,6 +42,9 @@ pub(super) struct Init {
     /// The file to write, which must not exist; - is standard output [default: TOPIC.toml].
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
+    /// Keep the dataset as an Iceberg table, whose files can be merged and expired.
+    #[arg(long)]
+    iceberg: bool,
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
@@ -89,6 +99,7 @@ impl Init {
         let config = self.brokers.config()?;
         let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
         let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
+        job.iceberg = self.iceberg.then(IcebergConfig::default);
         self.describe_records(&mut job)?;
         let stated = self.records.format();
         let (client, topics) = (
@@ -171,6 +182,7 @@ fn job_text(
             + command
             + &registry_tables(job),
         dataset = quoted(&job.output.dataset),
+        iceberg = if job.iceberg.is_some() { ICEBERG } else { "" },
         schema = schema_text(job, schema),
         format = format_keys(&job.records),
         time_column = policies.time_column,

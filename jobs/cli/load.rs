@@ -11,20 +11,22 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use clap::{Args, Subcommand, ValueEnum};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::skip::Skip;
 use loader_pipeline::error::{Error, Exit};
-use loader_pipeline::followers::hive::{self, Registered};
-use loader_pipeline::run::load::{Load, store_patience};
+use loader_pipeline::followers::{hive, iceberg};
+use loader_pipeline::maintenance::maintain::Maintenance;
+use loader_pipeline::run::load::{Load, Outcome as Loaded, store_patience};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{self, Target};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::report::{FinishedLoad, Summary};
+use self::report::{FinishedLoad, Summary, TableUpdate};
 use super::out::{self, ReportFormat};
 use crate::failure::{Failure, Outcome, Worst};
-use crate::progress::{self, SideBySide};
+use crate::progress::{self, SideBySide, StepBar};
 use crate::text::shell_quoted;
 use crate::{config, shutdown, stderr};
 
@@ -45,6 +47,9 @@ pub(super) struct LoadCommand {
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.
     #[arg(long)]
     accept_cluster: bool,
+    /// Go on with an Iceberg table that was rolled back or replaced, without the rows that it lost.
+    #[arg(long)]
+    accept_table: bool,
     /// Skip these offsets and record that in the manifest; END is exclusive. May be repeated.
     #[arg(long, value_name = "TOPIC-PARTITION@FIRST..END")]
     skip: Vec<Skip>,
@@ -110,6 +115,8 @@ impl LoadCommand {
             }
             Err(failure) => worst.add(Err(failure)),
         }
+        stop.run_until_cancelled(Box::pin(self.maintain(&session, &summary, &mut worst)))
+            .await;
         if let Some(config) = &job.metrics {
             worst.add_aside(metrics::write(
                 &config.file,
@@ -163,6 +170,7 @@ impl LoadCommand {
             let mut load = load_of(session, &target);
             load.create = self.create || (has_begun && target.is_from_pattern(session.job()));
             (load.accept_gap, load.accept_cluster) = (self.accept_gap, self.accept_cluster);
+            load.accept_table = self.accept_table;
             load.skips.clone_from(&self.skip);
             load.skips
                 .retain(|skip| target.topics.contains(&skip.topic));
@@ -170,6 +178,35 @@ impl LoadCommand {
             load
         };
         Ok(targets.found.into_iter().map(load).collect())
+    }
+
+    /// Maintains the tables for which `iceberg.maintain_every` has passed.
+    async fn maintain(&self, session: &Session, summary: &Summary, worst: &mut Worst) {
+        for result in summary
+            .datasets
+            .iter()
+            .filter(|result| result.iceberg.is_some())
+        {
+            let (dataset, bar) = (&result.dataset, StepBar::new(self.json));
+            let maintained = async {
+                let (place, maintenance) = (
+                    session.locate(dataset).await?,
+                    Maintenance::new(session, &bar, now_ms()),
+                );
+                if maintenance.is_due(&place).await {
+                    let report = maintenance.run(&place).await;
+                    bar.clear();
+                    let line = super::maintain::line(dataset, &report?, false);
+                    if !self.json {
+                        out::line(&line)?;
+                    }
+                }
+                Ok::<_, Failure>(())
+            };
+            worst.add_aside(maintained.await.map_err(|failure| {
+                failure.concerning(format!("cannot maintain the table of {dataset}"))
+            }));
+        }
     }
 
     async fn plan_all(&self, session: &Session, loads: &[Load], worst: &mut Worst) {
@@ -243,7 +280,7 @@ impl LoadCommand {
     }
 }
 
-/// Loads one dataset, then brings its Hive table up to date.
+/// Loads one dataset, then brings its table up to date.
 async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -> FinishedLoad {
     let _turn = turns.acquire().await;
     load.now_ms = now_ms();
@@ -251,37 +288,53 @@ async fn load_in_turn(session: Session, mut load: Load, turns: Arc<Semaphore>) -
         true => Err(Error::Stopped),
         false => load.run(&session).await,
     };
-    let registered = match &loaded {
-        _ if load.job.hive.is_none() => Ok(None),
+    let updated = match &loaded {
+        _ if load.job.hive.is_none() && load.job.iceberg.is_none() => Ok(TableUpdate::default()),
         // A table can catch up while the source is down, but not without its dataset.
         Err(
             Error::Stopped
             | Error::Store(_)
             | Error::NoDataset { .. }
             | Error::PublishUnknown { .. },
-        ) => Ok(None),
-        Err(_) => Ok(register(&session, &load).await.ok().flatten()),
-        Ok(_) => register(&session, &load).await,
+        ) => Ok(TableUpdate::default()),
+        Err(_) => Ok(update_table(&session, &load, None)
+            .await
+            .unwrap_or_default()),
+        Ok(Loaded::Published(run)) => update_table(&session, &load, Some(run)).await,
+        Ok(_) => update_table(&session, &load, None).await,
     };
     FinishedLoad {
         load,
         loaded,
-        registered,
+        updated,
     }
 }
 
-async fn register(session: &Session, load: &Load) -> Result<Option<Registered>, Error> {
+async fn update_table(
+    session: &Session,
+    load: &Load,
+    published: Option<&Manifest>,
+) -> Result<TableUpdate, Error> {
     let place = session.locate(&load.location).await?;
-    let registered = load
-        .stop
-        .run_until_cancelled(hive::register(session.hive(), &place))
-        .await;
-    registered.unwrap_or_else(|| {
-        Err(Error::Refused {
-            problem: "a signal stopped the update".to_owned(),
-            remedy: "load again".to_owned(),
+    let update = async {
+        let mut update = TableUpdate {
+            hive: hive::register(session.hive(), &place).await?,
+            iceberg: None,
+        };
+        if load.job.iceberg.is_some() {
+            update.iceberg = iceberg::follow(session.iceberg(), &place, published).await?;
+        }
+        Ok(update)
+    };
+    load.stop
+        .run_until_cancelled(update)
+        .await
+        .unwrap_or_else(|| {
+            Err(Error::Refused {
+                problem: "a signal stopped the update".to_owned(),
+                remedy: "load again".to_owned(),
+            })
         })
-    })
 }
 
 /// Adds the dataset to a failure, if the job has one per topic.

@@ -10,9 +10,11 @@ mod check;
 mod cluster;
 mod columns;
 mod completions;
+mod convert;
 mod dataset;
 mod demo;
 mod docs;
+mod erase;
 mod files;
 mod formats;
 mod groups;
@@ -20,6 +22,7 @@ mod help;
 mod history;
 mod init;
 mod load;
+mod maintain;
 mod mirror;
 mod omissions;
 mod out;
@@ -86,6 +89,9 @@ enum Command {
     History(history::History),
     Files(files::Files),
     Schema(schema::Schema),
+    Maintain(maintain::Maintain),
+    Convert(convert::Convert),
+    Erase(erase::Erase),
     Prune(prune::Prune),
     Rewind(rewind::RewindCommand),
     Produce(produce::Produce),
@@ -120,7 +126,14 @@ pub fn main() -> ExitCode {
         Err(error) => return refuse_arguments(error),
     };
     raise_open_file_limit();
-    if matches!(cli.command, Command::Load(_) | Command::Bench(_)) {
+    if matches!(
+        cli.command,
+        Command::Load(_)
+            | Command::Bench(_)
+            | Command::Maintain(_)
+            | Command::Convert(_)
+            | Command::Erase(_)
+    ) {
         share_one_arena();
     }
     let is_service = match &cli.command {
@@ -225,6 +238,9 @@ async fn run(command: Command) -> Outcome {
         Command::Load(command) => command.run().await,
         Command::Verify(command) => command.run().await,
         Command::Status(command) => command.run().await,
+        Command::Maintain(command) => command.run().await,
+        Command::Convert(command) => command.run().await,
+        Command::Erase(command) => command.run().await,
         Command::Prune(command) => command.run().await,
         Command::Rewind(command) => command.run().await,
         Command::Produce(command) => command.run().await,

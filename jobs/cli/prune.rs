@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use jiff::civil::Date;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport, prune};
 use loader_pipeline::followers::hive;
+use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
 use serde::Serialize;
@@ -16,9 +18,9 @@ use super::out::{self, ReportFormat};
 use crate::failure::{Outcome, Worst};
 use crate::text::counted;
 
-/// Delete the data of old runs; their manifests stay, and loads continue as before.
+/// Delete the data of old runs, or of old days; the manifests stay, and loads continue as before.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than"]))]
+#[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than", "before"]))]
 pub(super) struct Prune {
     #[command(flatten)]
     datasets: DatasetArgs,
@@ -28,6 +30,12 @@ pub(super) struct Prune {
     /// Keep runs younger than this, such as 30d or 36h; the newest run is always kept.
     #[arg(long, value_name = "PERIOD")]
     older_than: Option<Period>,
+    /// Delete the files whose event times are all before this day, such as 2026-01-01, in the grouping's zone.
+    #[arg(long, value_name = "DATE", value_parser = day)]
+    before: Option<Date>,
+    /// Confirm --before, which otherwise only shows what it would delete.
+    #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "dry_run"])]
+    execute: bool,
     /// List the runs that would be pruned, and delete nothing.
     #[arg(long)]
     dry_run: bool,
@@ -37,11 +45,11 @@ pub(super) struct Prune {
 }
 
 #[derive(Debug, Serialize)]
-struct PruneOutput<'a> {
+struct PruneOutput<'a, R> {
     dataset: &'a str,
     dry_run: bool,
     #[serde(flatten)]
-    report: &'a PruneReport,
+    report: &'a R,
 }
 
 impl Prune {
@@ -65,6 +73,20 @@ impl Prune {
         place: &DatasetLocation,
         form: ReportFormat,
     ) -> Outcome {
+        if let Some(before) = self.before {
+            let execute_at_ms = self.execute.then(load::now_ms);
+            let report =
+                &prune_days(session.map(Session::hive), place, before, execute_at_ms).await?;
+            let pruned = PruneOutput {
+                dataset: location,
+                dry_run: !self.execute,
+                report,
+            };
+            form.print(&pruned, || {
+                print_days(location, before, report, self.execute)
+            })?;
+            return Ok(None);
+        }
         let runs = usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX);
         let age = self
             .older_than
@@ -109,4 +131,29 @@ fn print(location: &str, report: &PruneReport, dry_run: bool) -> std::io::Result
         counted(report.kept, "run"),
         report.pruned_before
     ))
+}
+
+fn day(text: &str) -> Result<Date, &'static str> {
+    Date::strptime("%Y-%m-%d", text)
+        .ok()
+        .filter(|_| text.len() == "2026-01-01".len())
+        .ok_or("name a day such as 2026-01-01")
+}
+
+fn print_days(
+    location: &str,
+    before: Date,
+    report: &PrunedFiles,
+    execute: bool,
+) -> std::io::Result<()> {
+    let (files, rows) = (counted(report.files, "file"), counted(report.rows, "row"));
+    let done = if execute { "pruned" } else { "would prune" };
+    out::line(&format!(
+        "{location}: {done} {files} of {} bytes, with {rows} from before {before}",
+        report.bytes
+    ))?;
+    match execute || report.files == 0 {
+        true => Ok(()),
+        false => out::line("nothing has changed; add --execute to do it"),
+    }
 }

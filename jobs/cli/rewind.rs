@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use loader_dataset::layout::RunNumber;
 use loader_pipeline::error::{Error, chain};
-use loader_pipeline::followers::hive;
+use loader_pipeline::followers::{hive, iceberg};
 use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
 use loader_pipeline::run::session::Session;
 use loader_store::Patience;
@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::out::{self, ReportFormat};
 use super::{dataset, load};
 use crate::config;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, Worst};
 use crate::text::counted;
 
 /// Undo the newest runs: their data is deleted, and the next load reads their offsets again.
@@ -36,6 +36,9 @@ pub(super) struct RewindCommand {
     /// Forget topics and clusters that only these runs loaded, instead of keeping their first offsets.
     #[arg(long)]
     forget: bool,
+    /// Also rewind runs from which rows were erased; the next load stores those rows again.
+    #[arg(long)]
+    allow_erased: bool,
     /// Check the source, list the runs that would be undone, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -70,6 +73,7 @@ impl RewindCommand {
         let other_jobs = self.also.iter().map(|file| config::read_job_file(file));
         rewind.other_jobs = other_jobs.collect::<Result<_, _>>()?;
         (rewind.forget, rewind.dry_run) = (self.forget, self.dry_run);
+        rewind.allow_erased = self.allow_erased;
         let report = rewind.run(&place).await;
         // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
         let is_table_due =
@@ -89,13 +93,25 @@ impl RewindCommand {
             }
             other => other.into(),
         })?;
+        let followed = match report.published {
+            Some(_) => iceberg::follow(session.iceberg(), &place, None)
+                .await
+                .map(drop),
+            None => Ok(()),
+        };
         let rewound = RewindOutput {
             dataset,
             dry_run: self.dry_run,
             report,
         };
         ReportFormat::new(self.json, 1).print(&rewound, || print(dataset, report))?;
-        Ok(None)
+        let mut worst = Worst::default();
+        worst.add_aside(followed.map_err(|error| {
+            Failure::from(error)
+                .concerning("the Iceberg table still has the rewound rows")
+                .and_then_try("the next load removes them")
+        }));
+        worst.outcome()
     }
 
     /// Picks the one dataset that the run number refers to.

@@ -13,7 +13,7 @@ use loader_store::Patience;
 
 use super::{columns, load, out, warn};
 use crate::config;
-use crate::failure::{Outcome, Worst};
+use crate::failure::{Failure, Outcome, Worst};
 
 /// Print the columns of a job's datasets: those of the newest run, or those that a first load would have.
 #[derive(Debug, Args)]
@@ -57,6 +57,12 @@ impl Schema {
 
     async fn one(&self, session: &Session, target: Target) -> Outcome {
         let (job, place) = (session.job(), session.locate(&target.location).await?);
+        if job.iceberg.is_some() && self.ddl.is_some() {
+            return Err(Failure::usage(
+                "the job's loads create its Iceberg table themselves, so it needs no statements",
+            )
+            .try_this("leave out --ddl; `logferry docs tables` shows how to read the table"));
+        }
         let newest = latest_if_any(&place).await?.filter(|run| run.pins());
         let (shape, warnings, schema) = if let Some(run) = newest {
             let warnings = dropped_field_warnings(&run.schema, &run.untaken);

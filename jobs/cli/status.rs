@@ -5,10 +5,11 @@ mod limits;
 use std::path::PathBuf;
 
 use clap::Args;
+use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
 use loader_pipeline::error::Error;
 use loader_pipeline::job::placeholders::TOPIC;
-use loader_pipeline::maintenance::status::{Status, status};
+use loader_pipeline::maintenance::status::{Status, TableStatus, status};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source};
 use loader_store::Patience;
@@ -72,13 +73,15 @@ impl StatusCommand {
 
 async fn one(session: &Session, target: &Target) -> Result<Status, Error> {
     let place = session.locate(&target.location).await?;
-    status(
+    let mut status = status(
         &place,
         session.job(),
         &target.topics,
         session.client().await,
     )
-    .await
+    .await?;
+    status.add_table(session.iceberg(), &place).await?;
+    Ok(status)
 }
 
 fn print(status: &Status) -> std::io::Result<()> {
@@ -114,7 +117,41 @@ fn print(status: &Status) -> std::io::Result<()> {
     if let Some(hour) = &status.complete {
         out::line(&format!("complete up to and including {}", hour.directory))?;
     }
+    if let Some(small) = status.small_files {
+        out::line(&format!(
+            "about {} files of {} on average make queries slow; `logferry convert` copies them into a table that merges them",
+            small.files,
+            HumanBytes(small.average_bytes)
+        ))?;
+    }
+    status.table.iter().try_for_each(print_table)?;
     print_partitions(status)
+}
+
+fn print_table(table: &TableStatus) -> std::io::Result<()> {
+    let name = &table.name;
+    if let Some(error) = &table.error {
+        return out::line(&format!("table {name} cannot be used: {error}"));
+    }
+    out::line(&format!(
+        "table {name}: {} in {}, {}, maintained {}",
+        counted(table.rows, "row"),
+        counted(table.files, "file"),
+        counted(table.snapshots, "snapshot"),
+        time(table.maintained_ms)
+    ))?;
+    if table.pending_runs > 0 {
+        out::line(&format!(
+            "the table lacks {}, which the next load adds",
+            counted(table.pending_runs, "run")
+        ))?;
+    }
+    if table.needs_maintenance {
+        out::line(
+            "its small files make queries and loads slow; run `logferry maintain` daily, or set `iceberg.maintain_every`",
+        )?;
+    }
+    Ok(())
 }
 
 fn print_partitions(status: &Status) -> std::io::Result<()> {

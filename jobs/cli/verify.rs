@@ -3,7 +3,10 @@
 use clap::Args;
 use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
-use loader_pipeline::maintenance::verify::{VerifyOptions, VerifyReport, verify};
+use loader_pipeline::maintenance::verify::{
+    TableReport, VerifyOptions, VerifyReport, verify, verify_with,
+};
+use loader_pipeline::run::session::Session;
 use serde::Serialize;
 
 use super::columns;
@@ -40,19 +43,31 @@ impl Verify {
         let mut worst = Worst::default();
         let opened = self.datasets.open().await?;
         let form = opened.form(self.json);
-        for (location, place) in opened.places {
-            worst.add(self.one(&location, &place, form).await);
+        for (location, place) in &opened.places {
+            worst.add(
+                self.one(opened.session.as_ref(), location, place, form)
+                    .await,
+            );
         }
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &DatasetLocation, form: ReportFormat) -> Outcome {
+    async fn one(
+        &self,
+        session: Option<&Session>,
+        location: &str,
+        place: &DatasetLocation,
+        form: ReportFormat,
+    ) -> Outcome {
         let options = VerifyOptions {
             newest_only: self.newest,
             without_data: self.without_data,
             threads: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         };
-        let report = verify(place, options).await?;
+        let report = match session {
+            Some(session) => verify_with(session.iceberg(), place, options).await?,
+            None => verify(place, options).await?,
+        };
         let verified = VerifyOutput {
             dataset: location,
             report: &report,
@@ -96,6 +111,9 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
             counted(report.rewound_runs, "run")
         ))?;
     }
+    if let Some(table) = &report.table {
+        out::line(&table_line(table))?;
+    }
     columns::print_untaken(&report.untaken)?;
     for problem in &report.problems {
         out::line(&format!("{}: {}", problem.path, problem.problem))?;
@@ -104,6 +122,19 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         out::line(&healthy(report, newest_only))?;
     }
     Ok(())
+}
+
+fn table_line(table: &TableReport) -> String {
+    let rows = (table.rows > 0).then(|| format!(", {}", counted(table.rows, "row")));
+    let foreign = (table.foreign_rows > 0)
+        .then(|| format!(", of which no load has written {}", table.foreign_rows));
+    format!(
+        "table {}: {}{}{}",
+        table.name,
+        counted(table.files, "file"),
+        rows.unwrap_or_default(),
+        foreign.unwrap_or_default()
+    )
 }
 
 /// Describes a healthy dataset, claiming no more than the check proved.
@@ -129,6 +160,32 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         proved.push_str(&format!(
             "; of the {runs}, only the counts are left to prove"
         ));
+    }
+    let table = report.table.clone().unwrap_or_default();
+    let exceptions = [
+        (report.pruned_files as u64, "file", "pruned by date"),
+        (table.expired_rows, "row", "that expired"),
+        (
+            report
+                .table
+                .as_ref()
+                .map_or(report.erased_rows, |table| table.erased_rows),
+            "record",
+            "erased",
+        ),
+        (
+            table.deleted_rows,
+            "row",
+            "that another writer removed from the table",
+        ),
+        (
+            table.pending_runs,
+            "run",
+            "that the next load adds to the table",
+        ),
+    ];
+    for (count, noun, fate) in exceptions.into_iter().filter(|(count, ..)| *count > 0) {
+        proved += &format!("; except for {} {fate}", counted(count, noun));
     }
     if report.accepted_gaps > 0 {
         let gaps = counted(report.accepted_gaps, "accepted gap");

@@ -130,7 +130,7 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
 
     run(
         root,
-        "systemctl enable logferry-broker logferry-load@a.timer logferry-mirror@b",
+        "systemctl enable logferry-broker logferry-load@a.timer logferry-maintain@a.timer logferry-mirror@b",
     );
     run(root, "echo '# edited' >>/etc/logferry/broker.toml");
     run(root, install);
@@ -152,7 +152,7 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
 fn check_contents(root: &Root, prefix: &str) {
     check_demo(root);
     assert_has(&run(root, "man logferry-load"), "--accept-gap");
-    let units = "logferry-broker.service logferry-load@a.service logferry-load@a.timer logferry-mirror@b.service";
+    let units = "logferry-broker.service logferry-load@a.service logferry-load@a.timer logferry-maintain@a.service logferry-maintain@a.timer logferry-mirror@b.service";
     assert_eq!(
         run(root, &format!("systemd-analyze verify {units} 2>&1")),
         ""

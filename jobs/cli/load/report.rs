@@ -3,6 +3,7 @@
 use loader_dataset::manifest::Manifest;
 use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::followers::hive::Registered;
+use loader_pipeline::followers::iceberg::Followed;
 use loader_pipeline::run::load::{Load, Outcome as Loaded};
 use serde::Serialize;
 
@@ -16,7 +17,14 @@ use crate::text::counted;
 pub(super) struct FinishedLoad {
     pub(super) load: Load,
     pub(super) loaded: Result<Loaded, Error>,
-    pub(super) registered: Result<Option<Registered>, Error>,
+    pub(super) updated: Result<TableUpdate, Error>,
+}
+
+/// The state of the job's table after a load. At most one is set.
+#[derive(Debug, Default)]
+pub(super) struct TableUpdate {
+    pub(super) hive: Option<Registered>,
+    pub(super) iceberg: Option<Followed>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -41,6 +49,8 @@ pub(super) struct DatasetResult {
     pub(super) bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     hive: Option<Registered>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) iceberg: Option<Followed>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -69,17 +79,22 @@ impl FinishedLoad {
         let Self {
             load,
             loaded,
-            registered,
+            updated,
         } = self;
         worst.add(
             loaded
                 .map(|loaded| loaded.exit())
                 .map_err(|error| super::naming(&load, error.into())),
         );
-        worst.add_aside(registered.map(drop).map_err(|error| {
+        let kind = if load.job.hive.is_some() {
+            "Hive"
+        } else {
+            "Iceberg"
+        };
+        worst.add_aside(updated.map(drop).map_err(|error| {
             Failure::from(error)
                 .concerning(format!(
-                    "the Hive table of {} is not up to date",
+                    "the {kind} table of {} is not up to date",
                     load.location
                 ))
                 .and_then_try("the published runs are safe, and the next load registers them")
@@ -104,13 +119,13 @@ impl FinishedLoad {
             .loaded
             .as_ref()
             .map_or_else(|error| Some(error.exit()), Loaded::exit);
-        let exit = exit.or_else(|| self.registered.is_err().then_some(Exit::Partial));
+        let exit = exit.or_else(|| self.updated.is_err().then_some(Exit::Partial));
         let counts = self.manifest().map(Manifest::counts).unwrap_or_default();
         let error = self
             .loaded
             .as_ref()
             .err()
-            .or_else(|| self.registered.as_ref().err());
+            .or_else(|| self.updated.as_ref().err());
         DatasetResult {
             dataset: self.load.location.clone(),
             outcome,
@@ -124,7 +139,16 @@ impl FinishedLoad {
                 .flat_map(|manifest| &manifest.files)
                 .map(|file| file.bytes)
                 .sum(),
-            hive: self.registered.as_ref().ok().cloned().flatten(),
+            hive: self
+                .updated
+                .as_ref()
+                .ok()
+                .and_then(|update| update.hive.clone()),
+            iceberg: self
+                .updated
+                .as_ref()
+                .ok()
+                .and_then(|update| update.iceberg.clone()),
             error: error.map(|error| chain(error)),
         }
     }
@@ -133,15 +157,23 @@ impl FinishedLoad {
         if let Ok(loaded) = &self.loaded {
             print_loaded(&self.load, loaded)?;
         }
-        match &self.registered {
-            Ok(Some(Registered {
-                table,
-                added,
-                dropped,
-            })) if added + dropped > 0 => out::line(&format!(
+        match &self.updated {
+            Ok(TableUpdate {
+                hive:
+                    Some(Registered {
+                        table,
+                        added,
+                        dropped,
+                    }),
+                ..
+            }) if added + dropped > 0 => out::line(&format!(
                 "{table}: {} added, {dropped} dropped",
                 counted(*added, "partition")
             )),
+            Ok(TableUpdate {
+                iceberg: Some(Followed { table, run, .. }),
+                ..
+            }) => out::line(&format!("table {table} has {}", run.directory())),
             _ => Ok(()),
         }
     }

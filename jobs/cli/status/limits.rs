@@ -112,9 +112,15 @@ impl<'a> LimitsVerdict<'a> {
     }
 
     fn age_problem(&mut self, status: &Status) -> Option<String> {
-        let age_ms = status
-            .last_load_ms
-            .map(|last| self.now_ms.saturating_sub(last));
+        let table = status.table.as_ref();
+        if let Some(error) = table.and_then(|table| table.error.as_ref()) {
+            return Some(format!("its table cannot be used: {error}"));
+        }
+        // A load whose run has not reached the table has not succeeded.
+        let last_ms = table
+            .and_then(|table| table.pending_since_ms)
+            .or(status.last_load_ms);
+        let age_ms = last_ms.map(|last| self.now_ms.saturating_sub(last));
         self.most_age_ms = self.most_age_ms.max(age_ms);
         let limit = self.limits.max_age?;
         match age_ms {
@@ -122,7 +128,7 @@ impl<'a> LimitsVerdict<'a> {
             Some(age_ms) => (age_ms > limit.as_ms()).then(|| {
                 format!(
                     "the last successful load, at {}, is older than {limit}",
-                    time(status.last_load_ms)
+                    time(last_ms)
                 )
             }),
         }
@@ -144,7 +150,14 @@ impl<'a> LimitsVerdict<'a> {
                 .limits
                 .max_lag
                 .map(|_| format!("the lag is unknown: {cause}")),
-            None => self.excess(lag),
+            None => self.excess(
+                lag.saturating_add_unsigned(
+                    status
+                        .table
+                        .as_ref()
+                        .map_or(0, |table| table.pending_offsets),
+                ),
+            ),
         }
     }
 

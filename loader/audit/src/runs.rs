@@ -6,6 +6,7 @@ use std::ops::Range;
 use broker_client::protocol::ids::TopicId;
 use loader_dataset::DatasetLocation;
 use loader_dataset::Error;
+use loader_dataset::commit::markers::read_followed;
 use loader_dataset::history::{Rejected, RunState, Runs, fold_rejected};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
@@ -111,6 +112,11 @@ impl DatasetDigest {
         let oldest_ms = settings.since_ms - DAY_MS;
         let (mut new, mut known, mut is_newest) = (Vec::new(), 0, true);
         while let Some((manifest, state)) = runs.next_after(RunNumber(0)).await? {
+            // The readers of a table do not see a run before the table has it.
+            if manifest.table.is_some() && is_newest && manifest.number > read_followed(place).await
+            {
+                continue;
+            }
             if std::mem::take(&mut is_newest) {
                 self.note_positions(&manifest);
             }

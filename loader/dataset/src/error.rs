@@ -24,6 +24,12 @@ pub enum Error {
         /// The location that was checked.
         location: String,
     },
+    /// A prune was asked to delete files that belong to an Iceberg table.
+    #[error("the files of {location} belong to an Iceberg table, so a prune must not delete them")]
+    IsTable {
+        /// The dataset.
+        location: String,
+    },
     /// A document cannot be trusted.
     #[error("{path} cannot be trusted")]
     Damaged {

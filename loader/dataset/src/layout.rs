@@ -25,6 +25,8 @@ pub const REWOUND: &str = "_rewound.json";
 pub const DOCUMENTS: [&str; 4] = [MANIFEST, SUCCESS, PRUNED, REWOUND];
 /// The directory of a run's rejected records.
 pub const REJECTED: &str = "_rejected";
+/// The directory of a run's files that belong to an Iceberg table, which alone may delete them.
+pub const TABLE: &str = "_table";
 
 const YARN: &str = "yarn-";
 
@@ -118,6 +120,36 @@ impl Layout {
     #[must_use]
     pub fn hive(&self) -> StorePath {
         self.hidden().join("hive")
+    }
+
+    /// `<dataset>/.logferry/followed`: the last run that the dataset's table is known to have
+    #[must_use]
+    pub fn followed(&self) -> StorePath {
+        self.hidden().join("followed")
+    }
+
+    /// `<dataset>/.logferry/maintained`: the time of the table's last maintenance
+    #[must_use]
+    pub fn maintained(&self) -> StorePath {
+        self.hidden().join("maintained")
+    }
+
+    /// `<dataset>/.logferry/expired`: lists of files that expired snapshots have reached
+    #[must_use]
+    pub fn expired(&self) -> StorePath {
+        self.hidden().join("expired")
+    }
+
+    /// `<dataset>/.logferry/removals`: the records of erasures, and of prunes by date
+    #[must_use]
+    pub fn removals(&self) -> StorePath {
+        self.hidden().join("removals")
+    }
+
+    /// `<dataset>/_iceberg`: the usual location of the dataset's table
+    #[must_use]
+    pub fn iceberg(&self) -> StorePath {
+        self.root.join("_iceberg")
     }
 
     /// `<dataset>/.logferry/yarn-<uuid>`: the input and output of a run's MapReduce job. Hadoop creates missing

@@ -6,7 +6,8 @@
 //! - [`plan`] describes a run in advance, [`report`] one of its tasks, and [`manifest`] its result;
 //! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
-//! - [`history`] lists the published runs;
+//! - [`history`] lists the published runs, and [`removals`] the rows that were taken out of them;
+//! - [`data_file`] reads and rewrites the files of rows;
 //! - [`store_ops`] are single store operations that retry on transient errors.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
@@ -21,6 +22,7 @@
 
 pub mod cached_file;
 pub mod commit;
+pub mod data_file;
 pub mod envelope;
 mod error;
 pub mod failpoint;
@@ -28,6 +30,7 @@ pub mod history;
 pub mod layout;
 pub mod manifest;
 pub mod plan;
+pub mod removals;
 pub mod report;
 mod serde_text;
 pub mod skip;

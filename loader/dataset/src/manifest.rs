@@ -3,10 +3,12 @@
 //! The newest manifest alone is the state of a dataset. It lists every partition that was ever loaded
 //! into it, whether or not this run moved it.
 
+use arrow_schema::SchemaRef;
 use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::encode::parquet::Compatibility;
 use loader_rows::partitioner::Grouping;
+use loader_rows::rejected::rejected_schema;
 use loader_rows::untaken::{Kind, Untaken};
 use std::ops::Range;
 
@@ -382,6 +384,52 @@ pub struct Rewound {
     pub taken_back: Vec<RunRef>,
 }
 
+/// The Iceberg table that a run's files belong to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TablePin {
+    /// The address of its catalog, if it has one.
+    pub catalog: Option<String>,
+    /// Its name there.
+    pub name: Option<String>,
+    /// Its unique id.
+    pub uuid: Uuid,
+    /// The id of each field of the files, followed by the ids of those inside it.
+    pub field_ids: Vec<i32>,
+}
+
+/// The origin of a run that holds runs of a plain dataset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Conversion {
+    /// The id of that dataset.
+    pub dataset: Uuid,
+    /// The last of its runs that this run or an earlier one holds.
+    pub through: RunRef,
+    /// The number of its records of erasures.
+    pub erasures: usize,
+    /// The rows that the ranges count, but that were pruned or erased there.
+    pub removed_rows: u64,
+    /// The same for rejected records.
+    pub removed_rejected: u64,
+}
+
+impl Conversion {
+    /// Returns the origin of a run that lacks no row.
+    #[must_use]
+    pub const fn new(dataset: Uuid, through: RunRef, erasures: usize) -> Self {
+        Self {
+            dataset,
+            through,
+            erasures,
+            removed_rows: 0,
+            removed_rejected: 0,
+        }
+    }
+}
+
 /// The record of a published run, stored as `_manifest.json` in its directory.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -437,14 +485,21 @@ pub struct Manifest {
     /// The Parquet types of the data files. Since version 4.
     #[serde(default, skip_serializing_if = "Compatibility::is_standard")]
     pub compatibility: Compatibility,
+    /// Set if the data files belong to a table. Since version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<TablePin>,
+    /// Set if `logferry convert` made this run. Since version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub converted: Option<Conversion>,
 }
 
 impl Document for Manifest {
     const FORMAT: &'static str = "logferry-manifest";
-    const VERSION: u32 = 5;
+    const VERSION: u32 = 6;
 
     fn version(&self) -> u32 {
         let own = match self.file_format {
+            _ if self.table.is_some() => 6,
             _ if self.untaken.total(Kind::RoundedTimes) > 0 => 5,
             _ if !self.compatibility.is_standard() => 4,
             FileFormat::Avro => 3,
@@ -483,6 +538,8 @@ impl Manifest {
             rewind: None,
             file_format: FileFormat::Parquet,
             compatibility: Compatibility::Standard,
+            table: None,
+            converted: None,
         }
     }
 
@@ -501,6 +558,16 @@ impl Manifest {
         self.rewind
             .as_ref()
             .is_none_or(|rewind| rewind.to > RunNumber(0))
+    }
+
+    /// The Arrow schema of the files of one kind.
+    #[must_use]
+    pub fn file_schema(&self, kind: FileKind) -> SchemaRef {
+        match (kind, &self.table) {
+            (FileKind::Rejected, _) => rejected_schema(),
+            (FileKind::Data, Some(table)) => self.schema.table_arrow(&table.field_ids),
+            (FileKind::Data, None) => self.schema.to_arrow(),
+        }
     }
 
     /// The state of one partition.

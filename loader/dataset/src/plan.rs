@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::envelope::{self, Document};
 use crate::manifest::{
     AcceptedGap, BUILD, CompleteHour, LeftOut, Manifest, PartitionKey, PartitionState, RunRef,
+    TablePin,
 };
 use crate::skip::Skip;
 
@@ -81,18 +82,23 @@ pub struct Plan {
     /// The place from which a task reads the secret for masking. It is opaque to this crate. Since version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mask_secret: Option<serde_json::Value>,
+    /// Set if the data files belong to a table. Since version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table: Option<TablePin>,
 }
 
 impl Document for Plan {
     const FORMAT: &'static str = "logferry-plan";
-    const VERSION: u32 = 5;
+    const VERSION: u32 = 6;
 
     fn version(&self) -> u32 {
         let fits_version_4 = matches!(
             self.format,
             ValueFormat::Json | ValueFormat::Avro { .. } | ValueFormat::Text | ValueFormat::Raw
         );
-        let own = if !fits_version_4 || self.key_format.is_some() {
+        let own = if self.table.is_some() {
+            6
+        } else if !fits_version_4 || self.key_format.is_some() {
             5
         } else if !self.source.writer_subjects.is_empty()
             || !self.source.original_names.is_empty()
@@ -334,6 +340,7 @@ impl Plan {
             clusters: BTreeMap::new(),
             key_format: None,
             mask_secret: None,
+            table: None,
         }
     }
 
@@ -348,6 +355,7 @@ impl Plan {
         settings.policy = self.policy;
         settings.clusters.clone_from(&self.clusters);
         settings.key_format.clone_from(&self.key_format);
+        settings.field_ids = self.table.as_ref().map(|table| table.field_ids.clone());
         settings
     }
 
@@ -402,7 +410,9 @@ impl Plan {
     /// log may have been truncated.
     #[must_use]
     pub fn still_fits(&self, now: &Self) -> bool {
+        let table_of = |plan: &Self| plan.table.as_ref().map(|table| table.uuid);
         self.accepted_gaps == now.accepted_gaps
+            && table_of(self) == table_of(now)
             && self.skips == now.skips
             && self.partitions.iter().all(|planned| {
                 now.partitions.iter().any(|found| {

@@ -57,6 +57,17 @@ pub async fn make_all_directories(store: &dyn Store, path: &StorePath) -> Result
     with_retries(store, || store.mkdirs(path)).await
 }
 
+/// Lists a directory that may not exist.
+pub async fn list_if_any(
+    store: &dyn Store,
+    directory: &StorePath,
+) -> Result<Vec<loader_store::Entry>> {
+    match store.list(directory).await {
+        Err(Error::NotFound { .. }) => Ok(Vec::new()),
+        listed => listed,
+    }
+}
+
 /// Overwrites an advisory file.
 pub async fn overwrite(store: &dyn Store, path: &StorePath, bytes: Bytes) -> Result<()> {
     with_retries(store, || store.replace(path, bytes.clone())).await

@@ -38,6 +38,12 @@ pub enum Error {
         /// The number of partitions.
         partitions: usize,
     },
+    /// Another writer holds the table's lock for longer than the timeout.
+    #[error("the table {table} stays locked by another writer")]
+    Locked {
+        /// The table.
+        table: String,
+    },
     /// The Metastore threw an exception.
     #[error("the Metastore refused {call}: {message}")]
     Refused {
@@ -51,6 +57,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns [`Self::remedy`] for a job whose table `section` has the Metastore's address under `address_key`.
+    #[must_use]
+    pub fn remedy_for(&self, section: &str, address_key: &str) -> String {
+        let remedy = self
+            .remedy()
+            .replace("`hive.metastore`", &format!("`hive.{address_key}`"));
+        remedy.replace("`hive.", &format!("`{section}."))
+    }
+
     /// Returns advice for the operator.
     #[must_use]
     pub fn remedy(&self) -> &str {
@@ -63,6 +78,12 @@ impl Error {
                 "register this run with `msck repair table`, and set `limits.max_offsets_per_partition` for smaller runs"
             }
             Self::Login { remedy, .. } => remedy,
+            Self::Locked { .. } => {
+                "try again; logferry removes its own locks after five minutes, and Hive's `show locks` names other holders"
+            }
+            Self::Refused { call: "lock", .. } => {
+                "if this Metastore has no lock tables and is Hive 4, set the table's property `engine.hive.lock-enabled` to false"
+            }
             Self::Refused { .. } => {
                 "check this user's rights on the table and its location; see the Metastore's log"
             }

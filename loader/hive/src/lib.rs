@@ -1,4 +1,4 @@
-//! A client of the Hive Metastore: external tables and their partitions. It knows nothing of datasets.
+//! A client of the Hive Metastore: external tables and their partitions, and the pointers of Iceberg tables. It knows nothing of datasets.
 //!
 //! ```text
 //! metastore (calls, connection pool) ─► table (Hive's structs) ─► thrift (values to bytes) ─► connection (TCP, SASL)
@@ -8,6 +8,7 @@
 
 mod connection;
 mod error;
+mod iceberg;
 mod metastore;
 mod names;
 mod released;
@@ -16,6 +17,7 @@ mod thrift;
 
 pub use connection::{Kerberos, Settings};
 pub use error::Error;
+pub use iceberg::{IcebergPointer, TableLock};
 pub use metastore::Metastore;
 pub use names::{TableName, addresses, escape, partition_values};
 pub use table::{Column, Definition, Partition, Storage, Table, TableChange};

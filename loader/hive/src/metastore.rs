@@ -59,18 +59,21 @@ impl ConnectionPool {
 }
 
 /// Returns the two fields with which most arguments begin.
-fn named(name: &TableName) -> Struct {
+pub(crate) fn named(name: &TableName) -> Struct {
     Struct::default()
         .with(1, &*name.database)
         .with(2, &*name.table)
 }
 
-fn only(argument: impl Into<Value>) -> Struct {
+pub(crate) fn only(argument: impl Into<Value>) -> Struct {
     Struct::default().with(1, argument)
 }
 
 /// Turns the declared exception at this position into `None`.
-fn unless(exception: i16, result: Result<Struct, Error>) -> Result<Option<Struct>, Error> {
+pub(crate) fn unless(
+    exception: i16,
+    result: Result<Struct, Error>,
+) -> Result<Option<Struct>, Error> {
     match result {
         Err(Error::Refused {
             exception: thrown, ..
@@ -94,7 +97,15 @@ impl Metastore {
         }))
     }
 
-    async fn call(&self, call: &'static str, arguments: Struct) -> Result<Struct, Error> {
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.0.settings
+    }
+
+    pub(crate) async fn call(
+        &self,
+        call: &'static str,
+        arguments: Struct,
+    ) -> Result<Struct, Error> {
         let pool = Arc::clone(&self.0);
         let reply =
             tokio::task::spawn_blocking(move || pool.call(call, &thrift::request(call, arguments)))

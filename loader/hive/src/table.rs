@@ -7,13 +7,13 @@ use crate::thrift::{Struct, Value};
 
 // Fields of `Table`.
 const OWNER: i16 = 3;
-const STORAGE: i16 = 7;
+pub(crate) const STORAGE: i16 = 7;
 const PARTITION_KEYS: i16 = 8;
-const PARAMETERS: i16 = 9;
+pub(crate) const PARAMETERS: i16 = 9;
 const TABLE_TYPE: i16 = 12;
 // Fields of `StorageDescriptor`.
-const COLUMNS: i16 = 1;
-const LOCATION: i16 = 2;
+pub(crate) const COLUMNS: i16 = 1;
+pub(crate) const LOCATION: i16 = 2;
 const INPUT_FORMAT: i16 = 3;
 const OUTPUT_FORMAT: i16 = 4;
 const BUCKETS: i16 = 6;
@@ -44,7 +44,7 @@ impl Column {
         }
     }
 
-    fn write_into(&self, fields: Struct) -> Struct {
+    pub(crate) fn write_into(&self, fields: Struct) -> Struct {
         fields.with(1, &*self.name).with(2, &*self.hive_type)
     }
 }
@@ -91,13 +91,22 @@ pub struct Definition {
 
 impl Definition {
     pub(crate) fn to_thrift(&self, name: &TableName, owner: &str) -> Struct {
+        self.with_classes(name, owner, self.storage.classes())
+    }
+
+    /// Takes the Java classes that read files, write files and convert rows.
+    pub(crate) fn with_classes(
+        &self,
+        name: &TableName,
+        owner: &str,
+        [input, output, serde]: [&str; 3],
+    ) -> Struct {
         let list = |columns: &[Column]| -> Vec<Struct> {
             columns
                 .iter()
                 .map(|c| c.write_into(Struct::default()))
                 .collect()
         };
-        let [input, output, serde] = self.storage.classes();
         let storage = Struct::default()
             .with(COLUMNS, list(&self.columns))
             .with(LOCATION, &*self.location)

@@ -66,6 +66,15 @@ impl Struct {
         self.0.get(&id).map(Value::text).unwrap_or_default()
     }
 
+    pub(crate) fn number(&self, id: i16) -> i64 {
+        match self.0.get(&id) {
+            Some(Value::Fixed(_, bytes)) => bytes
+                .iter()
+                .fold(0, |sum, byte| sum << 8 | i64::from(*byte)),
+            _ => 0,
+        }
+    }
+
     pub(crate) fn child(&self, id: i16) -> Self {
         self.0.get(&id).map(Value::fields).unwrap_or_default()
     }
@@ -159,6 +168,12 @@ impl From<i16> for Value {
 impl From<i32> for Value {
     fn from(value: i32) -> Self {
         Self::Fixed(I32, value.to_be_bytes().into())
+    }
+}
+
+impl From<i64> for Value {
+    fn from(value: i64) -> Self {
+        Self::Fixed(I64, value.to_be_bytes().into())
     }
 }
 

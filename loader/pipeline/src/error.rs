@@ -223,6 +223,16 @@ pub enum Error {
     /// The Hive Metastore failed or refused.
     #[error("cannot use the Hive table")]
     Hive(#[from] loader_hive::Error),
+    /// The Iceberg table or its catalog cannot be used.
+    #[error("{problem}")]
+    Table {
+        /// The exit status that fits the failure.
+        exit: Exit,
+        /// The failure and its cause.
+        problem: String,
+        /// The suggested fix.
+        remedy: String,
+    },
     /// The tasks did not finish on YARN.
     #[error("{problem}")]
     Yarn {
@@ -269,6 +279,9 @@ impl From<loader_dataset::Error> for Error {
             Dataset::UnsupportedStore { .. } => Self::Config {
                 problems: vec![error.to_string()],
             },
+            Dataset::IsTable { .. } => {
+                refused(error, "set `iceberg.keep`, and run `logferry maintain`")
+            }
             Dataset::NoDataset { location } => Self::NoDataset { location },
             Dataset::Damaged { path, damage } => Self::Damaged { path, damage },
             Dataset::Inconsistent { path, problem } => Self::Inconsistent { path, problem },
@@ -281,6 +294,22 @@ impl From<loader_dataset::Error> for Error {
                 what: chain(&other),
                 source: None,
             },
+        }
+    }
+}
+
+impl From<loader_iceberg::Error> for Error {
+    fn from(error: loader_iceberg::Error) -> Self {
+        let exit = match error {
+            loader_iceberg::Error::Store(error) => return error.into(),
+            loader_iceberg::Error::Catalog { .. } => Exit::Unavailable,
+            loader_iceberg::Error::Unsupported { .. } => Exit::Usage,
+            _ => Exit::Failed,
+        };
+        Self::Table {
+            exit,
+            problem: error.to_string(),
+            remedy: error.remedy().to_owned(),
         }
     }
 }
@@ -439,7 +468,7 @@ impl Error {
             Self::Registry(error) if error.is_usage() => Exit::Usage,
             Self::Registry(_) => Exit::Unavailable,
             Self::Hive(_) => Exit::Unavailable,
-            Self::Yarn { exit, .. } => *exit,
+            Self::Table { exit, .. } | Self::Yarn { exit, .. } => *exit,
             Self::Store(error) => store_exit(error),
             Self::Transform(error) => transform_exit(error),
             Self::Encode(_) => Exit::Failed,
@@ -484,7 +513,9 @@ impl Error {
                 "commit an offset for every partition; if the takeover is done and the topic is new, remove `source.start`"
             }
             Self::OffsetsGone { lost } => return Some(lost_remedy(lost)),
-            Self::Refused { remedy, .. } | Self::Yarn { remedy, .. } => remedy,
+            Self::Refused { remedy, .. }
+            | Self::Table { remedy, .. }
+            | Self::Yarn { remedy, .. } => remedy,
             Self::Hive(error) => error.remedy(),
             Self::NotReloadable { .. } => {
                 "rewind to a later run, or load into a new dataset; nothing was changed"
@@ -689,5 +720,23 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
 pub(crate) fn config(problem: String) -> Error {
     Error::Config {
         problems: vec![problem],
+    }
+}
+
+pub(crate) fn refused(problem: impl ToString, remedy: impl ToString) -> Error {
+    Error::Refused {
+        problem: problem.to_string(),
+        remedy: remedy.to_string(),
+    }
+}
+
+/// Returns the error for a step that cannot fail with valid rows.
+pub(crate) fn internal(
+    what: &str,
+    source: impl std::error::Error + Send + Sync + 'static,
+) -> Error {
+    Error::Internal {
+        what: what.to_owned(),
+        source: Some(Box::new(source)),
     }
 }

@@ -4,6 +4,7 @@
 
 mod audit;
 pub mod clients;
+mod iceberg;
 pub mod placeholders;
 mod privacy;
 mod records;
@@ -22,10 +23,13 @@ use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
+pub(crate) use self::iceberg::TimeGrain;
+pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 use crate::columns::TableSchema;
+use crate::columns::iceberg::RESERVED;
 use crate::encode::avro::AvroSettings;
 use crate::encode::parquet::ParquetSettings;
 use crate::partitioner::Grouping;
@@ -81,6 +85,9 @@ pub struct JobConfig {
     /// The table that shows the dataset. Without it no Metastore is contacted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hive: Option<HiveConfig>,
+    /// The Iceberg table that the files belong to. Without it the dataset is plain.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub iceberg: Option<IcebergConfig>,
     /// The commands that run after a load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hooks: Option<HooksConfig>,
@@ -413,15 +420,17 @@ impl JobConfig {
             engine: EngineConfig::default(),
             yarn: None,
             hive: None,
+            iceberg: None,
             hooks: None,
             metrics: None,
             audit: None,
         }
     }
 
-    /// The keys in the path of a data file. Readers show them as columns.
+    /// The names that readers show as columns by themselves: the keys in the path of a data file, and a table's own.
     pub(crate) fn path_keys(&self) -> impl Iterator<Item = &str> {
-        self.grouping.key_names().chain(["run"])
+        let reserved = self.iceberg.iter().flat_map(|_| RESERVED);
+        self.grouping.key_names().chain(["run"]).chain(reserved)
     }
 
     /// Returns true if the job lists its columns.
@@ -483,6 +492,7 @@ impl JobConfig {
         problems.extend(self.source.topic_problems());
         problems.extend(services::problems(self));
         problems.extend(privacy::problems(self));
+        problems.extend(iceberg::problems(self));
         problems.extend(self.schema_problem());
         problems.extend(self.ineffective_keys().map(str::to_owned));
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));

@@ -1156,6 +1156,7 @@ pub mod load {
     impl Load {
         pub(super) fn successor(&self, accepted: &Accepted) -> new::Load {
             new::Load {
+                accept_table: false,
                 job: self.job.successor(),
                 topics: self.topics.clone(),
                 location: self.location.clone(),

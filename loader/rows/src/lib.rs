@@ -18,8 +18,12 @@
 
 pub mod aliases;
 pub mod columns;
+#[doc(hidden)]
+pub mod conform;
 pub mod decode;
 pub mod encode;
+#[doc(hidden)]
+pub mod erasure;
 pub mod filter;
 mod headers;
 pub mod partitioner;

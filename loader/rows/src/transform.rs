@@ -16,7 +16,9 @@ mod groups;
 mod ordered;
 mod policy;
 mod reader;
+mod regrouping;
 mod rejects;
+mod table_rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -37,8 +39,11 @@ pub use groups::{GroupRows, PartitionSpan};
 pub use ordered::OrderedRows;
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
 use reader::RecordReader;
+#[doc(hidden)]
+pub use regrouping::Regrouping;
 
 use crate::columns::{ColumnType, TableSchema};
+use crate::conform::{Matching, conform};
 use crate::decode::builder::{ColumnBuilder, take_with_room};
 use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, WriterSchema};
 use crate::headers::HeadersBuilder;
@@ -77,6 +82,9 @@ pub struct TransformSettings {
     /// The format of the keys, if they are decoded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_format: Option<ValueFormat>,
+    /// Set if the rows are for an Iceberg table: the ids of their fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field_ids: Option<Vec<i32>>,
 }
 
 impl TransformSettings {
@@ -90,6 +98,7 @@ impl TransformSettings {
             plan_time_ms,
             clusters: BTreeMap::new(),
             key_format: None,
+            field_ids: None,
         }
     }
 }
@@ -211,6 +220,14 @@ struct PushedBatch {
 }
 
 impl PushedBatch {
+    fn origin(&self) -> groups::RowOrigin {
+        groups::RowOrigin {
+            topic: Arc::clone(&self.topic),
+            partition: self.partition,
+            rows: self.rows.clone(),
+        }
+    }
+
     fn run(&self) -> (&str, i32, usize) {
         (&self.topic, self.partition, self.rows.len())
     }
@@ -262,13 +279,21 @@ impl RecordTransform {
     ) -> Result<Self, TransformError> {
         spec.schema.validate(spec.grouping.key_names())?;
         spec.policy.check(&spec.schema)?;
-        let partitioner = Partitioner::new(&spec.grouping, &spec.schema, spec.plan_time_ms)?;
+        let partitioner = Partitioner::new(
+            &spec.grouping,
+            &spec.schema,
+            spec.plan_time_ms,
+            spec.field_ids.is_some(),
+        )?;
         let keys = spec
             .schema
             .stores_key()
             .then(|| ColumnBuilder::new(&ColumnType::Binary));
         Ok(Self {
-            schema: spec.schema.to_arrow(),
+            schema: spec.field_ids.as_ref().map_or_else(
+                || spec.schema.to_arrow(),
+                |ids| spec.schema.table_arrow(ids),
+            ),
             decoded_schema: Arc::new(Schema::new(spec.schema.decoded_fields())),
             file_positions: spec.schema.file_positions(),
             reader: RecordReader::new(&spec, format, partitioner.zone.clone())?,
@@ -609,8 +634,13 @@ impl RecordTransform {
     /// transform is then unusable.
     pub fn drain(&mut self) -> Result<Chunk, TransformError> {
         let decoded = self.take_pending()?;
-        let spans = groups::Spans::new(&decoded.pieces, &decoded.offsets);
-        let (rows, groups) = groups::sort(decoded.batch, &decoded.assignment, &spans)?;
+        let pieces: Vec<_> = decoded.pieces.iter().map(PushedBatch::origin).collect();
+        let (mut batch, mut positions) = (decoded.batch, self.file_positions.clone());
+        if self.spec.field_ids.is_some() {
+            positions.push(batch.num_columns());
+            batch = table_rows::with_event_time(&batch, &decoded.assignment)?;
+        }
+        let (rows, groups) = groups::sort(batch, &decoded.assignment, &pieces, &decoded.offsets)?;
         self.audit.note_filled(rows.columns());
         let (rejected, samples) = rejects::collect(
             &decoded.pieces,
@@ -618,7 +648,7 @@ impl RecordTransform {
             self.reader.redactor.is_some(),
         )?;
         Ok(Chunk {
-            rows: rows.project(&self.file_positions)?,
+            rows: conform(&rows.project(&positions)?, &self.schema, Matching::Position)?,
             groups,
             rejected,
             samples,
@@ -636,7 +666,10 @@ impl RecordTransform {
         let mut counts = std::mem::take(&mut self.counts);
         self.pending = PendingBytes::default();
 
-        let assignment = self.partitioner.assign(&columns, &timestamps);
+        let mut assignment = self.partitioner.assign(&columns, &timestamps);
+        if self.spec.field_ids.is_some() {
+            table_rows::reject_overflows(&self.spec.schema, &columns, &timestamps, &mut assignment);
+        }
         self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
         self.count_rows(&assignment, &pieces, &mut counts);
         if self.partitioner.by_time {

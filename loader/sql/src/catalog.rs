@@ -184,7 +184,7 @@ impl Catalog {
         target: &Target,
     ) -> Result<Table, Error> {
         let place = session.locate(&target.location).await?;
-        let archive = Archive::open(name, place.clone(), &self.omissions).await?;
+        let archive = Archive::open(name, (session.iceberg(), &place), &self.omissions).await?;
         let newest = archive.newest.as_ref();
         if newest.is_none() {
             let problem = format!("{name}: no run is published at {}", target.location);

@@ -1,15 +1,15 @@
 //! A table: the files of a dataset, then the tail of its topics. A topic's table has only the tail.
 //!
 //! ```text
-//! filters ─► pruning ─► archive: files ─► parquet_file, avro_file ─┐
+//! filters ─► pruning ─► archive: files ─► data_file, parquet_file ─┐
 //!                   └─► log: ranges ─► loader_pipeline::tail ──────┴─► columns ─► scan
 //! ```
 //! The manifests are read before the ends of the logs, and the tail begins where the newest of them ends. A record is
 //! therefore in exactly one of the two, whatever loads do meanwhile.
 
 mod archive;
-mod avro_file;
 mod columns;
+mod data_file;
 mod keys;
 mod log;
 mod newest;

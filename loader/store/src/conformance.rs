@@ -64,6 +64,7 @@ pub fn all() -> Vec<(&'static str, Property)> {
         renames: rename_moves_a_file
             rename_moves_a_whole_tree
             rename_never_overwrites
+            a_file_is_replaced_on_request
             rename_needs_the_targets_parent
             rename_needs_a_source
             nothing_is_renamed_below_itself

@@ -436,6 +436,15 @@ impl Store for FaultyStore {
         obey(&self.state, call, self.inner.rename_no_overwrite(from, to)).await
     }
 
+    async fn rename_overwriting(&self, from: &StorePath, to: &StorePath) -> Result<()> {
+        let call = Call {
+            operation: Operation::Rename,
+            path: from.clone(),
+            target: Some(to.clone()),
+        };
+        obey(&self.state, call, self.inner.rename_overwriting(from, to)).await
+    }
+
     async fn delete(&self, path: &StorePath) -> Result<bool> {
         self.call(Operation::Delete, path, self.inner.delete(path))
             .await

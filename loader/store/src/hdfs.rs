@@ -297,6 +297,38 @@ impl HdfsStore {
         .await
         .map_err(|failure| self.request(operation, directory).error(failure))
     }
+
+    async fn rename(&self, from: &StorePath, to: &StorePath, overwrites: bool) -> Result<()> {
+        if from != to && to.starts_with(from) {
+            let reason = format!("{from} cannot be moved into itself");
+            return Err(Error::InvalidPath {
+                path: to.to_string(),
+                reason,
+            });
+        }
+        let renamed = self
+            .ask(Operation::Rename, |client| async move {
+                client.rename(from.as_str(), to.as_str(), overwrites).await
+            })
+            .await;
+        let Err(failure) = renamed else { return Ok(()) };
+        let between_zones = matches!(&failure, Failure::Hdfs(HdfsError::RPCError(_, text))
+            if text.contains("encryption zone"));
+        let error = self.request(Operation::Rename, to).error(failure);
+        // HDFS does not report which of the two paths is below a file.
+        if matches!(error, Error::NotFound { .. })
+            || matches!(error, Error::NotADirectory { .. }) && self.stat(from).await?.is_none()
+        {
+            return Err(Error::NotFound { path: from.clone() });
+        }
+        if between_zones && matches!(error, Error::Io { .. }) {
+            return Err(Error::CrossVolume {
+                from: from.clone(),
+                to: to.clone(),
+            });
+        }
+        Err(error)
+    }
 }
 
 fn entry(path: StorePath, status: &FileStatus) -> Entry {
@@ -415,35 +447,11 @@ impl Store for HdfsStore {
     }
 
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()> {
-        if from != to && to.starts_with(from) {
-            let reason = format!("{from} cannot be moved into itself");
-            return Err(Error::InvalidPath {
-                path: to.to_string(),
-                reason,
-            });
-        }
-        let renamed = self
-            .ask(Operation::Rename, |client| async move {
-                client.rename(from.as_str(), to.as_str(), false).await
-            })
-            .await;
-        let Err(failure) = renamed else { return Ok(()) };
-        let between_zones = matches!(&failure, Failure::Hdfs(HdfsError::RPCError(_, text))
-            if text.contains("encryption zone"));
-        let error = self.request(Operation::Rename, to).error(failure);
-        // HDFS does not report which of the two paths is below a file.
-        if matches!(error, Error::NotFound { .. })
-            || matches!(error, Error::NotADirectory { .. }) && self.stat(from).await?.is_none()
-        {
-            return Err(Error::NotFound { path: from.clone() });
-        }
-        if between_zones && matches!(error, Error::Io { .. }) {
-            return Err(Error::CrossVolume {
-                from: from.clone(),
-                to: to.clone(),
-            });
-        }
-        Err(error)
+        self.rename(from, to, false).await
+    }
+
+    async fn rename_overwriting(&self, from: &StorePath, to: &StorePath) -> Result<()> {
+        self.rename(from, to, true).await
     }
 
     async fn delete(&self, path: &StorePath) -> Result<bool> {

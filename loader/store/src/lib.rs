@@ -7,8 +7,8 @@
 //!  rename_no_overwrite(out-000042, run=000042)      the commit: atomic, refuses to overwrite
 //! ```
 //!
-//! The commit protocol of `loader-dataset` relies on the guarantees of [`Store`]: nothing overwrites,
-//! nothing creates missing parents, a directory rename is atomic, and a change that returned `Ok` is durable.
+//! The commit protocol of `loader-dataset` relies on the guarantees of [`Store`]: nothing overwrites
+//! unasked, nothing creates missing parents, a directory rename is atomic, and a change that returned `Ok` is durable.
 //! [`conformance`] (feature `conformance`) tests these guarantees on every implementation, and [`faulty`]
 //! (feature `faulty`) breaks them on demand. A store knows nothing of datasets, runs or leases, never retries
 //! a change whose outcome is unknown, and deletes only on request. With [`StoreConfig::patience`] it retries
@@ -135,6 +135,18 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// [`Error::NotFound`], or [`Error::NotADirectory`] for a file.
     async fn list(&self, directory: &StorePath) -> Result<Vec<Entry>>;
 
+    /// Like [`Store::list`], but with only names and kinds, in any order. That saves a local disk one call per entry.
+    ///
+    /// # Errors
+    /// Same as [`Store::list`].
+    async fn list_names(&self, directory: &StorePath) -> Result<Vec<(String, EntryKind)>> {
+        let entries = self.list(directory).await?;
+        Ok(entries
+            .iter()
+            .map(|entry| (entry.name().to_owned(), entry.kind))
+            .collect())
+    }
+
     /// Creates one directory, but never its parents.
     ///
     /// HDFS has no exclusive mkdir. The name is looked up first, so two clients that create the *same* name
@@ -204,6 +216,14 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// of the target, [`Error::InvalidPath`] (into itself), [`Error::CrossVolume`],
     /// [`Error::RenameUnsupported`]. After [`Error::OutcomeUnknown`], check both paths.
     async fn rename_no_overwrite(&self, from: &StorePath, to: &StorePath) -> Result<()>;
+
+    /// Renames a file, and atomically replaces the file at `to` if there is one.
+    ///
+    /// # Errors
+    /// As [`Store::rename_no_overwrite`], except that the target may exist. [`Error::RenameUnsupported`] by default.
+    async fn rename_overwriting(&self, _from: &StorePath, to: &StorePath) -> Result<()> {
+        Err(Error::RenameUnsupported { path: to.clone() })
+    }
 
     /// Removes a file, or a directory recursively. Returns `false` if it did not exist. Links are removed,
     /// not followed. HDFS deletes atomically and bypasses its trash. A local tree is deleted entry by entry,

@@ -185,23 +185,47 @@ fn stat(path: &StorePath) -> Result<Option<Entry>> {
     }
 }
 
-fn list(directory: &StorePath) -> Result<Vec<Entry>> {
+fn list_names(directory: &StorePath) -> Result<Vec<(String, EntryKind)>> {
     let from = |error| from_io(Operation::List, directory, error);
-    let mut entries = Vec::new();
     let children = std::fs::read_dir(directory).map_err(|error| match stat(directory) {
         Ok(Some(_)) => from(error),
         _ => from_finding(Operation::List, directory, error),
     })?;
+    let mut names = Vec::new();
     for child in children {
         let child = child.map_err(from)?;
-        let name = child.file_name();
-        let path = name.to_str().and_then(|name| directory.try_join(name).ok());
-        let Some(path) = path else {
-            return Err(Error::InvalidPath {
+        let name = child
+            .file_name()
+            .into_string()
+            .map_err(|name| Error::InvalidPath {
                 path: format!("{directory}/{}", name.display()),
                 reason: "the name is not UTF-8".to_owned(),
-            });
-        };
+            })?;
+        match child.file_type() {
+            Ok(kind) => names.push((
+                name,
+                if kind.is_dir() {
+                    EntryKind::Directory
+                } else {
+                    EntryKind::File
+                },
+            )),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(from(error)),
+        }
+    }
+    Ok(names)
+}
+
+fn list(directory: &StorePath) -> Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for (name, _) in list_names(directory)? {
+        let path = directory
+            .try_join(&name)
+            .map_err(|error| Error::InvalidPath {
+                path: format!("{directory}/{name}"),
+                reason: error.to_string(),
+            })?;
         // Links are never followed, because they may lead outside the directory or form a cycle. Entries
         // deleted in the meantime are skipped.
         match std::fs::symlink_metadata(&path) {
@@ -335,7 +359,12 @@ fn read(path: &StorePath, range: Range<u64>) -> Result<Bytes> {
 
 /// Renames, then fsyncs both directories. This needs `RENAME_NOREPLACE`, because a plain `rename` replaces an
 /// empty directory.
-fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()> {
+fn rename(
+    from: &StorePath,
+    to: &StorePath,
+    flags: RenameFlags,
+    supported: &AtomicBool,
+) -> Result<()> {
     if from != to && to.starts_with(from) {
         let reason = format!("{from} cannot be moved into itself");
         return Err(Error::InvalidPath {
@@ -348,7 +377,7 @@ fn rename(from: &StorePath, to: &StorePath, supported: &AtomicBool) -> Result<()
     // Report a missing source before a missing target directory, as HDFS does.
     std::fs::symlink_metadata(from).map_err(|e| from_finding(Operation::Rename, from, e))?;
     let target_directory = open_parent(to).map_err(|e| from_making(Operation::Rename, to, e))?;
-    match renameat_with(CWD, from.as_str(), CWD, to.as_str(), RenameFlags::NOREPLACE) {
+    match renameat_with(CWD, from.as_str(), CWD, to.as_str(), flags) {
         Ok(()) => {}
         Err(Errno::NOENT) => {
             return Err(match std::fs::symlink_metadata(from) {
@@ -444,6 +473,11 @@ impl Store for LocalStore {
         blocking(Operation::List, directory, move || list(&own)).await
     }
 
+    async fn list_names(&self, directory: &StorePath) -> Result<Vec<(String, EntryKind)>> {
+        let own = directory.clone();
+        blocking(Operation::List, directory, move || list_names(&own)).await
+    }
+
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {
         let own = directory.clone();
         blocking(Operation::Mkdir, directory, move || {
@@ -508,7 +542,16 @@ impl Store for LocalStore {
         let (own_from, own_to) = (from.clone(), to.clone());
         let supported = Arc::clone(&self.rename_supported);
         blocking(Operation::Rename, to, move || {
-            rename(&own_from, &own_to, &supported)
+            rename(&own_from, &own_to, RenameFlags::NOREPLACE, &supported)
+        })
+        .await
+    }
+
+    async fn rename_overwriting(&self, from: &StorePath, to: &StorePath) -> Result<()> {
+        let (own_from, own_to) = (from.clone(), to.clone());
+        let supported = Arc::clone(&self.rename_supported);
+        blocking(Operation::Rename, to, move || {
+            rename(&own_from, &own_to, RenameFlags::empty(), &supported)
         })
         .await
     }

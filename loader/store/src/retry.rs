@@ -302,6 +302,13 @@ impl Store for RetryingStore {
         .await
     }
 
+    async fn rename_overwriting(&self, from: &StorePath, to: &StorePath) -> Result<()> {
+        self.with_retries(Operation::Rename, || {
+            self.inner.rename_overwriting(from, to)
+        })
+        .await
+    }
+
     async fn delete(&self, path: &StorePath) -> Result<bool> {
         self.with_retries(Operation::Delete, || self.inner.delete(path))
             .await

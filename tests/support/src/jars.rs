@@ -20,7 +20,7 @@ const ATTEMPTS: u32 = 3;
 pub struct Jars {
     name: &'static str,
     version: &'static str,
-    /// `group:artifact:version`; `$` stands for the distribution's own version. Further words name groups
+    /// `group:artifact:version[:classifier]`; `$` stands for the distribution's own version. Further words name groups
     /// that are left out of its dependencies.
     artifacts: &'static [&'static str],
 }
@@ -151,6 +151,47 @@ pub const METASTORE_4: Jars = Jars {
     ],
 };
 
+/// Iceberg's reference REST catalog, which is a part of its tests.
+pub const ICEBERG_REST: Jars = Jars {
+    name: "iceberg-rest",
+    version: "1.12.0",
+    artifacts: &[
+        "org.apache.iceberg:iceberg-core:$",
+        "org.apache.iceberg:iceberg-core:$:tests",
+        "org.apache.iceberg:iceberg-api:$:tests",
+        "org.eclipse.jetty.ee10:jetty-ee10-servlet:12.1.12",
+        "org.eclipse.jetty.compression:jetty-compression-server:12.1.12",
+        "org.eclipse.jetty.compression:jetty-compression-gzip:12.1.12",
+        "org.xerial:sqlite-jdbc:3.53.4.0",
+        "org.slf4j:slf4j-simple:2.0.17",
+        "org.apache.hadoop:hadoop-client-api:3.4.2",
+        "org.apache.hadoop:hadoop-client-runtime:3.4.2",
+    ],
+};
+
+/// Iceberg for Spark 4.1.
+pub const ICEBERG_SPARK: Jars = Jars {
+    name: "iceberg-spark",
+    version: ICEBERG_REST.version,
+    artifacts: &["org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:$"],
+};
+
+/// Kafka Connect with Iceberg's sink.
+pub const ICEBERG_CONNECT: Jars = Jars {
+    name: "iceberg-connect",
+    version: ICEBERG_REST.version,
+    artifacts: &[
+        "org.apache.kafka:connect-runtime:4.3.1",
+        "org.apache.kafka:connect-json:4.3.1",
+        "org.apache.iceberg:iceberg-kafka-connect:$",
+        "org.apache.iceberg:iceberg-parquet:$",
+        "org.apache.iceberg:iceberg-orc:$",
+        "org.slf4j:slf4j-simple:2.0.17",
+        "org.apache.hadoop:hadoop-client-api:3.4.2",
+        "org.apache.hadoop:hadoop-client-runtime:3.4.2",
+    ],
+};
+
 /// Hive's engine.
 pub const HIVE: Jars = Jars {
     name: "hive-exec",
@@ -255,7 +296,7 @@ impl Jars {
             let mut words = artifact.split_whitespace();
             let parts = words.next().unwrap_or_default().split(':');
             dependencies.push_str("<dependency>");
-            for (tag, part) in ["groupId", "artifactId", "version"].into_iter().zip(parts) {
+            for (tag, part) in ["groupId", "artifactId", "version", "classifier"].into_iter().zip(parts) {
                 dependencies.push_str(&format!(
                     "<{tag}>{}</{tag}>",
                     part.replace('$', self.version)

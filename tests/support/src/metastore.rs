@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpStream};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::hdfs::{configuration, owned};
 use crate::jars;
@@ -121,6 +121,9 @@ impl Metastore {
             jars.display(),
             jars::YARN.fetch()?.display()
         );
+        if options.version_3 {
+            create_lock_tables(&class_path, &jvm, &folder)?;
+        }
         let mut metastore = Self {
             helper: LazyHelper::default(),
             process: None,
@@ -206,4 +209,13 @@ impl Metastore {
             .success()
             .with_context(|| format!("metastore: {}", command.join(" ")))
     }
+}
+
+fn create_lock_tables(class_path: &str, options: &[String], folder: &Path) -> Result<()> {
+    let classes = tempfile::tempdir()?;
+    let source = classes.path().join("LockTables.java");
+    fs::write(&source, include_str!("../java/LockTables.java"))?;
+    let output = java(256, class_path).args(options).arg(source).current_dir(folder).output()?;
+    ensure!(output.status.success(), "cannot create the lock tables: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }

@@ -168,6 +168,8 @@ pub fn compose(
             .avro_files
             .map_or(FileFormat::Parquet, |_| FileFormat::Avro),
         compatibility: plan.parquet.compatibility,
+        table: plan.table.clone(),
+        converted: None,
     }
 }
 

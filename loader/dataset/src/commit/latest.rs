@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use loader_store::StorePath;
+use loader_store::{EntryKind, StorePath};
 
 use super::dataset::Dataset;
 use crate::DatasetLocation;
@@ -33,16 +33,18 @@ impl RunListing {
     /// Any store error.
     pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
         let mut listing = Self::default();
-        for entry in location.store.list(location.layout.root()).await? {
-            let name = entry.path.name();
-            match RunNumber::from_directory(name) {
-                Some(number) if entry.is_directory() => listing.numbers.push(number),
-                _ if name.starts_with("run=") => listing.misspelt.push(entry.path),
+        let root = location.layout.root();
+        for (name, kind) in location.store.list_names(root).await? {
+            match RunNumber::from_directory(&name) {
+                Some(number) if kind == EntryKind::Directory => listing.numbers.push(number),
+                _ if name.starts_with("run=") => listing.misspelt.push(root.join(&name)),
                 // Readers skip names with these prefixes.
                 _ if name.starts_with(['.', '_']) => {}
-                _ => listing.foreign.push(entry.path),
+                _ => listing.foreign.push(root.join(&name)),
             }
         }
+        listing.misspelt.sort_unstable();
+        listing.foreign.sort_unstable();
         listing.numbers.sort_unstable();
         Ok(listing)
     }

@@ -1,11 +1,13 @@
 //! Advisory files for schedulers and for `status`. No load reads them.
 
 use bytes::Bytes;
+use loader_store::StorePath;
 
 use super::rewind_cleanup::is_rewound;
 use super::trash::trash;
 use crate::DatasetLocation;
 use crate::error::Error;
+use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 
 /// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
@@ -60,19 +62,39 @@ pub(super) async fn unmark_complete_hours(
     Ok(())
 }
 
-/// Records that a load found nothing to do, so that an idle topic does not look like a dead job.
-pub async fn write_last_checked(location: &DatasetLocation, now_ms: i64) {
+/// Writes a number into an advisory file. An error is only logged.
+pub async fn write_number(location: &DatasetLocation, file: &StorePath, number: i64) {
     if let Err(error) = location
         .store
-        .replace(&location.layout.looked(), format!("{now_ms}\n").into())
+        .replace(file, format!("{number}\n").into())
         .await
     {
-        tracing::warn!(%error, "cannot record the time of this load");
+        tracing::warn!(%error, "cannot write an advisory file");
     }
+}
+
+/// Returns the number that [`write_number`] wrote, if it is readable.
+pub async fn read_number(location: &DatasetLocation, file: &StorePath) -> Option<i64> {
+    let text = location.store.read(file).await.ok()?;
+    std::str::from_utf8(&text).ok()?.trim().parse().ok()
+}
+
+/// Returns the last run that the dataset's table is known to have.
+pub async fn read_followed(location: &DatasetLocation) -> RunNumber {
+    RunNumber(
+        read_number(location, &location.layout.followed())
+            .await
+            .unwrap_or(0)
+            .unsigned_abs(),
+    )
+}
+
+/// Records that a load found nothing to do, so that an idle topic does not look like a dead job.
+pub async fn write_last_checked(location: &DatasetLocation, now_ms: i64) {
+    write_number(location, &location.layout.looked(), now_ms).await;
 }
 
 /// Returns the time last recorded by [`write_last_checked`], if it is readable.
 pub async fn read_last_checked(location: &DatasetLocation) -> Option<i64> {
-    let text = location.store.read(&location.layout.looked()).await.ok()?;
-    std::str::from_utf8(&text).ok()?.trim().parse().ok()
+    read_number(location, &location.layout.looked()).await
 }

@@ -154,6 +154,7 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             return Ok(report);
         };
         let newest = read_manifest(location, *newest).await?;
+        refuse_table(location, &newest)?;
         let now_ms = if options.dry_run {
             options.now_ms
         } else {
@@ -198,6 +199,16 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
         report.kept = numbers.len() - report.runs.len() - report.pruned_before;
         Ok(report)
     })
+}
+
+/// Fails with [`Error::IsTable`] if the newest run belongs to a table.
+pub fn refuse_table(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
+    match newest.table {
+        Some(_) => Err(Error::IsTable {
+            location: location.store.uri(location.layout.root()),
+        }),
+        None => Ok(()),
+    }
 }
 
 /// Counts the pruned runs by binary search. This works because prunes start with the oldest run and finish

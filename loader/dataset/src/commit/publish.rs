@@ -80,7 +80,10 @@ pub async fn publish_as(
                 failpoint!("publish.after");
                 write_last(location, manifest.number).await;
                 failpoint!("publish.last_written");
-                mark_complete_hours(location, &manifest).await;
+                // A table's hours are complete only once it has the run.
+                if manifest.table.is_none() {
+                    mark_complete_hours(location, &manifest).await;
+                }
                 return Ok(Some(manifest));
             }
         }
@@ -102,7 +105,10 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
     let is_dropped = |change: &SchemaChange| matches!(change, SchemaChange::Dropped { .. });
     let keeps_columns = check_change_ignoring_case(&other.schema, &plan.schema)
         .is_ok_and(|changes| !changes.iter().any(is_dropped));
-    if keeps_columns && is_same_grouping(&other.grouping, &plan.grouping) {
+    if keeps_columns
+        && other.table == plan.table
+        && is_same_grouping(&other.grouping, &plan.grouping)
+    {
         return Ok(());
     }
     Err(Error::Fenced {

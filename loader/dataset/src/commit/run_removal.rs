@@ -12,7 +12,7 @@ use super::trash::trash;
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::failpoint;
-use crate::layout::{DOCUMENTS, PRUNED, REWOUND, RunNumber};
+use crate::layout::{DOCUMENTS, PRUNED, REWOUND, RunNumber, TABLE};
 
 /// The maximum attempts to place a marker. An attempt fails when a load empties the trash concurrently.
 const MARK_ATTEMPTS: u32 = 10;
@@ -21,6 +21,18 @@ const MARK_ATTEMPTS: u32 = 10;
 pub async fn is_removed(location: &DatasetLocation, number: RunNumber) -> Result<bool, Error> {
     let run = location.layout.run(number);
     Ok(exists(location, &run.join(PRUNED)).await? || exists(location, &run.join(REWOUND)).await?)
+}
+
+/// Deletes what a killed prune or rewind has left of a run's data. Returns false, and does nothing, if the run is not marked.
+pub async fn finish(location: &DatasetLocation, number: RunNumber) -> Result<bool, Error> {
+    let is_removed = is_removed(location, number).await?;
+    if is_removed {
+        RemovableRun::look(location, number)
+            .await?
+            .delete_data()
+            .await?;
+    }
+    Ok(is_removed)
 }
 
 /// Deletes those directories of a run that contain no file at any depth, so it cannot lose data.
@@ -77,7 +89,7 @@ impl<'a> RemovableRun<'a> {
     fn data(&self) -> impl Iterator<Item = &Entry> {
         self.entries
             .iter()
-            .filter(|entry| !DOCUMENTS.contains(&entry.name()))
+            .filter(|entry| !DOCUMENTS.contains(&entry.name()) && entry.name() != TABLE)
     }
 
     /// Puts a marker into the run, unless it has one of that name.
@@ -116,7 +128,7 @@ impl<'a> RemovableRun<'a> {
         store.rename_no_overwrite(&temp_path, target).await
     }
 
-    /// Deletes everything but the run's documents. The run must be marked.
+    /// Deletes everything but the run's documents and a table's files. The run must be marked.
     pub(super) async fn delete_data(&self) -> Result<(), Error> {
         for entry in self.data() {
             trash(self.location, &entry.path).await?;

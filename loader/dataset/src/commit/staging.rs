@@ -59,6 +59,39 @@ impl Staging {
         made
     }
 
+    /// Creates the directory of a command that has no plan, keeps its lease, and removes the dead directories of such
+    /// commands. Dead loads stay for their jobs to resume.
+    pub async fn without_plan(
+        location: &DatasetLocation,
+        lease_timeout: Duration,
+    ) -> Result<Self, Error> {
+        const NO_JOB: &str = "";
+        super::dataset::make_directories(location).await?;
+        let mut staging = Self::create(location, NO_JOB, lease_timeout).await?;
+        drop(staging.keep_lease());
+        match staging.clean_up(NO_JOB).await {
+            Ok(()) => Ok(staging),
+            Err(error) => {
+                staging.discard().await;
+                Err(error)
+            }
+        }
+    }
+
+    /// Lists the other staging directories, whether their owners are alive or not.
+    pub async fn others(&self) -> Result<Vec<StorePath>, Error> {
+        let all = self
+            .location
+            .store
+            .list(&self.location.layout.all_staging())
+            .await?;
+        Ok(all
+            .into_iter()
+            .map(|entry| entry.path)
+            .filter(|path| path != self.paths.directory())
+            .collect())
+    }
+
     async fn make(location: &DatasetLocation, lease_timeout: Duration) -> Result<Self, Error> {
         let run = Uuid::new_v4();
         let paths = location.layout.staging(run);

@@ -15,10 +15,7 @@ pub(super) async fn trash_or_warn(location: &DatasetLocation, directory: &StoreP
 
 /// Renames a file or directory into the trash, then deletes it. A failed delete is only logged, because the
 /// next run retries. A missing path is not an error.
-pub(super) async fn trash(
-    location: &DatasetLocation,
-    path: &StorePath,
-) -> loader_store::Result<()> {
+pub async fn trash(location: &DatasetLocation, path: &StorePath) -> loader_store::Result<()> {
     let target = location.layout.trash().join(&Uuid::new_v4().to_string());
     match location.store.rename_no_overwrite(path, &target).await {
         Err(loader_store::Error::NotFound { .. }) => return Ok(()),

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::envelope::{self, Damage};
 use crate::layout::RunNumber;
-use crate::manifest::{FileFormat, FileKind, Manifest, OffsetCounts, Rewound};
+use crate::manifest::{FileFormat, FileKind, Manifest, OffsetCounts, Rewound, TablePin};
 
 /// The rows of a run. The fields mean what they mean in a [`Manifest`].
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub struct RunContents<'a> {
     pub accepted_gaps: usize,
     /// Row counts per source of event times, then rows without a time.
     pub event_time_from: Vec<u64>,
+    /// Set if the data files belong to a table.
+    pub table: Option<TablePin>,
     pub(super) rewind: Option<Rewound>,
 }
 
@@ -88,6 +90,7 @@ struct StoredRun<'a> {
     rewind: Option<Rewound>,
     #[serde(default)]
     file_format: FileFormat,
+    table: Option<TablePin>,
 }
 
 #[derive(Deserialize)]
@@ -119,6 +122,7 @@ impl ContentsDecoder {
             file_format: run.file_format,
             accepted_gaps: run.accepted_gaps.len(),
             event_time_from: run.event_time_from,
+            table: run.table,
             rewind: run.rewind,
         })
     }

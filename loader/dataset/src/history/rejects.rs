@@ -58,7 +58,12 @@ pub async fn fold_rejected<S: Send + 'static>(
     let path = directory.try_join(&file.path);
     let path = path.map_err(|error| damaged(directory, &error))?;
     let store = Arc::clone(&location.store);
-    let blocks = CachedFile::new(store, path.clone(), file.bytes, Handle::current());
+    // An erasure may have replaced the file.
+    let length = store
+        .stat(&path)
+        .await?
+        .map_or(file.bytes, |entry| entry.len);
+    let blocks = CachedFile::new(store, path.clone(), length, Handle::current());
     let fold = move || match read(&blocks, &mut |rejected| visit(&mut state, rejected)) {
         Ok(()) => Ok(state),
         Err(error) => Err(blocks

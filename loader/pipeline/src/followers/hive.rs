@@ -23,6 +23,7 @@ use loader_dataset::commit::run_removal::{self, is_removed};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_hive::{Metastore, Partition, Table, partition_values};
 use serde::{Deserialize, Serialize};
@@ -112,6 +113,9 @@ struct LastComparison {
     through: u64,
     /// The number of partitions that each run had afterwards, if any.
     partitions: BTreeMap<u64, usize>,
+    /// The number of prunes by date before the comparison.
+    #[serde(default)]
+    prunes: usize,
 }
 
 /// The count of a run that could not be registered. No table has this many, so the next load tries again.
@@ -189,7 +193,16 @@ impl RegisteredRuns {
         let before: LastComparison = stored
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
-        let (due, removed) = self.differences(place, &before).await?;
+        let removals = Removals::read(place).await?;
+        // A prune by date takes directories out of runs that were compared before.
+        let through = RunNumber(if before.prunes == removals.prunes() {
+            before.through
+        } else {
+            0
+        });
+        let (due, removed) = self
+            .differences(place, (&before, through), &removals)
+            .await?;
         for run in removed {
             self.remove(place, run).await?;
         }
@@ -209,6 +222,7 @@ impl RegisteredRuns {
         let mut after = LastComparison {
             through: newest.0,
             partitions: BTreeMap::new(),
+            prunes: removals.prunes(),
         };
         after
             .partitions
@@ -230,15 +244,18 @@ impl RegisteredRuns {
     async fn differences(
         &self,
         place: &DatasetLocation,
-        before: &LastComparison,
+        (before, through): (&LastComparison, RunNumber),
+        removals: &Removals,
     ) -> Result<(RunDirectories, Vec<RunNumber>), Error> {
         let (mut due, mut removed) = (RunDirectories::new(), Vec::new());
         let mut runs = Runs::of(place).await?;
         while !runs.are_all_pruned()
-            && let Some((manifest, state)) = runs.next_after(RunNumber(before.through)).await?
+            && let Some((manifest, state)) = runs.next_after(through).await?
         {
             match state {
-                RunState::Published => drop(due.insert(manifest.number, directories(&manifest))),
+                RunState::Published => {
+                    drop(due.insert(manifest.number, directories(&manifest, removals)))
+                }
                 RunState::Pruned | RunState::Rewound => removed.push(manifest.number),
             }
         }
@@ -247,24 +264,44 @@ impl RegisteredRuns {
             if runs.is_removed(run) || (!is_settled && is_removed(place, run).await?) {
                 removed.push(run);
             } else if !is_settled {
-                due.insert(run, directories(&read_manifest(place, run).await?));
+                due.insert(
+                    run,
+                    directories(&read_manifest(place, run).await?, removals),
+                );
             }
         }
         removed.retain(|run| self.count(*run) > 0);
         Ok((due, removed))
     }
 
-    /// Adds the missing partitions of a run, in one call.
+    /// Drops a run's partitions that were pruned by date, and adds the missing ones in one call.
     async fn show(
         &mut self,
         place: &DatasetLocation,
         run: RunNumber,
-        directories: &BTreeSet<String>,
+        directories: &Directories,
     ) -> Result<(), Error> {
         let root = place.store.uri(place.layout.root());
-        let mut missing: BTreeMap<_, _> = directories
+        let pruned: BTreeSet<_> = directories
             .iter()
-            .map(|name| (partition_values(name), name))
+            .filter(|(_, has_files)| !**has_files)
+            .map(|(name, _)| partition_values(name))
+            .collect();
+        if let Some(names) = self.names.get_mut(&run) {
+            let gone: Vec<_> = names
+                .iter()
+                .filter(|name| pruned.contains(&partition_values(name)))
+                .cloned()
+                .collect();
+            if !gone.is_empty() {
+                self.metastore.drop_partitions(&self.table, &gone).await?;
+                names.retain(|name| !pruned.contains(&partition_values(name)));
+                self.changes.dropped += gone.len();
+            }
+        }
+        let kept = directories.iter().filter(|(_, has_files)| **has_files);
+        let mut missing: BTreeMap<_, _> = kept
+            .map(|(name, _)| (partition_values(name), name))
             .collect();
         let names = self.names.get(&run).map_or(&[][..], Vec::as_slice);
         for found in self.metastore.partitions(&self.table, names).await? {
@@ -317,19 +354,24 @@ impl RegisteredRuns {
     }
 }
 
-/// Runs with the directories of their rows.
-type RunDirectories = BTreeMap<RunNumber, BTreeSet<String>>;
+/// The directories of a run's rows, relative to the dataset, each with false if a prune by date has taken it. They are also
+/// the names of its partitions.
+type Directories = BTreeMap<String, bool>;
 
-/// Returns the directories with a run's rows, relative to the dataset. They are also the names of its partitions.
-fn directories(manifest: &Manifest) -> BTreeSet<String> {
-    let run = manifest.number.directory();
-    let data = manifest
+type RunDirectories = BTreeMap<RunNumber, Directories>;
+
+fn directories(manifest: &Manifest, removals: &Removals) -> Directories {
+    let (run, mut all) = (manifest.number.directory(), Directories::new());
+    for file in manifest
         .files
         .iter()
-        .filter(|file| file.kind == FileKind::Data);
-    data.map(|file| match file.path.rsplit_once('/') {
-        Some((directory, _)) => format!("{run}/{directory}"),
-        None => run.clone(),
-    })
-    .collect()
+        .filter(|file| file.kind == FileKind::Data)
+    {
+        let name = file.path.rsplit_once('/').map_or_else(
+            || run.clone(),
+            |(directory, _)| format!("{run}/{directory}"),
+        );
+        *all.entry(name).or_default() |= !removals.has_taken(manifest, file);
+    }
+    all
 }

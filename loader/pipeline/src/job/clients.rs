@@ -3,10 +3,10 @@
 use broker_client::{ClientConfig, IsolationLevel};
 use loader_dataset::plan::Isolation;
 use loader_hive::Metastore;
-use loader_store::StoreConfig;
+use loader_store::{Login, StoreConfig};
 
 use super::JobConfig;
-use crate::quantity::in_bytes;
+use crate::quantity::{Period, in_bytes};
 
 /// Returns a job's store settings.
 #[must_use]
@@ -42,22 +42,33 @@ pub const fn isolation(isolation: Isolation) -> IsolationLevel {
     }
 }
 
-/// Returns a client for the job's Metastore, if it has one.
+/// Returns a client for the Metastore of `[hive]`, if the job has one.
 pub(crate) fn metastore(job: &JobConfig) -> Option<Metastore> {
     let hive = job.hive.as_ref()?;
+    Some(metastore_at(
+        &hive.metastore,
+        hive.principal.as_deref(),
+        &job.hadoop,
+        hive.timeout,
+    ))
+}
+
+pub(crate) fn metastore_at(
+    uris: &str,
+    principal: Option<&str>,
+    login: &Login,
+    timeout: Period,
+) -> Metastore {
     let user = ["HADOOP_USER_NAME", "USER", "LOGNAME"]
         .into_iter()
         .find_map(|name| std::env::var(name).ok());
-    Some(Metastore::new(loader_hive::Settings {
-        addresses: loader_hive::addresses(&hive.metastore).unwrap_or_default(),
-        kerberos: hive
-            .principal
-            .clone()
-            .map(|principal| loader_hive::Kerberos {
-                login: job.hadoop.clone(),
-                principal,
-            }),
+    Metastore::new(loader_hive::Settings {
+        addresses: loader_hive::addresses(uris).unwrap_or_default(),
+        kerberos: principal.map(|principal| loader_hive::Kerberos {
+            login: login.clone(),
+            principal: principal.to_owned(),
+        }),
         user: user.unwrap_or_else(|| "logferry".to_owned()),
-        timeout: hive.timeout.as_duration(),
-    }))
+        timeout: timeout.as_duration(),
+    })
 }

@@ -6,6 +6,7 @@
 //! docs/internals/commit-protocol.md explains how each step survives kills and concurrent runs.
 
 pub(crate) mod history;
+mod removed_rows;
 mod source;
 
 use futures::future::BoxFuture;
@@ -42,6 +43,8 @@ pub struct Rewind {
     pub to: RunNumber,
     /// Forget the partitions that appear only in the rewound runs.
     pub forget: bool,
+    /// Rewind runs with erased rows too, which the next load then stores again.
+    pub allow_erased: bool,
     /// Check everything and change nothing.
     pub dry_run: bool,
     /// The time, milliseconds since the epoch.
@@ -82,6 +85,7 @@ impl Rewind {
             other_jobs: Vec::new(),
             to,
             forget: false,
+            allow_erased: false,
             dry_run: false,
             now_ms,
         }
@@ -115,6 +119,11 @@ impl Rewind {
             {
                 return Ok(RewindReport::default());
             }
+            let session = Session::new(&self.job, place.store.patience());
+            if !self.allow_erased {
+                removed_rows::refuse_erased(place, &history).await?;
+            }
+            removed_rows::refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
             let own = RewindSource::connect(&self.job).await?;
             let mut sources = vec![own.clone()];
             for job in &self.other_jobs {
@@ -125,7 +134,6 @@ impl Rewind {
                 return Ok(report);
             }
             failpoint!("rewind.checked");
-            let session = Session::new(&self.job, place.store.patience());
             if let Some(mut table) =
                 RegisteredRuns::of_existing(session.hive(), place, &newest).await?
             {
@@ -165,6 +173,7 @@ impl Rewind {
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
         manifest.file_format = pins.file_format;
         manifest.compatibility = pins.compatibility;
+        manifest.table.clone_from(&pins.table);
         manifest.rewind = Some(Rewound {
             to: target.map_or(RunNumber(0), |run| run.number),
             taken_back: history.runs(),

@@ -1,5 +1,7 @@
 //! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
 
+mod files;
+
 use std::collections::BTreeMap;
 
 use broker_client::protocol::ids::TopicName;
@@ -16,6 +18,7 @@ use loader_dataset::manifest::{
 };
 use serde::Serialize;
 
+pub use self::files::{SmallFiles, TableStatus};
 use crate::error::Error;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
@@ -58,6 +61,12 @@ pub struct Status {
     pub staging: Vec<StagingStatus>,
     /// The error from querying the source. If set, lags are unknown.
     pub source_error: Option<String>,
+    /// Set if so many files are small that they slow queries down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub small_files: Option<SmallFiles>,
+    /// The dataset's Iceberg table, once [`Status::add_table`] has read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<TableStatus>,
 }
 
 /// Position of one partition.
@@ -115,10 +124,14 @@ pub fn status<'a>(
         let continued = job.source.continues_cluster.as_deref();
         let states = manifest.as_ref().map_or(&[][..], |m| &m.partitions);
         let partitions = partitions(states, source.as_ref().ok(), continued);
+        let pruned_runs = count_pruned(place, &numbers).await?;
+        let unpruned = numbers.get(pruned_runs..).unwrap_or_default();
         Ok(Status {
+            small_files: files::small_files(place, unpruned).await?,
+            table: None,
             location,
             runs: numbers.len(),
-            pruned_runs: count_pruned(place, &numbers).await?,
+            pruned_runs,
             newest_run: manifest.as_ref().map(|m| m.number),
             planned_at_ms: manifest.as_ref().map(|m| m.planned_at_ms),
             last_load_ms: read_last_checked(place)

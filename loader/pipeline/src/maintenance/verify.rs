@@ -6,6 +6,7 @@
 //!    └ counts ──────────► I2: rows + rejected + skipped + aborted + control + holes = offsets
 //!    └ files ───────────► the exact set, lengths, checksums, footers        (a pruned run: none)
 //!         └ coordinates ► every offset inside its run's range, none twice
+//! table ─────────────────► its rows are those of the runs that it has, less the expired and the erased
 //! ```
 //! It trusts nothing it can recompute, and reports every problem with its path.
 
@@ -15,6 +16,9 @@ mod files;
 mod offsets;
 mod rewinds;
 mod run;
+mod table;
+
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
@@ -24,12 +28,14 @@ use loader_dataset::commit::latest::{
 };
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, OffsetCounts};
-use loader_store::StorePath;
+use loader_store::{StoreConfig, StorePath, Stores};
 use serde::Serialize;
 
 use self::chain::check_chain;
-use self::run::RunState;
+use self::run::{RunRemovals, RunState};
+pub use self::table::TableReport;
 use crate::error::Error;
+use crate::followers::iceberg::IcebergContext;
 use crate::untaken::Untaken;
 
 /// The scope of a verification.
@@ -75,6 +81,13 @@ pub struct VerifyReport {
     /// True if the offset of every unpruned row was checked. If a run has no coordinate columns or files were
     /// not read, only counts are verified.
     pub offsets_proved: bool,
+    /// The rows and rejected records that erasures have taken out of the checked files.
+    pub erased_rows: u64,
+    /// The files that prunes by date have deleted. Only the counts of their runs can be verified.
+    pub pruned_files: usize,
+    /// Set if the dataset's files belong to an Iceberg table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub table: Option<TableReport>,
     /// All problems; empty for a healthy dataset.
     pub problems: Vec<Problem>,
 }
@@ -91,15 +104,33 @@ pub fn verify(
     options: VerifyOptions,
 ) -> BoxFuture<'_, Result<VerifyReport, Error>> {
     Box::pin(async move {
+        let context = IcebergContext::new(None, Arc::new(Stores::new(StoreConfig::default())));
+        verify_with(&context, place, options).await
+    })
+}
+
+/// [`verify`] with a job's credentials for the catalog of the dataset's table. It is internal to logferry.
+///
+/// # Errors
+/// Also fails if the catalog is unusable.
+#[doc(hidden)]
+pub fn verify_with<'a>(
+    context: &'a IcebergContext,
+    place: &'a DatasetLocation,
+    options: VerifyOptions,
+) -> BoxFuture<'a, Result<VerifyReport, Error>> {
+    Box::pin(async move {
         let mut audit = Verifier {
             place,
             options,
+            removals: RunRemovals::default(),
             report: VerifyReport {
                 offsets_proved: !options.without_data,
                 ..VerifyReport::default()
             },
         };
         let numbers = audit.names().await?;
+        audit.read_removals().await?;
         let looked_at = if options.newest_only {
             // Include the previous run, whose end the newest run continues.
             numbers.get(numbers.len().saturating_sub(2)..)
@@ -123,6 +154,7 @@ pub fn verify(
             }
             before = Some(manifest);
         }
+        Box::pin(audit.check_table(context, before.as_ref())).await?;
         Ok(audit.report)
     })
 }
@@ -130,6 +162,7 @@ pub fn verify(
 struct Verifier<'a> {
     place: &'a DatasetLocation,
     options: VerifyOptions,
+    removals: RunRemovals,
     report: VerifyReport,
 }
 

@@ -55,6 +55,8 @@ pub struct Load {
     pub accept_gap: bool,
     /// Allows the job to add another cluster to its dataset.
     pub accept_cluster: bool,
+    /// Accepts an Iceberg table that was rolled back or replaced.
+    pub accept_table: bool,
     /// Offsets that are not read.
     pub skips: Vec<Skip>,
     /// The receiver of progress reports.
@@ -101,6 +103,7 @@ impl Load {
             create: false,
             accept_gap: false,
             accept_cluster: false,
+            accept_table: false,
             skips: Vec::new(),
             progress: Arc::new(Quiet),
             stop: CancellationToken::new(),
@@ -304,7 +307,9 @@ impl Load {
         let (plan, newest) = self.stored_plan(driver, staging).await?;
         if let Some(manifest) = &newest {
             // A kill right after the rename may have left these undone.
-            markers::mark_complete_hours(&driver.place, manifest).await;
+            if manifest.table.is_none() {
+                markers::mark_complete_hours(&driver.place, manifest).await;
+            }
             rewind_cleanup::finish(&driver.place, manifest).await?;
         }
         Ok((plan, newest))

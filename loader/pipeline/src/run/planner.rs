@@ -15,7 +15,7 @@ use loader_dataset::skip::Skip;
 
 use crate::columns::TableSchema;
 use crate::error::Error;
-use crate::job::{JobConfig, PrivacyConfig};
+use crate::job::{IcebergConfig, JobConfig, PrivacyConfig};
 use crate::run::completeness;
 use crate::source::connection::{planned_source, stored};
 use crate::source::snapshot::SourceSnapshot;
@@ -95,6 +95,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         hadoop: loader_store::Login::default(),
         yarn: None,
         hive: None,
+        iceberg: job.iceberg.as_ref().map(IcebergConfig::identity),
         hooks: None,
         metrics: None,
         audit: None,

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, config};
 use crate::followers::hive::HiveContext;
+use crate::followers::iceberg::IcebergContext;
 use crate::job::JobConfig;
 use crate::job::clients::{client_config, metastore, store_config};
 use crate::quantity::in_bytes;
@@ -37,7 +38,8 @@ pub struct Session {
 #[derive(Debug)]
 struct SessionResources {
     job: JobConfig,
-    stores: Stores,
+    stores: Arc<Stores>,
+    iceberg: IcebergContext,
     /// A failure is kept too, so that a thousand datasets do not wait for a dead cluster one after another.
     client: OnceCell<Result<Client, broker_client::Error>>,
     /// One permit for each task that may run on this machine.
@@ -55,12 +57,14 @@ impl Session {
             threads(job),
             job.output.parquet.row_group_bytes,
         );
+        let stores = Arc::new(Stores::new(StoreConfig {
+            patience,
+            ..store_config(job)
+        }));
         let shared = SessionResources {
             job: job.clone(),
-            stores: Stores::new(StoreConfig {
-                patience,
-                ..store_config(job)
-            }),
+            iceberg: IcebergContext::new(Some(job), Arc::clone(&stores)),
+            stores,
             client: OnceCell::new(),
             slots: Arc::new(Semaphore::new(threads(job).min(memory.max_tasks))),
             memory,
@@ -147,6 +151,12 @@ impl Session {
             job: self.job(),
             metastore: self.shared.metastore.as_ref(),
         }
+    }
+
+    /// Returns the context for the job's Iceberg tables.
+    #[must_use]
+    pub fn iceberg(&self) -> &IcebergContext {
+        &self.shared.iceberg
     }
 
     pub(crate) fn memory(&self) -> TaskMemory {

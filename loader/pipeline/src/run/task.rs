@@ -9,7 +9,7 @@
 mod buffer;
 mod diagnosis;
 mod encoder;
-mod files;
+pub(crate) mod files;
 mod row_group;
 mod sink;
 mod spill;
@@ -28,7 +28,7 @@ use loader_dataset::{DatasetLocation, envelope, failpoint};
 use loader_store::StorePath;
 use uuid::Uuid;
 
-use self::files::TaskFiles;
+use self::files::{FileContext, TaskFiles};
 use crate::error::Error;
 use crate::run::memory::TaskMemory;
 use crate::scan::progress::{Progress, Stage, StageClock};
@@ -141,9 +141,20 @@ async fn write_files(
             .with_mask_key(mask_key(plan).await?)?
             .with_guessed(&plan.guessed_columns)
             .with_max_pending(2 * memory.pending_bytes);
+    let files = FileContext {
+        store: &context.place.store,
+        staging: &context.staging,
+        plan,
+        memory,
+    };
     let mut scan = Scan {
         source: context.source(),
-        sink: TaskFiles::new(context, task, directory.clone(), &transform),
+        sink: TaskFiles::new(
+            files,
+            (task.task, task.ranges.first()),
+            directory.clone(),
+            transform.schema(),
+        ),
         transform,
         pending_bytes: memory.pending_bytes,
         oversize: &memory.oversize,

@@ -1,6 +1,6 @@
-//! Grows an inferred schema: new top-level fields become columns with unused names.
+//! Grows a schema: new top-level fields become columns with unused names, and types widen.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::{COORDINATES, Column, ColumnType, Sampler, TableSchema};
 
@@ -96,5 +96,38 @@ impl UsedNames {
             let wanted = std::mem::replace(&mut column.name, name);
             column.field.get_or_insert(wanted);
         }
+    }
+}
+
+impl TableSchema {
+    /// Returns this schema with the wider types that its columns have in `later`, also inside nested columns.
+    #[must_use]
+    pub fn widened_to(mut self, later: &Self) -> Self {
+        widen_all(&mut self.columns, &later.columns);
+        self
+    }
+}
+
+fn widen_all(columns: &mut [Column], later: &[Column]) {
+    let later: HashMap<_, _> = later
+        .iter()
+        .map(|column| (column.name.to_lowercase(), column))
+        .collect();
+    for column in columns {
+        if let Some(wider) = later.get(&column.name.to_lowercase()) {
+            widen(&mut column.column_type, &wider.column_type);
+        }
+    }
+}
+
+fn widen(column_type: &mut ColumnType, later: &ColumnType) {
+    use ColumnType::{List, Map, Struct, Union};
+    match (column_type, later) {
+        (List(item), List(wider)) | (Map(item), Map(wider)) => {
+            widen(&mut item.column_type, &wider.column_type)
+        }
+        (Struct(fields), Struct(wider)) | (Union(fields), Union(wider)) => widen_all(fields, wider),
+        (narrow, wider) if super::check::widens(narrow, wider) => *narrow = wider.clone(),
+        _ => {}
     }
 }

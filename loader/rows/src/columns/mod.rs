@@ -10,6 +10,8 @@
 pub mod avro;
 mod check;
 mod grow;
+#[doc(hidden)]
+pub mod iceberg;
 mod infer;
 #[doc(hidden)]
 pub mod json_schema;

@@ -10,6 +10,8 @@
 
 mod appearance;
 mod avro;
+#[doc(hidden)]
+pub mod avro_file;
 pub(crate) mod builder;
 mod content;
 mod cursor;

@@ -6,14 +6,12 @@
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
-use arrow_array::{Array, ArrayRef, ListArray, RecordBatch, StructArray};
+use arrow_array::{Array, ArrayRef, ListArray, MapArray, RecordBatch, StructArray};
 use arrow_schema::{ArrowError, DataType, Field, FieldRef, Fields, Schema};
 use arrow_select::concat::concat;
 
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
-use crate::columns::map_entries;
-use crate::decode::builder::map_array;
 
 /// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
 const STEP_ROWS: usize = 20_000;
@@ -139,35 +137,47 @@ fn leaves_among(fields: &Fields) -> Vec<Leaf> {
 }
 
 fn leaves_of(field: &FieldRef) -> Vec<Leaf> {
-    let (mut leaves, wrap): (_, fn(FieldRef) -> DataType) =
-        match (field.data_type(), map_value(field)) {
-            (DataType::List(element), _) => (leaves_of(element), DataType::List),
-            (DataType::Struct(children), _) => (leaves_among(children), |child| {
-                DataType::Struct([child].into())
-            }),
-            (_, Some(value)) => {
-                let mut leaves = leaves_of(value);
-                for later in leaves.iter_mut().skip(1) {
-                    later.repeated_keys += 1;
-                }
-                (leaves, |value| {
-                    DataType::Map(map_entries(Field::clone(&value)), false)
-                })
+    let mut leaves = match (field.data_type(), map_value(field)) {
+        (DataType::List(element), _) => leaves_of(element),
+        (DataType::Struct(children), _) => leaves_among(children),
+        (_, Some(value)) => {
+            let mut leaves = leaves_of(value);
+            for later in leaves.iter_mut().skip(1) {
+                later.repeated_keys += 1;
             }
-            _ => {
-                return vec![Leaf {
-                    number: 0,
-                    field: Arc::clone(field),
-                    path: Vec::new(),
-                    repeated_keys: 0,
-                }];
-            }
-        };
+            leaves
+        }
+        _ => {
+            return vec![Leaf {
+                number: 0,
+                field: Arc::clone(field),
+                path: Vec::new(),
+                repeated_keys: 0,
+            }];
+        }
+    };
     for leaf in &mut leaves {
-        let around = wrap(Arc::clone(&leaf.field));
+        let around = with_only_child(field.data_type(), Arc::clone(&leaf.field));
         leaf.field = Arc::new(Field::clone(field).with_data_type(around));
     }
     leaves
+}
+
+/// Returns a nested type with `child` as its only field, its element, or the value beside its keys.
+fn with_only_child(nested: &DataType, child: FieldRef) -> DataType {
+    match nested {
+        DataType::List(_) => DataType::List(child),
+        DataType::Map(entries, is_sorted) if let DataType::Struct(pair) = entries.data_type() => {
+            let pair = pair.first().cloned().into_iter().chain([child]).collect();
+            DataType::Map(
+                Field::clone(entries)
+                    .with_data_type(DataType::Struct(pair))
+                    .into(),
+                *is_sorted,
+            )
+        }
+        _ => DataType::Struct([child].into()),
+    }
 }
 
 /// Returns the field of a map's values.
@@ -196,9 +206,22 @@ fn reduce(array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef, A
         return Ok(Arc::clone(array));
     }
     let nulls = array.nulls().cloned();
-    if let (Some(value), Some(map)) = (map_value(field), array.as_map_opt()) {
+    if let (Some(value), Some(map)) = (map_value(field), array.as_map_opt())
+        && let DataType::Map(entries, is_sorted) = field.data_type()
+        && let DataType::Struct(pair) = entries.data_type()
+    {
         let columns = vec![Arc::clone(map.keys()), reduce(map.values(), value, path)?];
-        return map_array(Field::clone(value), columns, map.offsets().clone(), nulls);
+        let (pairs, offsets) = (
+            StructArray::try_new(pair.clone(), columns, None)?,
+            map.offsets().clone(),
+        );
+        return Ok(Arc::new(MapArray::try_new(
+            Arc::clone(entries),
+            offsets,
+            pairs,
+            nulls,
+            *is_sorted,
+        )?));
     }
     match (
         field.data_type(),

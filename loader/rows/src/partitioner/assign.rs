@@ -36,6 +36,8 @@ pub(crate) struct Partitioner {
     pub(crate) by_time: bool,
     /// True if all levels are times, so the index of the time segments alone determines the directory.
     only_time: bool,
+    /// True if a directory must give its values back exactly, and its time in UTC.
+    is_for_table: bool,
     earliest_ms: i64,
     latest_ms: i64,
 }
@@ -80,6 +82,21 @@ pub(crate) struct Assignment {
 
 impl Assignment {
     pub(crate) const REJECTED: u32 = u32::MAX;
+
+    /// Rejects further rows, and keeps the rejects in order.
+    pub(crate) fn reject_all(&mut self, rows: Vec<usize>, reason: &dyn Fn() -> String) {
+        for row in rows {
+            if let Some(group) = self
+                .group_of_row
+                .get_mut(row)
+                .filter(|group| **group != Self::REJECTED)
+            {
+                *group = Self::REJECTED;
+                self.rejects.push((row, reason()));
+            }
+        }
+        self.rejects.sort_by_key(|(row, _)| *row);
+    }
 }
 
 /// A column as a source of directory names.
@@ -97,6 +114,7 @@ impl Partitioner {
         grouping: &Grouping,
         schema: &TableSchema,
         plan_time_ms: i64,
+        is_for_table: bool,
     ) -> Result<Self, GroupingProblems> {
         grouping.check(schema)?;
         let position_of = |name: &str| {
@@ -149,7 +167,15 @@ impl Partitioner {
             only_time: formats.len() == levels.len(),
             levels,
             sources,
-            segments: TimeSegments::new(formats, zone.clone()),
+            segments: TimeSegments::new(
+                formats,
+                if is_for_table {
+                    TimeZone::UTC
+                } else {
+                    zone.clone()
+                },
+            ),
+            is_for_table,
             zone,
             earliest_ms: plan_time_ms.saturating_sub(grouping.max_past.as_ms()),
             latest_ms: plan_time_ms.saturating_add(grouping.max_future.as_ms()),
@@ -184,7 +210,9 @@ impl Partitioner {
                 }
             };
             let number = time.and_then(|time| self.segments.find(time));
-            let group = if self.only_time {
+            let group = if self.is_for_table && self.by_time && number.is_none() && time.is_some() {
+                Err("the event time is beyond the years that a table's partitions have".to_owned())
+            } else if self.only_time {
                 groups.of_time(number, |path| self.path(path, number, &keys, row))
             } else {
                 groups.of_path(|path| self.path(path, number, &keys, row))
@@ -269,7 +297,10 @@ impl Partitioner {
                     let start = path.len();
                     path.push_str(name);
                     path.push('=');
-                    values.write(row, path);
+                    match self.is_for_table {
+                        true => values.write_exactly(row, path),
+                        false => values.write(row, path),
+                    }
                     let length = path.len() - start;
                     if length > MAX_SEGMENT_BYTES {
                         return Err(format!(
@@ -394,6 +425,20 @@ impl<'a> KeyValues<'a> {
             DataType::Date32 => Self::Date(array.as_primitive::<Date32Type>()),
             DataType::Utf8 => Self::Text(array.as_string::<i32>()),
             _ => Self::Nothing,
+        }
+    }
+
+    /// Like [`Self::write`], but only null is Hive's default. A date beyond the calendar is its number of days.
+    fn write_exactly(&self, row: usize, path: &mut String) {
+        match self {
+            Self::Text(values) if values.is_valid(row) => match values.value(row) {
+                DEFAULT_PARTITION => path.push_str(&DEFAULT_PARTITION.replacen('_', "%5F", 1)),
+                text => escape_into(text, path),
+            },
+            Self::Date(values) if values.is_valid(row) && date_of(values.value(row)).is_none() => {
+                path.push_str(&values.value(row).to_string());
+            }
+            _ => self.write(row, path),
         }
     }
 

@@ -34,7 +34,7 @@ fn place(schema: &TableSchema, grouping: &Grouping, rows: &[(&str, i64)]) -> Vec
     }
     let columns: Vec<ArrayRef> = decoder.finish().unwrap();
     let timestamps: Vec<i64> = rows.iter().map(|(_, timestamp)| *timestamp).collect();
-    let mut partitioner = Partitioner::new(grouping, schema, NOW).unwrap();
+    let mut partitioner = Partitioner::new(grouping, schema, NOW, false).unwrap();
     let found = partitioner.assign(&columns, &timestamps);
     let mut rejects = found.rejects.iter();
     let shown = found.group_of_row.iter().enumerate().map(|(row, group)| {
@@ -495,5 +495,5 @@ fn every_problem_of_a_grouping_is_reported() {
     ] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
-    assert!(Partitioner::new(&grouping, &schema, NOW).is_err());
+    assert!(Partitioner::new(&grouping, &schema, NOW, false).is_err());
 }

@@ -7,7 +7,6 @@ use arrow_array::{RecordBatch, UInt64Array};
 use arrow_schema::ArrowError;
 use arrow_select::take::take_record_batch;
 
-use super::PushedBatch;
 use crate::partitioner::Assignment;
 
 /// The rows of one directory.
@@ -39,16 +38,11 @@ pub struct PartitionSpan {
     pub rows: u64,
 }
 
-/// The origin of the rows.
-pub(super) struct Spans<'a> {
-    pieces: &'a [PushedBatch],
-    offsets: &'a [i64],
-}
-
-impl<'a> Spans<'a> {
-    pub(super) const fn new(pieces: &'a [PushedBatch], offsets: &'a [i64]) -> Self {
-        Self { pieces, offsets }
-    }
+/// Consecutive rows from one partition, whose offsets rise.
+pub(super) struct RowOrigin {
+    pub(super) topic: Arc<str>,
+    pub(super) partition: i32,
+    pub(super) rows: Range<usize>,
 }
 
 /// Sorts the rows of `batch` stably by directory and drops rejected rows. Rows that are already sorted are
@@ -56,15 +50,16 @@ impl<'a> Spans<'a> {
 pub(super) fn sort(
     batch: RecordBatch,
     assignment: &Assignment,
-    from: &Spans<'_>,
+    pieces: &[RowOrigin],
+    offsets: &[i64],
 ) -> Result<(RecordBatch, Vec<GroupRows>), ArrowError> {
     let mut groups: Vec<Group> = Vec::new();
     groups.resize_with(assignment.directories.len(), Group::default);
-    for (index, piece) in from.pieces.iter().enumerate() {
+    for (index, piece) in pieces.iter().enumerate() {
         for run in runs(&assignment.group_of_row, piece.rows.clone()) {
             let group = usize::try_from(run.group).ok();
             if let Some(group) = group.and_then(|group| groups.get_mut(group)) {
-                group.add(run.rows, assignment, from.offsets, (index, piece));
+                group.add(run.rows, assignment, offsets, (index, piece));
             }
         }
     }
@@ -140,7 +135,7 @@ impl Group {
         rows: Range<usize>,
         assignment: &Assignment,
         offsets: &[i64],
-        (piece_index, piece): (usize, &PushedBatch),
+        (piece_index, piece): (usize, &RowOrigin),
     ) {
         let times = assignment.event_time_ms.get(rows.clone());
         for time in times.unwrap_or_default().iter().flatten() {
@@ -169,7 +164,7 @@ impl Group {
     }
 
     /// Makes the piece's span the last.
-    fn begin_span(&mut self, piece: &PushedBatch, offset: i64) {
+    fn begin_span(&mut self, piece: &RowOrigin, offset: i64) {
         let same =
             |span: &PartitionSpan| span.partition == piece.partition && span.topic == piece.topic;
         let span = match self.spans.iter().position(same) {

@@ -1,25 +1,27 @@
-//! The published files of a dataset, as its manifests list them. No directory of a run is listed.
+//! The published files of a dataset, as its manifests or its Iceberg table list them. No directory of a run is listed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::StringArray;
-use datafusion::arrow::datatypes::{DataType, Field, SchemaRef, TimeUnit as Resolution};
+use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit as Resolution};
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::read_manifest;
-use loader_dataset::history::{OffsetSpan, RunContents, Runs};
-use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
-use loader_dataset::manifest::{FileFormat, FileKind, Manifest, OffsetCounts};
+use loader_dataset::history::{RunContents, Runs};
+use loader_dataset::manifest::{FileKind, Manifest, OffsetCounts};
 use loader_dataset::plan::Plan;
-use loader_pipeline::error::{Error as LoadError, Exit};
+use loader_dataset::removals::Removals;
+use loader_pipeline::followers::iceberg::{self, IcebergContext, TableContents};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
+use loader_rows::conform::field_id;
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
-use loader_store::StorePath;
 
+use super::columns;
+use super::data_file::{Coordinates, DataFile, FileOwner};
 use super::keys::{self, DirectoryKeys};
 use super::pruning::{Bounds, Pruner};
-use crate::error::{Error, Retry};
+use crate::error::Error;
 use crate::observer::Omissions;
 
 /// The least and the greatest number that stands for "no time", and lets the next source supply the event time.
@@ -32,58 +34,56 @@ type TimeBounds = fn(&DataFile, Ticks) -> Option<(i64, i64)>;
 #[derive(Debug)]
 pub(crate) struct Archive {
     pub(super) place: DatasetLocation,
-    /// The newest run, which may be a rewind; `None` before the first load.
+    /// The newest run, which may be a rewind; `None` before the first load. For a table it is the last that it has.
     pub(crate) newest: Option<Manifest>,
     /// Oldest run first.
     files: Vec<DataFile>,
     /// The columns of the runs that have files, newest first and without repetitions.
     schemas: Vec<SchemaRef>,
+    pub(super) removals: Removals,
+    is_table: bool,
 }
 
-/// One file of rows.
-#[derive(Debug, Clone)]
-pub(super) struct DataFile {
-    run: RunNumber,
-    /// The path below the dataset.
-    pub(super) path: String,
-    pub(super) format: FileFormat,
-    pub(super) schema: SchemaRef,
-    pub(super) rows: u64,
-    pub(super) bytes: u64,
-    coordinates: Option<Coordinates>,
-    /// Bounds of the first source of event times, in milliseconds. Null and [`UNKNOWN_TIMES`] may lie outside.
-    event_time_ms: Option<(i64, i64)>,
-    /// True if that source is null or unknown in some rows of the run.
-    has_unknown_times: bool,
+/// The things that the runs have no rows for.
+#[derive(Debug, Default)]
+struct Absences {
+    pruned_runs: u64,
+    missing_runs: u64,
+    pruned_files: u64,
+    gaps: u64,
+    counts: OffsetCounts,
 }
 
-/// The least and the greatest value of each coordinate in a file.
-#[derive(Debug, Clone)]
-struct Coordinates {
-    topic: (Arc<str>, Arc<str>),
-    partition: (i32, i32),
-    offset: (i64, i64),
-}
-
-impl Coordinates {
-    /// `topics` holds the names so far, which all files share.
-    fn of(spans: &[OffsetSpan<'_>], topics: &mut BTreeSet<Arc<str>>) -> Option<Self> {
-        let mut shared = |name: &str| {
-            topics.get(name).cloned().unwrap_or_else(|| {
-                let name = Arc::from(name);
-                topics.insert(Arc::clone(&name));
-                name
-            })
-        };
-        let names = spans.iter().map(|span| span.topic);
-        let partitions = spans.iter().map(|span| span.partition);
-        let first = spans.iter().map(|span| span.start).min()?;
-        let end = spans.iter().map(|span| span.end).max()?;
-        Some(Self {
-            topic: (shared(names.clone().min()?), shared(names.max()?)),
-            partition: (partitions.clone().min()?, partitions.max()?),
-            offset: (first, end.saturating_sub(1)),
-        })
+impl Absences {
+    fn report(&self, table: &str, omissions: &Omissions) {
+        let history = "`logferry history` lists the runs";
+        let kinds = [
+            (
+                "pruned runs, whose rows are gone",
+                self.pruned_runs,
+                history,
+            ),
+            (
+                "runs that are missing, with their rows",
+                self.missing_runs,
+                "`logferry verify` names them; restore them from a backup",
+            ),
+            (
+                "files that were pruned by date",
+                self.pruned_files,
+                "their rows are gone",
+            ),
+            (
+                "records that loads rejected",
+                self.counts.rejected,
+                "the files in `run=*/_rejected` have them with their reasons",
+            ),
+            ("offsets that loads skipped", self.counts.skipped, history),
+            ("gaps that loads accepted", self.gaps, history),
+        ];
+        for (kind, count, detail) in kinds {
+            omissions.add(table, kind, count, || detail.to_owned());
+        }
     }
 }
 
@@ -91,7 +91,7 @@ impl Archive {
     /// Reads the manifests, and counts the records that they have no rows for.
     pub(crate) async fn open(
         table: &str,
-        place: DatasetLocation,
+        (context, place): (&IcebergContext, &DatasetLocation),
         omissions: &Omissions,
     ) -> Result<Self, Error> {
         let mut archive = Self {
@@ -99,19 +99,25 @@ impl Archive {
             newest: None,
             files: Vec::new(),
             schemas: Vec::new(),
+            removals: Removals::default(),
+            is_table: false,
         };
-        if Dataset::read(&place).await?.is_none() {
+        if Dataset::read(place).await?.is_none() {
             return Ok(archive);
         }
-        let runs = Runs::of(&place).await?;
-        let (pruned, missing) = (runs.pruned() as u64, runs.missing());
-        let (mut newest, mut counts, mut gaps) = (None, OffsetCounts::default(), 0);
-        let mut columns: Option<(TableSchema, SchemaRef)> = None;
-        let mut topics = BTreeSet::new();
+        archive.removals = Removals::read(place).await?;
+        let runs = Runs::of(place).await?;
+        let mut absent = Absences {
+            pruned_runs: runs.pruned() as u64,
+            missing_runs: runs.missing(),
+            ..Absences::default()
+        };
+        let (mut newest, mut topics, mut has_unknown_times) = (None, BTreeSet::new(), false);
+        let (mut columns, mut with_ids): (Option<(TableSchema, SchemaRef)>, _) = (None, Vec::new());
         runs.visit_published(|run| {
             newest.get_or_insert(run.number);
-            counts.add(&run.counts);
-            gaps += run.accepted_gaps as u64;
+            absent.counts.add(&run.counts);
+            absent.gaps += run.accepted_gaps as u64;
             if run.counts.rows == 0 {
                 return;
             }
@@ -119,36 +125,76 @@ impl Archive {
             let (_, schema) = columns.get_or_insert_with(|| {
                 let schema = run.schema.to_arrow();
                 archive.schemas.push(Arc::clone(&schema));
+                with_ids.extend(
+                    run.table
+                        .as_ref()
+                        .map(|pin| run.schema.arrow_with_ids(&pin.field_ids)),
+                );
                 (run.schema.clone(), schema)
             });
-            archive
-                .files
-                .extend(data_files(&run, schema, &mut topics).rev());
+            has_unknown_times |= run.event_time_from.iter().skip(1).any(|rows| *rows > 0);
+            if run.table.is_none() {
+                let known = archive.files.len();
+                archive
+                    .files
+                    .extend(data_files(&run, schema, &archive.removals, &mut topics).rev());
+                absent.pruned_files += (run
+                    .files
+                    .iter()
+                    .filter(|file| file.kind == FileKind::Data)
+                    .count()
+                    - (archive.files.len() - known)) as u64;
+            }
         })
         .await?;
         archive.files.reverse();
         if let Some(newest) = newest {
-            archive.newest = Some(read_manifest(&place, newest).await?);
+            let newest = read_manifest(place, newest).await?;
+            match iceberg::contents(context, place, &newest).await? {
+                Some(contents) => archive.take_table(contents, with_ids, has_unknown_times),
+                None => archive.newest = Some(newest),
+            }
         }
-        let history = || "`logferry history` lists the runs".to_owned();
-        let rejected = || "the files in `run=*/_rejected` have them with their reasons".to_owned();
-        omissions.add(table, "pruned runs, whose rows are gone", pruned, history);
-        let verify = || "`logferry verify` names them; restore them from a backup".to_owned();
-        omissions.add(
-            table,
-            "runs that are missing, with their rows",
-            missing,
-            verify,
-        );
-        omissions.add(
-            table,
-            "records that loads rejected",
-            counts.rejected,
-            rejected,
-        );
-        omissions.add(table, "offsets that loads skipped", counts.skipped, history);
-        omissions.add(table, "gaps that loads accepted", gaps, history);
+        absent.report(table, omissions);
         Ok(archive)
+    }
+
+    /// Takes the files of a table whose runs had the columns `with_ids`, newest first.
+    fn take_table(
+        &mut self,
+        contents: TableContents,
+        with_ids: Vec<SchemaRef>,
+        has_unknown_times: bool,
+    ) {
+        // The table may have gained a run since the manifests were read.
+        let last = contents
+            .last_run
+            .iter()
+            .filter(|run| run.pins())
+            .filter_map(|run| Some(run.schema.arrow_with_ids(&run.table.as_ref()?.field_ids)));
+        let all = columns::union(last.chain(with_ids), &DirectoryKeys::default());
+        let kept = all
+            .fields()
+            .iter()
+            .filter(|field| field_id(field).is_some_and(|id| contents.column_ids.contains(&id)));
+        let schema = Arc::new(Schema::new(kept.cloned().collect::<Vec<_>>()));
+        let is_bounded = contents
+            .last_run
+            .as_ref()
+            .is_some_and(|run| is_bounded(&run.grouping, has_unknown_times));
+        let files = contents.files.into_iter().map(|entry| DataFile {
+            owner: FileOwner::Table {
+                file: Box::new(entry.file),
+                has_keys: entry.directory.is_some(),
+            },
+            path: entry.directory.unwrap_or_default(),
+            schema: Arc::clone(&schema),
+            rows: entry.rows,
+            coordinates: None,
+            event_time_ms: entry.event_time_ms.filter(|_| is_bounded),
+            has_unknown_times,
+        });
+        (self.files, self.newest, self.is_table) = (files.collect(), contents.last_run, true);
     }
 
     /// Returns the columns of each run, newest first.
@@ -162,8 +208,12 @@ impl Archive {
     /// Returns the keys of the dataset, whose next run has the plan `next`.
     pub(super) fn keys(&self, next: Option<&Plan>) -> DirectoryKeys {
         match (next, &self.newest) {
-            (Some(plan), _) => DirectoryKeys::new(&plan.grouping, &plan.schema),
-            (None, Some(run)) => DirectoryKeys::new(&run.grouping, &run.schema),
+            (Some(plan), _) => DirectoryKeys::new(
+                &plan.grouping,
+                &plan.schema,
+                plan.table.is_none() && !self.is_table,
+            ),
+            (None, Some(run)) => DirectoryKeys::new(&run.grouping, &run.schema, !self.is_table),
             (None, None) => DirectoryKeys::default(),
         }
     }
@@ -177,6 +227,9 @@ impl Archive {
                 Some(ticks) => Some(Bounds::of_numbers(
                     files.iter().map(|file| times(file, ticks)),
                 )),
+                None if keys.contains(field.name()) && !files.iter().all(DataFile::has_keys) => {
+                    None
+                }
                 None if keys.contains(field.name()) => {
                     let paths = files.iter().map(|file| file.path.as_str());
                     keys::values(field, paths).ok().map(Bounds::constant)
@@ -196,65 +249,37 @@ impl Archive {
             .map(|(file, _)| Arc::new(file.clone()))
             .collect()
     }
+}
 
-    pub(super) fn path(&self, file: &DataFile) -> Result<StorePath, Error> {
-        let path = self.place.layout.root().try_join(&file.path);
-        path.map_err(|error| self.unreadable(file, error))
-    }
-
-    /// Returns the error for a file that does not hold what its manifest says.
-    pub(super) fn unreadable(
-        &self,
-        file: &DataFile,
-        cause: impl std::error::Error + Send + Sync + 'static,
-    ) -> Error {
-        let dataset = self.place.store.uri(self.place.layout.root());
-        let problem = format!("cannot read {dataset}/{}", file.path);
-        Error::new(
-            Exit::Failed,
-            problem,
-            "`logferry verify` lists the damage to the dataset",
-        )
-        .caused_by(cause)
-    }
-
-    /// Explains a failed read. A prune or a rewind marks a run before it deletes a file.
-    pub(super) async fn read_failed(&self, file: &DataFile, error: loader_store::Error) -> Error {
-        let run = self.place.layout.run(file.run);
-        for marker in [PRUNED, REWOUND] {
-            if let Ok(Some(_)) = self.place.store.stat(&run.join(marker)).await {
-                let problem = format!(
-                    "{} was pruned or rewound while the statement ran",
-                    self.place.store.uri(&run)
-                );
-                let remedy = "discard the rows so far, and run the statement again";
-                return Error::new(Exit::Fenced, problem, remedy).with_retry(Retry::Reopen);
-            }
-        }
-        match error {
-            loader_store::Error::NotFound { .. } => self.unreadable(file, error),
-            other => LoadError::from(other).into(),
-        }
-    }
+/// Without a time in the path, a load also passes over times outside the grouping's window.
+fn is_bounded(grouping: &Grouping, has_unknown_times: bool) -> bool {
+    !has_unknown_times || grouping.keys.iter().any(|key| key.time.is_some())
 }
 
 fn data_files(
     run: &RunContents<'_>,
     schema: &SchemaRef,
+    removals: &Removals,
     topics: &mut BTreeSet<Arc<str>>,
 ) -> impl DoubleEndedIterator<Item = DataFile> {
     let has_unknown_times = run.event_time_from.first() != Some(&run.counts.rows);
-    // Without a time in the path, a load also passes over times outside the grouping's window.
-    let is_bounded = !has_unknown_times || run.grouping.keys.iter().any(|key| key.time.is_some());
-    let directory = run.number.directory();
-    let files = run.files.iter().filter(|file| file.kind == FileKind::Data);
+    let (is_bounded, directory) = (
+        is_bounded(run.grouping, has_unknown_times),
+        run.number.directory(),
+    );
+    let files = run.files.iter().filter(|file| {
+        file.kind == FileKind::Data && !removals.is_pruned(run.number, file.max_event_time_ms)
+    });
     files.map(move |file| DataFile {
-        run: run.number,
+        owner: FileOwner::Run {
+            number: run.number,
+            format: run.file_format,
+            bytes: file.bytes,
+            may_be_replaced: !removals.versions(run.number, &file.path).is_empty(),
+        },
         path: [&directory, "/", &file.path].concat(),
-        format: run.file_format,
         schema: Arc::clone(schema),
         rows: file.rows,
-        bytes: file.bytes,
         coordinates: Coordinates::of(&file.ranges, topics),
         event_time_ms: file
             .min_event_time_ms

@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 /// The key that holds the number of a row's run. It is null in the tail.
 pub(super) const RUN: &str = "run";
 
-/// The grouping keys of a dataset, then [`RUN`].
+/// The grouping keys of a dataset, then [`RUN`] unless it belongs to an Iceberg table, which merges its runs.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DirectoryKeys {
     pub(super) fields: Vec<Field>,
@@ -22,17 +22,17 @@ pub(crate) struct DirectoryKeys {
 }
 
 impl DirectoryKeys {
-    pub(super) fn new(grouping: &Grouping, schema: &TableSchema) -> Self {
+    pub(super) fn new(grouping: &Grouping, schema: &TableSchema, has_runs: bool) -> Self {
         let keys = grouping.keys.iter();
         let keys = keys.map(|key| Field::new(&key.name, key_type(key, schema), true));
         let times = grouping.keys.iter().filter(|key| key.time.is_some());
         Self {
             derived: times
                 .map(|key| key.name.clone())
-                .chain([RUN.to_owned()])
+                .chain(has_runs.then(|| RUN.to_owned()))
                 .collect(),
             fields: keys
-                .chain([Field::new(RUN, DataType::Int64, true)])
+                .chain(has_runs.then(|| Field::new(RUN, DataType::Int64, true)))
                 .collect(),
         }
     }

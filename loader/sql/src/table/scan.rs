@@ -18,12 +18,12 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, StatisticsArgs,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use loader_dataset::manifest::FileFormat;
 use loader_dataset::plan::TaskRange;
 
-use super::archive::{Archive, DataFile};
+use super::archive::Archive;
+use super::data_file::DataFile;
 use super::pruning::Pruner;
-use super::{Batches, Log, Table, avro_file, columns, keys, parquet_file};
+use super::{Batches, Log, Table, columns, keys};
 use crate::error::Error;
 
 /// The bytes that each thread fetches ahead, and decodes at once.
@@ -150,11 +150,40 @@ impl TableScan {
     }
 
     async fn read_file(self, archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
-        let source = (Arc::clone(&archive), Arc::clone(&file));
-        let stored = match file.format {
-            FileFormat::Avro => avro_file::open(source.0, source.1)?,
-            _ => parquet_file::open(source.0, source.1, &self.columns, &self.pruner).await?,
+        let keys = &self.table.keys;
+        if let Some(key) = self
+            .columns
+            .fields()
+            .iter()
+            .find(|field| !file.has_keys() && keys.contains(field.name()))
+        {
+            let problem = format!(
+                "another writer has partitioned some files of {} differently, so they have no `{}`",
+                self.table.name,
+                key.name()
+            );
+            return Err(Error::refused(
+                problem,
+                "name the columns, and leave this key out",
+            ));
+        }
+        let stored = match file.open(&archive.place, &self.columns, &self.pruner).await {
+            Ok(stored) => stored,
+            Err(error) => {
+                return Err(file
+                    .read_failed(&archive.place, &archive.removals, error)
+                    .await);
+            }
         };
+        let source = (Arc::clone(&archive), Arc::clone(&file));
+        let stored = stored.or_else(move |error| {
+            let (archive, file) = source.clone();
+            async move {
+                Err(file
+                    .read_failed(&archive.place, &archive.removals, error)
+                    .await)
+            }
+        });
         let conformed = stored.map(move |rows| {
             let rows = rows?;
             self.table.omissions.observer.advanced(rows.num_rows() as u64);
@@ -164,7 +193,7 @@ impl TableScan {
             };
             columns::conform(&rows, &self.columns, &self.table.keys, key).map_err(|error| {
                 let remedy = "a column of this run has another type in later runs; select the runs with `where run …`";
-                archive.unreadable(&file, error).with_remedy(remedy)
+                file.unreadable(&archive.place, error).with_remedy(remedy)
             })
         });
         Ok(conformed.boxed())

@@ -36,6 +36,20 @@ pub(super) async fn rename_moves_a_whole_tree(store: &dyn Store, dir: &StorePath
     assert!(!is_there(store, &from).await);
 }
 
+pub(super) async fn a_file_is_replaced_on_request(store: &dyn Store, dir: &StorePath) {
+    let (from, to) = (dir.join("from"), dir.join("to"));
+    for content in ["first", "second"] {
+        put(store, &from, content).await;
+        must("rename", store.rename_overwriting(&from, &to).await);
+        holds(store, &to, content).await;
+    }
+    assert_error!(
+        store.rename_overwriting(&from, &to).await,
+        Error::NotFound { .. }
+    );
+    assert_eq!(names(store, dir).await, ["to"]);
+}
+
 pub(super) async fn rename_never_overwrites(store: &dyn Store, dir: &StorePath) {
     let (file, directory) = (dir.join("source-file"), dir.join("source-directory"));
     let (other, empty, full) = (dir.join("file"), dir.join("empty"), dir.join("full"));

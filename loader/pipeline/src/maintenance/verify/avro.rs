@@ -1,81 +1,71 @@
-//! Reads an Avro data file: its columns, its rows and their coordinates.
+//! Reads an Avro data file with Apache's library, which shares no code with the writer.
 
 use std::io::{BufReader, Read};
 
-use broker_avro::binary::Reader;
-use broker_avro::container::FileReader;
-use broker_avro::schema::{Field, Schema};
-use broker_avro::to_json;
+use apache_avro::types::Value;
+use apache_avro::{Reader, Schema};
 use loader_dataset::manifest::FileKind;
 
 use super::files::FileError;
 use super::offsets::{FileOffsets, OffsetChecker};
 use crate::columns::{OFFSET, PARTITION, TOPIC};
 
-pub(super) struct AvroFile<R>(FileReader<BufReader<R>>);
+/// Above the deepest column, each of whose levels is also a union.
+const MAX_DEPTH: usize = 256;
+
+pub(super) struct AvroFile<R>(Reader<'static, BufReader<R>>);
 
 impl<R: Read> AvroFile<R> {
     pub(super) fn open(file: R) -> Result<Self, FileError> {
-        Ok(Self(FileReader::open(BufReader::new(file))?))
+        apache_avro::util::max_decode_recursion_depth(MAX_DEPTH);
+        Ok(Self(Reader::new(BufReader::new(file))?))
     }
 
     pub(super) fn columns(&self) -> Vec<String> {
-        fields(&self.0.schema)
-            .iter()
-            .map(|field| field.name.clone())
-            .collect()
+        match self.0.writer_schema() {
+            Schema::Record(record) => record
+                .fields
+                .iter()
+                .map(|field| field.name.clone())
+                .collect(),
+            _ => Vec::new(),
+        }
     }
 
-    /// Counts the rows, and gives their coordinates to the `OffsetChecker`, if any.
+    /// Decodes and counts the rows, and gives their coordinates to the `OffsetChecker`, if any.
     pub(super) fn count(
-        mut self,
+        self,
         audit: Option<&OffsetChecker>,
         into: &mut FileOffsets,
     ) -> Result<u64, FileError> {
         let mut rows = 0;
-        while let Some((count, datums)) = self.0.next_block()? {
-            rows += count;
-            let Some(audit) = audit else { continue };
-            let mut from = Reader::new(&datums);
-            let all: Vec<_> = (0..count)
-                .map(|_| coordinates(&self.0.schema, &mut from))
-                .collect::<Result<_, _>>()?;
-            from.end()?;
-            for run in all.chunk_by(|one, next| one.0 == next.0) {
-                if let Some((at, _)) = run.first() {
-                    audit.add(
-                        FileKind::Data,
-                        *at,
-                        run.iter().map(|(_, offset)| *offset),
-                        into,
-                    );
-                }
+        for row in self.0 {
+            let row = row?;
+            rows += 1;
+            if let Some(audit) = audit {
+                let (at, offset) = coordinates(&row).ok_or("a coordinate column is missing")?;
+                audit.add(FileKind::Data, at, [offset].into_iter(), into);
             }
         }
         Ok(rows)
     }
 }
 
-fn fields(schema: &Schema) -> &[Field] {
-    schema.get(schema.root()).kind.fields()
-}
-
-/// Reads one row, and returns its topic and partition, and its offset.
-fn coordinates<'a>(
-    schema: &Schema,
-    from: &mut Reader<'a>,
-) -> Result<((&'a str, i32), i64), FileError> {
-    let (mut topic, mut partition, mut offset) = (None, None, None);
-    for field in fields(schema) {
-        match field.name.as_str() {
-            TOPIC => topic = Some(from.string()?),
-            PARTITION => partition = Some(from.int()?),
-            OFFSET => offset = Some(from.long()?),
-            _ => to_json::skip(schema, field.type_id, from)?,
+/// Returns a row's topic and partition, and its offset.
+fn coordinates(row: &Value) -> Option<((&str, i32), i64)> {
+    let Value::Record(fields) = row else {
+        return None;
+    };
+    let field = |name| {
+        fields
+            .iter()
+            .rfind(|(own, _)| own == name)
+            .map(|(_, value)| value)
+    };
+    match (field(TOPIC)?, field(PARTITION)?, field(OFFSET)?) {
+        (Value::String(topic), Value::Int(partition), Value::Long(offset)) => {
+            Some(((topic, *partition), *offset))
         }
+        _ => None,
     }
-    Ok(topic
-        .zip(partition)
-        .zip(offset)
-        .ok_or("a coordinate column is missing")?)
 }

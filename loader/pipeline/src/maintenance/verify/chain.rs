@@ -122,9 +122,20 @@ impl<'a> ChainCheck<'a> {
                 counts.skipped
             ));
         }
+        let removed = manifest.converted.as_ref().map_or((0, 0), |origin| {
+            (origin.removed_rows, origin.removed_rejected)
+        });
         for (kind, name, counted) in [
-            (FileKind::Data, "data", counts.rows),
-            (FileKind::Rejected, "rejected", counts.rejected),
+            (
+                FileKind::Data,
+                "data",
+                counts.rows.saturating_sub(removed.0),
+            ),
+            (
+                FileKind::Rejected,
+                "rejected",
+                counts.rejected.saturating_sub(removed.1),
+            ),
         ] {
             let files = manifest.files.iter().filter(|file| file.kind == kind);
             let rows = files.fold(0_u64, |sum, file| sum.saturating_add(file.rows));

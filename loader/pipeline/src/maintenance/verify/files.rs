@@ -19,6 +19,7 @@ use tokio::runtime::Handle;
 use super::Problem;
 use super::avro::AvroFile;
 use super::offsets::{FileOffsets, OffsetChecker};
+use crate::columns::iceberg::KAFKA_PARTITION;
 use crate::columns::{OFFSET, PARTITION, TOPIC};
 use crate::encode::avro::field_names;
 use crate::error::Error;
@@ -31,7 +32,7 @@ use crate::rejected::rejected_schema;
 pub(super) async fn check_file(
     place: &DatasetLocation,
     path: StorePath,
-    file: PublishedFile,
+    (file, is_replaced): (PublishedFile, bool),
     columns: Arc<ColumnNames>,
     audit: Option<Arc<OffsetChecker>>,
 ) -> Result<Vec<Problem>, Error> {
@@ -40,6 +41,7 @@ pub(super) async fn check_file(
     let mut inspection = FileInspection {
         path: place.store.uri(&path),
         file,
+        is_replaced,
         columns,
         audit,
         problems: Vec::new(),
@@ -69,11 +71,13 @@ pub(super) struct ColumnNames {
     data: Vec<String>,
     rejected: Vec<String>,
     format: FileFormat,
+    /// The name of the column of partitions in data files.
+    partition: &'static str,
 }
 
 impl ColumnNames {
     pub(super) fn of(manifest: &Manifest) -> Self {
-        let schema = manifest.schema.to_arrow();
+        let schema = manifest.file_schema(FileKind::Data);
         let data = match manifest.file_format {
             FileFormat::Avro => field_names(schema.fields()),
             _ => names(&schema),
@@ -81,6 +85,11 @@ impl ColumnNames {
         Self {
             data,
             format: manifest.file_format,
+            partition: if manifest.table.is_some() {
+                KAFKA_PARTITION
+            } else {
+                PARTITION
+            },
             rejected: names(&rejected_schema()),
         }
     }
@@ -95,6 +104,8 @@ pub(super) type FileError = Box<dyn std::error::Error + Send + Sync>;
 struct FileInspection {
     path: String,
     file: PublishedFile,
+    /// True if an erasure has written it.
+    is_replaced: bool,
     columns: Arc<ColumnNames>,
     audit: Option<Arc<OffsetChecker>>,
     problems: Vec<Problem>,
@@ -166,7 +177,7 @@ impl FileInspection {
         self.check_rows("its footer counts", rows);
         self.check_columns(&names(reader.schema()));
         let coordinates = match self.file.kind {
-            FileKind::Data => [TOPIC, PARTITION, OFFSET],
+            FileKind::Data => [TOPIC, self.columns.partition, OFFSET],
             FileKind::Rejected => ["topic", "partition", "offset"],
         };
         if let Some(audit) = &self.audit {
@@ -187,8 +198,9 @@ impl FileInspection {
                 ));
             }
         }
-        if self.file.kind == FileKind::Rejected && self.file.ranges.is_empty() {
-            // Tasks record no spans for rejected records.
+        if self.is_replaced || (self.file.kind == FileKind::Rejected && self.file.ranges.is_empty())
+        {
+            // Tasks record no spans for rejected records, and an erasure may have removed the rows at their ends.
             return;
         }
         let spans = self.file.ranges.iter();

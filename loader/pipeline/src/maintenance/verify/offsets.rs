@@ -6,43 +6,18 @@ use std::ops::Range;
 use broker_common::sync::Mutex;
 use loader_dataset::manifest::{FileKind, Manifest};
 
+use roaring::RoaringTreemap;
+
 use super::Problem;
 
-/// Offsets a chunk of the bit map covers.
-const CHUNK: u64 = 1 << 12;
-/// Words of a chunk.
-const WORDS: usize = 1 << 6;
+/// The description of rows that an erasure has recorded, but not removed.
+pub(super) const NOT_ERASED: &str =
+    "that an erasure has recorded are still there; run `logferry erase` again";
 
-/// A set of offsets, one bit each, in chunks that exist only where needed.
-#[derive(Debug, Default)]
-pub(super) struct OffsetSet {
-    chunks: BTreeMap<u64, Box<[u64; WORDS]>>,
-}
+/// The offsets that erasures have recorded, by topic and partition.
+pub(super) type ErasedOffsets = BTreeMap<(String, i32), RoaringTreemap>;
 
-impl OffsetSet {
-    /// Adds an offset. Returns false if it was already present.
-    pub(super) fn insert(&mut self, offset: i64) -> bool {
-        let at = offset.cast_unsigned();
-        let chunk = self
-            .chunks
-            .entry(at / CHUNK)
-            .or_insert_with(|| Box::new([0; WORDS]));
-        let within = at % CHUNK;
-        let bit = 1 << (within % 64);
-        let Some(word) = usize::try_from(within / 64)
-            .ok()
-            .and_then(|w| chunk.get_mut(w))
-        else {
-            return false;
-        };
-        let new = *word & bit == 0;
-        *word |= bit;
-        new
-    }
-}
-
-/// Collects the offsets of a run's files, concurrently. Memory: one bit per offset of the run's ranges, or up
-/// to half a kilobyte per row in a heavily compacted range.
+/// Collects the offsets of a run's files, concurrently. Memory: at most one bit per offset of the run's ranges.
 #[derive(Debug)]
 pub(super) struct OffsetChecker {
     partitions: BTreeMap<(String, i32), RangeOffsets>,
@@ -58,7 +33,7 @@ struct RangeOffsets {
 
 #[derive(Debug, Default)]
 struct SeenOffsets {
-    offsets: OffsetSet,
+    offsets: RoaringTreemap,
     rows: u64,
     rejected: u64,
 }
@@ -107,7 +82,7 @@ impl OffsetChecker {
             held.largest = held.largest.max(offset);
             match &mut seen {
                 Some(seen) if known.is_some_and(|known| known.range.contains(&offset)) => {
-                    held.twice += u64::from(!seen.offsets.insert(offset));
+                    held.twice += u64::from(!seen.offsets.insert(offset.cast_unsigned()));
                     match kind {
                         FileKind::Data => seen.rows += 1,
                         FileKind::Rejected => seen.rejected += 1,
@@ -118,13 +93,32 @@ impl OffsetChecker {
         }
     }
 
-    /// Compares the offsets found with the manifest's counts. Call it after all files were added.
-    pub(super) fn finish(&self, path: &str) -> Vec<Problem> {
+    /// Compares the offsets found with the erased ones, and if all files were added, with the manifest's counts.
+    pub(super) fn finish(
+        &self,
+        path: &str,
+        erased: Option<&ErasedOffsets>,
+        has_all_files: bool,
+    ) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for ((topic, number), partition) in &self.partitions {
+        for (key @ (topic, number), partition) in &self.partitions {
             let seen = partition.seen.lock();
-            let counted = partition.counted;
-            if (seen.rows, seen.rejected) != counted {
+            let (counted, erased) = (partition.counted, erased.and_then(|erased| erased.get(key)));
+            let left = erased.map_or(0, |erased| erased.intersection_len(&seen.offsets));
+            if left > 0 {
+                problems.push(Problem {
+                    path: path.to_owned(),
+                    problem: format!("{topic}-{number}: {left} offsets {NOT_ERASED}"),
+                });
+            }
+            let lacking = counted
+                .0
+                .checked_sub(seen.rows)
+                .zip(counted.1.checked_sub(seen.rejected));
+            let gone = erased.map_or(0, RoaringTreemap::len) - left;
+            if has_all_files
+                && lacking.is_none_or(|(rows, rejected)| rows.saturating_add(rejected) != gone)
+            {
                 problems.push(Problem {
                     path: path.to_owned(),
                     problem: format!(
@@ -159,20 +153,5 @@ impl PartitionOffsets {
         ]
         .into_iter()
         .filter(|(count, _)| *count > 0)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_offset_is_new_once() {
-        let mut set = OffsetSet::default();
-        for offset in [0, 1, 63, 64, 4095, 4096, i64::MAX] {
-            assert!(set.insert(offset), "{offset}");
-            assert!(!set.insert(offset), "{offset}");
-        }
-        assert!(set.insert(2));
     }
 }

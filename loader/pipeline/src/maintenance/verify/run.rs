@@ -7,18 +7,31 @@ use futures::{StreamExt, TryStreamExt};
 use loader_dataset::Error as DatasetError;
 use loader_dataset::commit::assemble::{Tree, list_files};
 use loader_dataset::commit::prune::PrunedRun;
-use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, SUCCESS};
-use loader_dataset::manifest::{Manifest, PublishedFile};
+use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, RunNumber, SUCCESS, TABLE};
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
+use loader_dataset::removals::{ErasedRows, Removals};
 use loader_store::StorePath;
 
 use super::files::{ColumnNames, check_file};
-use super::offsets::OffsetChecker;
+use super::offsets::{ErasedOffsets, OffsetChecker};
 use super::rewinds::UNFINISHED;
 use super::{Problem, Verifier};
 use crate::error::Error;
 
 /// The maximum attempts to list a run whose directories keep disappearing.
 const MAX_LIST_ATTEMPTS: u32 = 100;
+
+/// The maximum checks of a run that other commands keep changing.
+const MAX_CHECKS: u32 = 5;
+
+/// The changes to the files of published runs.
+#[derive(Debug, Default)]
+pub(super) struct RunRemovals {
+    files: Removals,
+    erased: BTreeMap<RunNumber, ErasedOffsets>,
+    /// True once a damaged record has been reported.
+    is_damaged: bool,
+}
 
 /// The state of a run's data, by its markers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,21 +63,64 @@ impl Verifier<'_> {
         list_files(self.place, directory).await
     }
 
+    /// Reads the records of erasures and prunes by date. Returns true if there are new ones.
+    pub(super) async fn read_removals(&mut self) -> Result<bool, Error> {
+        let mut erased: BTreeMap<_, ErasedOffsets> = BTreeMap::new();
+        let mut visit = |rows: ErasedRows| {
+            if rows.in_table.is_none() {
+                let offsets = erased
+                    .entry(rows.run)
+                    .or_default()
+                    .entry((rows.topic, rows.partition))
+                    .or_default();
+                offsets.extend(rows.offsets.into_iter().map(i64::cast_unsigned));
+            }
+        };
+        match Removals::read_visiting(self.place, &mut visit).await {
+            Ok(files) => {
+                let is_new = files != self.removals.files;
+                self.removals = RunRemovals {
+                    files,
+                    erased,
+                    is_damaged: false,
+                };
+                Ok(is_new)
+            }
+            Err(_) if self.removals.is_damaged => Ok(false),
+            Err(error) => {
+                self.removals.is_damaged = true;
+                self.add_error(error).map(|()| false)
+            }
+        }
+    }
+
     /// Checks the files of a run, or that a pruned or rewound run has none.
     pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<RunState, Error> {
         let directory = self.place.layout.run(manifest.number);
-        let mut tree = self.tree(&directory).await?;
-        if RunState::of(&tree) == RunState::Whole {
-            let (files, problems) = (self.report.files, self.report.problems.len());
+        let (mut tree, mut attempts) = (self.tree(&directory).await?, 1..MAX_CHECKS);
+        while RunState::of(&tree) == RunState::Whole {
+            let problems = self.report.problems.len();
+            let counts = (
+                self.report.files,
+                self.report.pruned_files,
+                self.report.erased_rows,
+            );
             self.check_files(manifest, &directory, &tree).await?;
-            if self.report.problems.len() > problems {
-                tree = self.tree(&directory).await?;
-            }
-            if RunState::of(&tree) == RunState::Whole {
+            if self.report.problems.len() == problems {
                 return Ok(RunState::Whole);
             }
-            // The run was marked during the check, so missing files are expected.
-            self.report.files = files;
+            let checked = std::mem::replace(&mut tree, self.tree(&directory).await?);
+            let has_changed = self.read_removals().await? || checked != tree;
+            if !has_changed || (attempts.next().is_none() && RunState::of(&tree) == RunState::Whole)
+            {
+                return Ok(RunState::Whole);
+            }
+            // Another command has changed the run during the check.
+            (
+                self.report.files,
+                self.report.pruned_files,
+                self.report.erased_rows,
+            ) = counts;
             self.report.problems.truncate(problems);
         }
         self.check_emptied(manifest, &directory, &tree).await?;
@@ -91,7 +147,8 @@ impl Verifier<'_> {
         }
         self.check_documents(directory, tree);
         for path in tree.files.keys().chain(&tree.directories) {
-            if !DOCUMENTS.contains(&path.as_str()) {
+            let is_of_table = manifest.table.is_some() && path.split('/').next() == Some(TABLE);
+            if !DOCUMENTS.contains(&path.as_str()) && !is_of_table {
                 self.add(&directory.join(path), left);
             }
         }
@@ -118,26 +175,65 @@ impl Verifier<'_> {
     ) -> Result<(), Error> {
         self.check_documents(directory, tree);
         self.check_unlisted(manifest, directory, tree);
-        self.report.files += manifest.files.len();
         let mut present = Vec::new();
         for file in &manifest.files {
             // The manifest check reports paths that lead outside the run.
             let Ok(path) = directory.try_join(&file.path) else {
+                self.report.files += 1;
                 continue;
             };
-            match tree.files.get(&file.path) {
-                None => self.add(&path, "is in the manifest but missing"),
-                Some(length) if *length != file.bytes => {
-                    let problem = self.wrong_length(&path, file, *length).await?;
+            let (length, removals) = (tree.files.get(&file.path), &self.removals.files);
+            if removals.has_taken(manifest, file) {
+                self.report.pruned_files += 1;
+                if length.is_some() {
+                    self.add(
+                        &path,
+                        "is left over from a prune by date; run that command again to remove it",
+                    );
+                }
+                continue;
+            }
+            // The table decides which of its files must exist.
+            if length.is_none() && manifest.table.is_some() && file.kind == FileKind::Data {
+                continue;
+            }
+            self.report.files += 1;
+            let versions = removals.versions(manifest.number, &file.path).to_vec();
+            let mut fitting = versions
+                .iter()
+                .rev()
+                .chain([file])
+                .filter(|version| Some(&version.bytes) == length);
+            let mut current = fitting.next().cloned();
+            if fitting.next().is_some() && !self.options.without_data {
+                current = removals
+                    .identify(self.place, manifest.number, file)
+                    .await?
+                    .cloned()
+                    .or(current);
+            }
+            let expected = versions.last().unwrap_or(file).clone();
+            match (length, current) {
+                (None, _) => self.add(&path, "is in the manifest but missing"),
+                (Some(length), None) => {
+                    let problem = self.wrong_length(&path, &expected, *length).await?;
                     self.add(&path, problem);
                 }
-                Some(_) => present.push((path, file.clone())),
+                (Some(_), Some(current)) => {
+                    self.report.erased_rows += file.rows.saturating_sub(current.rows);
+                    let is_replaced = current.rows < file.rows;
+                    present.push((path, (current, is_replaced)));
+                }
             }
         }
         if self.options.without_data {
             return Ok(());
         }
-        let all_there = present.len() == manifest.files.len();
+        let lacks_rows = manifest
+            .converted
+            .as_ref()
+            .is_some_and(|origin| origin.removed_rows + origin.removed_rejected > 0);
+        let all_there = present.len() == manifest.files.len() && !lacks_rows;
         self.check_contents(manifest, directory, present, all_there)
             .await
     }
@@ -184,7 +280,7 @@ impl Verifier<'_> {
         &mut self,
         manifest: &Manifest,
         directory: &StorePath,
-        present: Vec<(StorePath, PublishedFile)>,
+        present: Vec<(StorePath, (PublishedFile, bool))>,
         all_there: bool,
     ) -> Result<(), Error> {
         let offsets = manifest.schema.coordinates;
@@ -207,9 +303,14 @@ impl Verifier<'_> {
             .problems
             .extend(problems.into_values().flatten());
         self.report.offsets_proved &= offsets;
-        if offsets && all_there {
-            let uri = self.place.store.uri(directory);
-            self.report.problems.extend(audit.finish(&uri));
+        if offsets {
+            let (uri, erased) = (
+                self.place.store.uri(directory),
+                self.removals.erased.get(&manifest.number),
+            );
+            self.report
+                .problems
+                .extend(audit.finish(&uri, erased, all_there));
         }
         Ok(())
     }

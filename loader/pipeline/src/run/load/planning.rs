@@ -6,7 +6,7 @@ use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping, make_di
 use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manifest};
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{RunNumber, StagingLayout};
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, TablePin};
 use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::{DatasetLocation, failpoint};
 
@@ -14,6 +14,7 @@ use super::{Driver, Load};
 use crate::columns::{TableSchema, check_change_ignoring_case};
 use crate::error::{Error, Exit};
 use crate::followers::hive;
+use crate::followers::iceberg::{TablePlanning, planned_pin};
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::completeness;
@@ -115,11 +116,11 @@ impl Load {
             job,
             pins.map(|run| (&run.schema, &run.grouping)),
         );
-        if pins.is_some_and(|run| run.file_format != job.output.format) {
-            let problem = "`output.format` differs from the dataset's files; use a new dataset, or start over with \
-                           `logferry rewind JOB --to 0`";
-            problems.push(problem.to_owned());
-        }
+        problems.extend(
+            newest
+                .and_then(|run| other_kind_of_files(run, job))
+                .map(str::to_owned),
+        );
         if !problems.is_empty() {
             return Err(Error::Config { problems });
         }
@@ -169,7 +170,31 @@ impl Load {
         }
         self.check(&plan.schema)?;
         hive::hive3::refuse_for_hive_4(driver.session.hive(), &plan.schema).await?;
+        if job.iceberg.is_some() {
+            plan.table = Some(self.pin(driver, staging, newest, &plan).await?);
+        }
         Ok(plan)
+    }
+
+    async fn pin(
+        &self,
+        driver: &Driver,
+        staging: Option<&StagingLayout>,
+        newest: Option<&Manifest>,
+        plan: &Plan,
+    ) -> Result<TablePin, Error> {
+        let Some(staging) = staging else {
+            return planned_pin(newest, &plan.schema);
+        };
+        let planning = TablePlanning {
+            context: driver.session.iceberg(),
+            place: &driver.place,
+            staging,
+            dataset: driver.dataset.uuid,
+            newest,
+            accepts: self.accept_table,
+        };
+        Box::pin(planning.pin(plan, plan.is_worth_publishing())).await
     }
 
     /// Refuses a cluster that is new to the dataset if this job has loaded from another one: most
@@ -270,6 +295,22 @@ pub(crate) fn contradictions(
         ));
     }
     problems
+}
+
+/// Returns the problem of a job whose files would be of another kind than the newest run's.
+fn other_kind_of_files(newest: &Manifest, job: &JobConfig) -> Option<&'static str> {
+    match (&newest.table, &job.iceberg) {
+        (Some(_), None) => Some("the dataset's files belong to an Iceberg table, but the job has no `[iceberg]`"),
+        _ if !newest.pins() => None,
+        (None, Some(_)) => Some(
+            "the job has `[iceberg]`, but its dataset is plain; set `output.dataset` to a new directory, and run \
+             `logferry convert JOB --from OLD_DATASET`",
+        ),
+        _ => (newest.file_format != job.output.format).then_some(
+            "`output.format` differs from the dataset's files; use a new dataset, or start over with \
+             `logferry rewind JOB --to 0`",
+        ),
+    }
 }
 
 /// Refuses columns from a reader schema that earlier runs contradict. Declared columns were checked before.

@@ -13,13 +13,12 @@ use std::sync::Arc;
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::envelope::format_checksum;
-use loader_dataset::layout::REJECTED;
+use loader_dataset::layout::{REJECTED, StagingLayout, TABLE};
 use loader_dataset::manifest::{FileKind, FileRange, PublishedFile};
-use loader_dataset::plan::Task;
-use loader_store::StorePath;
+use loader_dataset::plan::{Plan, TaskRange};
+use loader_store::{Store, StorePath};
 use tokio::task::JoinSet;
 
-use super::TaskContext;
 use super::buffer::{BufferedBatch, RowBuffer, WaitingRows};
 use super::encoder::Encoder;
 use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
@@ -27,7 +26,7 @@ use super::spill::classify_error;
 use crate::encode::RowGroupCut;
 use crate::error::Error;
 use crate::rejected::rejected_schema;
-use crate::run::memory::UploadChunk;
+use crate::run::memory::{TaskMemory, UploadChunk};
 use crate::scan::ScanSink;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform, TransformError};
 
@@ -37,15 +36,24 @@ const MAX_CLOSING: usize = 16;
 const MAX_SAMPLES: usize = 10;
 
 /// Everything an attempt has written once all files are closed.
-pub(super) struct WrittenFiles {
-    pub(super) files: BTreeMap<String, PublishedFile>,
+pub(crate) struct WrittenFiles {
+    pub(crate) files: BTreeMap<String, PublishedFile>,
     pub(super) counts: BTreeMap<(TopicName, i32), Counts>,
     pub(super) samples: Vec<String>,
     pub(super) event_time_from: Vec<u64>,
 }
 
-pub(super) struct TaskFiles<'a> {
-    context: &'a TaskContext,
+/// The run that files are written for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FileContext<'a> {
+    pub(crate) store: &'a Arc<dyn Store>,
+    pub(crate) staging: &'a StagingLayout,
+    pub(crate) plan: &'a Plan,
+    pub(crate) memory: &'a TaskMemory,
+}
+
+pub(crate) struct TaskFiles<'a> {
+    context: FileContext<'a>,
     task: u32,
     directory: StorePath,
     /// The final name of every file of this task, without its extension. It depends only on the plan.
@@ -61,25 +69,23 @@ pub(super) struct TaskFiles<'a> {
 }
 
 impl<'a> TaskFiles<'a> {
-    pub(super) fn new(
-        context: &'a TaskContext,
-        task: &Task,
+    /// `first` is the task's first range, if it reads any.
+    pub(crate) fn new(
+        context: FileContext<'a>,
+        (task, first): (u32, Option<&TaskRange>),
         directory: StorePath,
-        transform: &RecordTransform,
+        schema: &SchemaRef,
     ) -> Self {
-        let (partition, start) = task
-            .ranges
-            .first()
-            .map_or((0, 0), |r| (r.partition, r.start));
+        let (partition, start) = first.map_or((0, 0), |range| (range.partition, range.start));
         Self {
             context,
-            task: task.task,
+            task,
             directory,
-            name: format!("part-{:05}-{partition}-{start:020}", task.task),
-            schema: Arc::clone(transform.schema()),
-            held: RowBuffer::new(&context.memory),
+            name: format!("part-{task:05}-{partition}-{start:020}"),
+            schema: Arc::clone(schema),
+            held: RowBuffer::new(context.memory),
             target: SinkDirectory {
-                store: Arc::clone(&context.place.store),
+                store: Arc::clone(context.store),
                 staging: context.staging.clone(),
             },
             open: BTreeMap::new(),
@@ -175,12 +181,15 @@ impl<'a> TaskFiles<'a> {
             FileKind::Data => Arc::clone(&self.schema),
             FileKind::Rejected => rejected_schema(),
         };
-        let encoder = Encoder::new(&self.context.plan, kind, &schema)?;
+        let encoder = Encoder::new(self.context.plan, kind, &schema)?;
         let name = format!("{}.{}", self.name, encoder.extension());
-        let path = match directory {
-            "" => name,
-            directory => format!("{directory}/{name}"),
-        };
+        let is_for_table = kind == FileKind::Data && self.context.plan.table.is_some();
+        let parts = [if is_for_table { TABLE } else { "" }, directory, &name];
+        let path = parts
+            .into_iter()
+            .filter(|part| !part.is_empty())
+            .collect::<Vec<_>>()
+            .join("/");
         Ok(OpenFile {
             sink: FileSink::new(self.directory.clone(), self.open.len()),
             path,
@@ -196,7 +205,7 @@ impl<'a> TaskFiles<'a> {
     }
 
     /// Writes the buffered rows and closes every file.
-    pub(super) async fn close(mut self) -> Result<WrittenFiles, Error> {
+    pub(crate) async fn close(mut self) -> Result<WrittenFiles, Error> {
         let mut files = BTreeMap::new();
         let mut closing = JoinSet::new();
         for mut file in std::mem::take(&mut self.open).into_values() {
@@ -292,13 +301,13 @@ impl OpenFile {
     async fn encode(
         &mut self,
         rows: WaitingRows,
-        context: &TaskContext,
+        context: FileContext<'_>,
         held: &mut RowBuffer,
     ) -> Result<UploadChunk, Error> {
         if rows.is_empty() {
             return Ok(UploadChunk::default());
         }
-        let memory = &context.memory;
+        let memory = context.memory;
         let failed = |error| classify_error(&memory.spill_dir, error);
         // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;

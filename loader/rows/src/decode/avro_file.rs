@@ -1,67 +1,41 @@
-//! Reads an Avro data file with the decoder that loads use for Avro records.
+//! Reads an Avro data file with the decoder that loads use for Avro records. This module is internal to logferry.
 
-use std::io::BufReader;
+use std::io::BufRead;
 use std::sync::Arc;
 
+use arrow_array::RecordBatch;
+use arrow_schema::{DataType, Fields, SchemaRef, TimeUnit};
 use broker_avro::binary::Reader;
 use broker_avro::container::FileReader;
 use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::Schema;
 use broker_avro::to_json;
-use broker_client::protocol::record::Headers;
-use datafusion::arrow::array::{ArrayData, RecordBatch, make_array};
-use datafusion::arrow::datatypes::{DataType, Fields, SchemaRef, TimeUnit};
-use datafusion::arrow::error::ArrowError;
-use futures::StreamExt as _;
-use futures::stream::try_unfold;
-use loader_dataset::cached_file::{BlockReader, CachedFile};
-use loader_rows::columns::{Column, ColumnType, TableSchema};
-use loader_rows::decode::{Decoder, Refusal, ValueFormat};
-use loader_rows::encode::avro::field_names;
-use parquet::file::reader::ChunkReader as _;
-use tokio::runtime::Handle;
+use broker_protocol::record::Headers;
 
-use super::Batches;
-use super::archive::{Archive, DataFile};
-use crate::error::Error;
+use super::{Decoder, Refusal, ValueFormat};
+use crate::columns::{Column, ColumnType, TableSchema};
+use crate::conform::{Matching, conform_array};
+use crate::encode::avro::field_names;
 
 type Fault = Box<dyn std::error::Error + Send + Sync>;
 
-/// Returns all columns of the file, one batch per block.
-pub(super) fn open(archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
-    let store = Arc::clone(&archive.place.store);
-    let bytes = CachedFile::new(store, archive.path(&file)?, file.bytes, Handle::current());
-    let batches = try_unfold(None, move |reader: Option<BlockDecoder>| {
-        let (archive, file, bytes) = (Arc::clone(&archive), Arc::clone(&file), bytes.clone());
-        async move {
-            let (source, schema) = (bytes.clone(), Arc::clone(&file.schema));
-            let read = tokio::task::spawn_blocking(move || {
-                let mut reader = reader.map_or_else(|| BlockDecoder::open(&source, schema), Ok)?;
-                Ok::<_, Fault>(reader.next_block()?.map(|batch| (batch, Some(reader))))
-            });
-            match (
-                read.await.unwrap_or_else(|error| Err(error.into())),
-                bytes.failure(),
-            ) {
-                (Ok(next), _) => Ok(next),
-                (Err(_), Some(error)) => Err(archive.read_failed(&file, error).await),
-                (Err(fault), None) => Err(archive.unreadable(&file, std::io::Error::other(fault))),
-            }
-        }
-    });
-    Ok(batches.boxed())
-}
-
-struct BlockDecoder {
-    file: FileReader<BufReader<BlockReader>>,
+/// Reads the rows of a file, one block at a time.
+#[derive(Debug)]
+pub struct AvroFileDecoder<R> {
+    file: FileReader<R>,
     writer: Arc<Schema>,
     decoder: Decoder,
     schema: SchemaRef,
 }
 
-impl BlockDecoder {
-    fn open(bytes: &CachedFile, schema: SchemaRef) -> Result<Self, Fault> {
-        let file = FileReader::open(BufReader::new(bytes.get_read(0)?))?;
+#[expect(
+    clippy::missing_errors_doc,
+    reason = "the file cannot be read, or has other columns"
+)]
+impl<R: BufRead> AvroFileDecoder<R> {
+    /// Reads the header of a file that was written with these columns.
+    pub fn open(file: R, schema: SchemaRef) -> Result<Self, Fault> {
+        let file = FileReader::open(file)?;
         let format = ValueFormat::Avro {
             framing: WireFormat::Bare,
             reader: None,
@@ -78,7 +52,8 @@ impl BlockDecoder {
         })
     }
 
-    fn next_block(&mut self) -> Result<Option<RecordBatch>, Fault> {
+    /// Returns the rows of the next block.
+    pub fn next_block(&mut self) -> Result<Option<RecordBatch>, Fault> {
         let Some((count, datums)) = self.file.next_block()? else {
             return Ok(None);
         };
@@ -95,7 +70,7 @@ impl BlockDecoder {
         }
         let columns = self.decoder.finish()?.into_iter().zip(self.schema.fields());
         let columns = columns
-            .map(|(values, field)| renamed(values.to_data(), field.data_type()).map(make_array));
+            .map(|(values, field)| conform_array(&values, field.data_type(), Matching::Position));
         let columns = columns.collect::<Result<_, _>>()?;
         Ok(Some(RecordBatch::try_new(
             Arc::clone(&self.schema),
@@ -137,33 +112,12 @@ fn column_type(data_type: &DataType) -> ColumnType {
         },
         DataType::Struct(fields) => ColumnType::Struct(columns(fields)),
         DataType::List(element) => ColumnType::List(inner("element", element.data_type())),
-        DataType::Map(entry, _) => match children(entry.data_type()).as_slice() {
-            [_, value] => ColumnType::Map(inner("value", value)),
-            _ => ColumnType::Binary,
-        },
+        DataType::Map(entry, _)
+            if let DataType::Struct(pair) = entry.data_type()
+                && let [_, value] = &**pair =>
+        {
+            ColumnType::Map(inner("value", value.data_type()))
+        }
         _ => ColumnType::Binary,
     }
-}
-
-fn children(data_type: &DataType) -> Vec<&DataType> {
-    match data_type {
-        DataType::Struct(fields) => fields.iter().map(|field| field.data_type()).collect(),
-        DataType::List(child) | DataType::Map(child, _) => vec![child.data_type()],
-        _ => Vec::new(),
-    }
-}
-
-/// Gives the fields inside `values` the names that they have in `wanted`, by position.
-fn renamed(values: ArrayData, wanted: &DataType) -> Result<ArrayData, ArrowError> {
-    if values.data_type() == wanted {
-        return Ok(values);
-    }
-    let inner = values.child_data().iter().zip(children(wanted));
-    let inner = inner.map(|(values, wanted)| renamed(values.clone(), wanted));
-    let inner = inner.collect::<Result<_, _>>()?;
-    values
-        .into_builder()
-        .data_type(wanted.clone())
-        .child_data(inner)
-        .build()
 }

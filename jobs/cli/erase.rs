@@ -1,0 +1,158 @@
+//! `logferry erase`
+
+mod values;
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use loader_dataset::DatasetLocation;
+use loader_pipeline::error::Exit;
+use loader_pipeline::maintenance::erase::{Erasure, ErasureReport, RetainedFiles};
+use serde::Serialize;
+
+use super::change::ExecuteFlag;
+use super::dataset::open_job;
+use super::out::{self, ReportFormat};
+use super::{dataset, load};
+use crate::failure::{Failure, Outcome, Worst};
+use crate::progress::StepBar;
+use crate::text::{counted, shell_quoted, time};
+
+/// Remove the rows of some users, or of any other values of a field, from a job's datasets.
+///
+/// It searches columns, nested fields, the rest column and rejected records. The values are never stored or printed.
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("wanted").required(true).multiple(true).args(["value", "values"]))]
+pub(super) struct Erase {
+    /// Job file.
+    job: PathBuf,
+    /// A column, or the path of a field such as user.id; _key is the record's key. May be repeated.
+    #[arg(long, required = true, value_name = "NAME")]
+    field: Vec<String>,
+    /// A value whose rows go. May be repeated.
+    #[arg(long, allow_hyphen_values = true)]
+    value: Vec<String>,
+    /// A file with one value on each line; - is standard input.
+    #[arg(long, value_name = "FILE")]
+    values: Option<PathBuf>,
+    /// Also remove the rejected records whose fields cannot be read.
+    #[arg(long)]
+    unjudged: bool,
+    #[command(flatten)]
+    confirmation: ExecuteFlag,
+    /// Print the result as JSON, and no progress.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct EraseOutput<'a> {
+    dataset: &'a str,
+    dry_run: bool,
+    #[serde(flatten)]
+    report: &'a ErasureReport,
+}
+
+impl Erase {
+    pub(super) async fn run(self) -> Outcome {
+        let values = values::read(&self.value, self.values.as_deref()).await?;
+        let (session, places) = open_job(&self.job).await?;
+        let (form, mut worst) = (
+            ReportFormat::of_job(self.json, session.job(), places.len()),
+            Worst::default(),
+        );
+        // One of several datasets may well lack a field.
+        let mut unknown = self.field.clone();
+        for (location, place) in &places {
+            let bar = StepBar::new(self.json);
+            let mut erasure = Erasure::new(&session, (&self.field, &values), &bar, load::now_ms());
+            (erasure.execute, erasure.takes_unjudged) = (self.confirmation.execute, self.unjudged);
+            let done = self.one(erasure, (location, place), &bar, form).await;
+            unknown.retain(|field| {
+                done.as_ref()
+                    .is_ok_and(|report| report.unknown_fields.contains(field))
+            });
+            let exit = done
+                .map(|report| (report.unjudged > 0 && erasure.execute).then_some(Exit::Partial));
+            worst.add(
+                exit.map_err(|failure| {
+                    dataset::naming(failure, "erase from", location, places.len())
+                }),
+            );
+        }
+        if let Some(field) = unknown.first() {
+            let job = shell_quoted(&self.job.to_string_lossy());
+            worst.add(Err(Failure::usage(format!(
+                "no row has the field `{field}`"
+            ))
+            .try_this(format!(
+                "check --field, also its case; `logferry schema {job}` lists the columns"
+            ))));
+        } else if !self.json && matches!(worst.exit(), None | Some(Exit::Partial)) {
+            out::line(match self.confirmation.execute {
+                true => {
+                    "not erased: the records in the topics and their mirrors, which later loads may still store; backups and HDFS snapshots; copies that readers have made"
+                }
+                false => "nothing has changed; add --execute to do it",
+            })?;
+        }
+        worst.outcome()
+    }
+
+    async fn one(
+        &self,
+        erasure: Erasure<'_>,
+        (dataset, place): (&str, &DatasetLocation),
+        bar: &StepBar,
+        form: ReportFormat,
+    ) -> Result<ErasureReport, Failure> {
+        let report = erasure.run(place).await;
+        bar.clear();
+        let report = report?;
+        form.print(
+            &EraseOutput {
+                dataset,
+                dry_run: !erasure.execute,
+                report: &report,
+            },
+            || self.print(dataset, &report),
+        )?;
+        Ok(report)
+    }
+
+    fn print(&self, dataset: &str, report: &ErasureReport) -> std::io::Result<()> {
+        let execute = self.confirmation.execute;
+        out::line(&format!(
+            "{dataset}: {} {} and {} in {}",
+            if execute { "erased" } else { "would erase" },
+            counted(report.rows, "row"),
+            counted(report.rejected, "rejected record"),
+            counted(report.files, "file")
+        ))?;
+        if report.unjudged > 0 {
+            let (records, samples) = (
+                counted(report.unjudged, "rejected record"),
+                report.unjudged_samples.join(", "),
+            );
+            out::line(&format!(
+                "  cannot read the fields of {records}, such as {samples}; --unjudged removes them too"
+            ))?;
+        }
+        let Some(RetainedFiles { until_ms, refs, .. }) = report.table.as_ref().filter(|_| execute)
+        else {
+            return Ok(());
+        };
+        let job = shell_quoted(&self.job.to_string_lossy());
+        out::line(&match until_ms {
+            Some(_) => format!("  older snapshots keep the bytes until the first maintenance after {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),
+            None => "  older snapshots keep the bytes for as long as the table has 'gc.enabled' = 'false'".to_owned(),
+        })?;
+        match refs.is_empty() {
+            true => Ok(()),
+            false => out::line(&format!(
+                "  these tags and branches keep the rows until they are dropped: {}",
+                refs.join(", ")
+            )),
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Writes one file of rows, a row group at a time.
+
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use arrow_schema::SchemaRef;
+use loader_rows::encode::avro::{AvroEncoder, AvroSettings};
+use loader_rows::encode::parquet::{ParquetEncoder, ParquetSettings};
+use loader_rows::encode::{EncodeError, RowGroupCut};
+use loader_store::{FileWriter, Store, StorePath};
+use uuid::Uuid;
+
+use crate::{Error, envelope};
+
+/// The format of a new file.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub enum FileEncoding<'a> {
+    /// Parquet.
+    Parquet(&'a ParquetSettings),
+    /// An Avro container file.
+    Avro(AvroSettings),
+}
+
+/// A closed file.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct WrittenFile {
+    /// Its rows.
+    pub rows: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// Its checksum, as a manifest has it.
+    pub checksum: String,
+}
+
+enum Encoder {
+    /// With the rows of the open row group.
+    Parquet(Box<ParquetEncoder>, RowGroupCut, Vec<RecordBatch>),
+    Avro(AvroEncoder),
+}
+
+/// A file that is being written. Dropping it leaves a partial file.
+pub struct FileOutput {
+    writer: Box<dyn FileWriter>,
+    encoder: Encoder,
+    crc: u32,
+}
+
+impl std::fmt::Debug for FileOutput {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.writer.fmt(f)
+    }
+}
+
+fn failed(source: EncodeError) -> Error {
+    Error::Internal {
+        what: "cannot encode rows".to_owned(),
+        source: Some(Box::new(source)),
+    }
+}
+
+impl FileOutput {
+    /// Creates a file in an existing directory.
+    pub async fn create(
+        store: &dyn Store,
+        path: &StorePath,
+        schema: &SchemaRef,
+        encoding: FileEncoding<'_>,
+    ) -> Result<Self, Error> {
+        let encoder = match encoding {
+            FileEncoding::Parquet(settings) => {
+                let encoder =
+                    ParquetEncoder::in_memory(Arc::clone(schema), settings).map_err(failed)?;
+                Encoder::Parquet(Box::new(encoder), settings.row_group_cut(), Vec::new())
+            }
+            FileEncoding::Avro(settings) => Encoder::Avro(AvroEncoder::with_settings(
+                schema,
+                settings,
+                Uuid::new_v4().into_bytes(),
+            )),
+        };
+        Ok(Self {
+            writer: store.create(path).await?,
+            encoder,
+            crc: 0,
+        })
+    }
+
+    /// Appends rows.
+    pub async fn write(&mut self, rows: &RecordBatch) -> Result<(), Error> {
+        let mut bytes = Vec::new();
+        match &mut self.encoder {
+            Encoder::Parquet(encoder, cut, open) => {
+                for piece in cut.split(rows, 0..rows.num_rows()) {
+                    if piece.starts_group {
+                        bytes.append(
+                            &mut encoder
+                                .write_batches(&std::mem::take(open))
+                                .map_err(failed)?,
+                        );
+                    }
+                    open.push(rows.slice(piece.rows.start, piece.rows.len()));
+                }
+            }
+            Encoder::Avro(encoder) => encoder.write(rows, &mut bytes).map_err(failed)?,
+        }
+        self.crc = crc32c::crc32c_append(self.crc, &bytes);
+        if !bytes.is_empty() {
+            self.writer.write(bytes.into()).await?;
+        }
+        Ok(())
+    }
+
+    /// Ends the file, and makes it durable.
+    pub async fn close(mut self) -> Result<WrittenFile, Error> {
+        let mut tail = Vec::new();
+        let rows = match self.encoder {
+            Encoder::Parquet(mut encoder, _, open) => {
+                if !open.is_empty() {
+                    tail = encoder.write_batches(&open).map_err(failed)?;
+                }
+                let (mut footer, rows) = encoder.finish().map_err(failed)?;
+                tail.append(&mut footer);
+                rows
+            }
+            Encoder::Avro(mut encoder) => {
+                encoder.flush(&mut tail).map_err(failed)?;
+                encoder.rows()
+            }
+        };
+        let checksum = envelope::format_checksum(crc32c::crc32c_append(self.crc, &tail));
+        self.writer.write(tail.into()).await?;
+        Ok(WrittenFile {
+            rows,
+            bytes: self.writer.close().await?,
+            checksum,
+        })
+    }
+}

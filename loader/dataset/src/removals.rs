@@ -1,0 +1,332 @@
+//! The rows that were taken out of published runs: by `erase`, or by `prune --before`.
+//!
+//! ```text
+//! .logferry/removals/000001.json, …   each is placed by a rename before any file changes, and never holds a value
+//! ```
+//! Manifests never change, so whoever reads the files that they list applies these records to them.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "internal to logferry; any call to the store can fail"
+)]
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use loader_store::{Error as StoreError, StorePath};
+use serde::{Deserialize, Serialize};
+
+use crate::commit::trash::trash;
+use crate::data_file::checksum_of;
+use crate::envelope::{self, Document};
+use crate::layout::RunNumber;
+use crate::manifest::{FileKind, Manifest, PublishedFile};
+use crate::{DatasetLocation, Error, store_ops};
+
+/// One step of an erasure, or one prune by date.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Removal {
+    /// Its time in milliseconds since the epoch.
+    pub at_ms: i64,
+    /// The files that replace those of the same paths, with their runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<(RunNumber, PublishedFile)>,
+    /// The rows that it erases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub erased: Vec<ErasedRows>,
+    /// The files that it prunes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pruned: Option<PrunedDays>,
+}
+
+impl Document for Removal {
+    const FORMAT: &'static str = "logferry-removal";
+    const VERSION: u32 = 1;
+}
+
+/// Erased rows or rejected records of one partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ErasedRows {
+    /// The run whose files held them. For rows of a table: the last run that the table had.
+    pub run: RunNumber,
+    /// The topic; empty for rows without coordinates.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// Set for rows of a table.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_table: Option<TablePlace>,
+    /// Their number.
+    pub rows: u64,
+    /// Their offsets, if they have coordinates.
+    pub offsets: Vec<i64>,
+}
+
+/// The values that tell rows of a table with equal offsets apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TablePlace {
+    /// The column `_cluster`.
+    pub cluster: Option<String>,
+    /// The hour of the event time, in milliseconds since the epoch.
+    pub hour_ms: Option<i64>,
+}
+
+impl ErasedRows {
+    /// Returns an entry without rows.
+    #[must_use]
+    pub const fn new(
+        run: RunNumber,
+        topic: String,
+        partition: i32,
+        in_table: Option<TablePlace>,
+    ) -> Self {
+        Self {
+            run,
+            topic,
+            partition,
+            in_table,
+            rows: 0,
+            offsets: Vec::new(),
+        }
+    }
+}
+
+/// The data files, in the runs up to `through`, whose event times are all before `before_ms`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct PrunedDays {
+    /// The newest run at the time of the prune.
+    pub through: RunNumber,
+    /// The boundary in milliseconds since the epoch.
+    pub before_ms: i64,
+}
+
+impl PrunedDays {
+    /// Describes a prune.
+    #[must_use]
+    pub const fn new(through: RunNumber, before_ms: i64) -> Self {
+        Self { through, before_ms }
+    }
+}
+
+impl Removal {
+    /// Stores the record under the next number.
+    pub async fn record(&self, location: &DatasetLocation) -> Result<(), Error> {
+        let (store, directory) = (&*location.store, location.layout.removals());
+        store_ops::make_all_directories(store, &directory).await?;
+        let temporary =
+            store_ops::write_temp(store, &directory, ".tmp", &envelope::encode(self)?).await?;
+        let mut number = records(location).await?.len();
+        loop {
+            number += 1;
+            match store_ops::rename_idempotent(
+                store,
+                &temporary,
+                &directory.join(&format!("{number:06}.json")),
+            )
+            .await
+            {
+                Err(StoreError::AlreadyExists { .. }) => {}
+                renamed => return Ok(renamed?),
+            }
+        }
+    }
+}
+
+/// Lists the records, oldest first.
+async fn records(location: &DatasetLocation) -> Result<Vec<StorePath>, Error> {
+    let entries = store_ops::list_if_any(&*location.store, &location.layout.removals()).await?;
+    let numbered = |entry: loader_store::Entry| {
+        Some((
+            entry.name().strip_suffix(".json")?.parse().ok()?,
+            entry.path,
+        ))
+    };
+    let paths: BTreeMap<u64, _> = entries.into_iter().filter_map(numbered).collect();
+    Ok(paths.into_values().collect())
+}
+
+/// All records of a dataset.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Removals {
+    /// The versions of each replaced file, newest last.
+    versions: BTreeMap<RunNumber, BTreeMap<String, Vec<PublishedFile>>>,
+    pruned: Vec<PrunedDays>,
+    erasures: usize,
+}
+
+impl Removals {
+    /// Reads the records, without the erased offsets.
+    pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
+        Self::read_visiting(location, &mut |_| {}).await
+    }
+
+    /// Reads the records, and passes the erased rows to `visit`. An erasure that was repeated lists them again.
+    pub async fn read_visiting(
+        location: &DatasetLocation,
+        visit: &mut (dyn FnMut(ErasedRows) + Send),
+    ) -> Result<Self, Error> {
+        let mut all = Self::default();
+        for path in records(location).await? {
+            let removal: Removal = envelope::read(&*location.store, &path)
+                .await?
+                .unwrap_or_default();
+            all.erasures += usize::from(!removal.erased.is_empty());
+            all.pruned.extend(removal.pruned);
+            for (run, file) in removal.replaced {
+                all.versions
+                    .entry(run)
+                    .or_default()
+                    .entry(file.path.clone())
+                    .or_default()
+                    .push(file);
+            }
+            removal.erased.into_iter().for_each(&mut *visit);
+        }
+        Ok(all)
+    }
+
+    /// The number of records that erase something.
+    #[must_use]
+    pub const fn erasures(&self) -> usize {
+        self.erasures
+    }
+
+    /// The number of prunes by date.
+    #[must_use]
+    pub const fn prunes(&self) -> usize {
+        self.pruned.len()
+    }
+
+    /// Applies a prune that is not recorded yet.
+    pub fn add_prune(&mut self, days: PrunedDays) {
+        self.pruned.push(days);
+    }
+
+    /// Returns true if a prune by date has taken the data file of a run that has this latest event time.
+    #[must_use]
+    pub fn is_pruned(&self, run: RunNumber, max_event_time_ms: Option<i64>) -> bool {
+        max_event_time_ms.is_some_and(|ms| {
+            self.pruned
+                .iter()
+                .any(|days| run <= days.through && ms < days.before_ms)
+        })
+    }
+
+    /// Returns true if an erasure has replaced a file of the run.
+    #[must_use]
+    pub fn has_replaced(&self, run: RunNumber) -> bool {
+        self.versions.contains_key(&run)
+    }
+
+    /// The files that erasures have written in place of one, newest last. A killed erasure may not have put it there.
+    #[must_use]
+    pub fn versions(&self, run: RunNumber, path: &str) -> &[PublishedFile] {
+        self.versions
+            .get(&run)
+            .and_then(|files| files.get(path))
+            .map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the version that has the stored file's length; `None` if no erasure has written one.
+    pub async fn replacement(
+        &self,
+        location: &DatasetLocation,
+        run: RunNumber,
+        path: &str,
+    ) -> Result<Option<&PublishedFile>, Error> {
+        let versions = self.versions(run, path);
+        let Some(stored) = location
+            .layout
+            .run(run)
+            .try_join(path)
+            .ok()
+            .filter(|_| !versions.is_empty())
+        else {
+            return Ok(None);
+        };
+        let length = location.store.stat(&stored).await?.map(|entry| entry.len);
+        Ok(versions
+            .iter()
+            .rfind(|version| Some(version.bytes) == length))
+    }
+
+    /// Returns the files of a run as they are now, judged by their lengths.
+    pub async fn files(
+        &self,
+        location: &DatasetLocation,
+        run: &Manifest,
+    ) -> Result<Vec<PublishedFile>, Error> {
+        let mut files = Vec::new();
+        for file in run.files.iter().filter(|file| !self.has_taken(run, file)) {
+            files.push(
+                self.replacement(location, run.number, &file.path)
+                    .await?
+                    .unwrap_or(file)
+                    .clone(),
+            );
+        }
+        Ok(files)
+    }
+
+    /// Returns true if a prune by date has taken a file. A table expires its own rows, so there a prune takes the rejected
+    /// records instead, by the time of their run.
+    #[must_use]
+    pub fn has_taken(&self, run: &Manifest, file: &PublishedFile) -> bool {
+        match (file.kind, &run.table) {
+            (FileKind::Data, None) => self.is_pruned(run.number, file.max_event_time_ms),
+            (FileKind::Rejected, Some(_)) => self.is_pruned(run.number, Some(run.planned_at_ms)),
+            _ => false,
+        }
+    }
+
+    /// Deletes the files of a run that prunes by date have taken, each with the largest directory that has no other.
+    pub async fn delete_taken(
+        &self,
+        location: &DatasetLocation,
+        run: &Manifest,
+    ) -> Result<(), Error> {
+        fn prefixes(path: &str) -> impl Iterator<Item = &str> {
+            path.match_indices('/')
+                .filter_map(|(at, _)| path.get(..at))
+                .chain([path])
+        }
+        let (taken, kept): (Vec<_>, Vec<_>) =
+            run.files.iter().partition(|file| self.has_taken(run, file));
+        let needed: BTreeSet<_> = kept.iter().flat_map(|file| prefixes(&file.path)).collect();
+        let tops = taken
+            .iter()
+            .filter_map(|file| prefixes(&file.path).find(|prefix| !needed.contains(prefix)));
+        for top in tops.collect::<BTreeSet<_>>() {
+            if let Ok(path) = location.layout.run(run.number).try_join(top) {
+                trash(location, &path).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the version of a published file that has the stored file's checksum; `None` if none has.
+    pub async fn identify<'a>(
+        &'a self,
+        location: &DatasetLocation,
+        run: RunNumber,
+        published: &'a PublishedFile,
+    ) -> Result<Option<&'a PublishedFile>, Error> {
+        let Ok(path) = location.layout.run(run).try_join(&published.path) else {
+            return Ok(None);
+        };
+        let checksum = checksum_of(&*location.store, &path).await?;
+        let mut versions = self
+            .versions(run, &published.path)
+            .iter()
+            .rev()
+            .chain([published]);
+        Ok(versions.find(|version| version.checksum == checksum))
+    }
+}

@@ -1,0 +1,123 @@
+//! The files of a table, by their URIs.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use loader_dataset::store_ops::{make_all_directories, with_retries};
+use loader_store::{Store, StorePath, Stores};
+use uuid::Uuid;
+
+use crate::{Error, Result};
+
+/// The start of the names of the metadata files and data directories that logferry writes.
+pub const OWN_PREFIX: &str = "logferry-";
+
+/// Opens the stores that a table's URIs name. Clones share them.
+#[derive(Debug, Clone)]
+pub struct FileIo {
+    home: Arc<dyn Store>,
+    others: Arc<Stores>,
+}
+
+/// Returns the path of a URI, without the scheme and the authority, which writers spell in many ways.
+#[must_use]
+pub fn path_of(uri: &str) -> String {
+    let path = match uri
+        .split_once(':')
+        .filter(|(scheme, _)| !scheme.contains('/'))
+    {
+        Some((_, rest)) => match rest.strip_prefix("//") {
+            Some(rest) => rest.split_once('/').map_or("", |(_, path)| path),
+            None => rest,
+        },
+        None => uri,
+    };
+    let segments = path.split('/').filter(|segment| !segment.is_empty());
+    segments.flat_map(|segment| ["/", segment]).collect()
+}
+
+impl FileIo {
+    /// Takes the store that has most files, and the means to open others.
+    #[must_use]
+    pub const fn new(home: Arc<dyn Store>, others: Arc<Stores>) -> Self {
+        Self { home, others }
+    }
+
+    /// Returns the store and the path of a URI.
+    pub async fn locate(&self, uri: &str) -> Result<(Arc<dyn Store>, StorePath)> {
+        let at_home = uri
+            .strip_prefix(&self.home.describe())
+            .and_then(|path| StorePath::new(path).ok());
+        if let Some(path) = at_home {
+            return Ok((Arc::clone(&self.home), path));
+        }
+        self.others.open(uri).await.map_err(|error| match error {
+            loader_store::Error::Location { .. } => Error::unsupported(
+                format!("cannot use the table's path: {error}"),
+                "logferry writes tables on HDFS and local disks; for a new table, set `iceberg.location`",
+            ),
+            other => other.into(),
+        })
+    }
+
+    pub(crate) async fn read(&self, uri: &str) -> Result<Bytes> {
+        let (store, path) = self.locate(uri).await?;
+        match with_retries(&*store, || store.read(&path)).await {
+            Err(loader_store::Error::NotFound { .. }) => Err(Error::damaged(uri, "is missing")),
+            read => Ok(read?),
+        }
+    }
+
+    /// Writes a file into a directory, which it creates if necessary. `name` gets a fresh uuid for each attempt, because
+    /// a failed one may leave arbitrary content. Returns the file's URI.
+    pub(crate) async fn write_new(
+        &self,
+        directory: &str,
+        name: &(dyn Fn(Uuid) -> String + Sync),
+        bytes: Bytes,
+    ) -> Result<String> {
+        let (store, parent) = self.locate(directory).await?;
+        let write = || {
+            with_retries(&*store, || async {
+                let name = name(Uuid::new_v4());
+                let written = store.put(&parent.join(&name), bytes.clone()).await;
+                if written.is_err() {
+                    // An unclosed file counts against the HDFS quota.
+                    drop(store.delete(&parent.join(&name)).await);
+                }
+                written.map(|()| format!("{directory}/{name}"))
+            })
+        };
+        match write().await {
+            Err(loader_store::Error::ParentMissing { .. }) => {
+                make_all_directories(&*store, &parent).await?;
+                Ok(write().await?)
+            }
+            written => Ok(written?),
+        }
+    }
+
+    /// Deletes a file or a directory that nothing needs, if it exists.
+    pub async fn delete(&self, uri: &str) -> Result<()> {
+        let (store, path) = self.locate(uri).await?;
+        Ok(loader_dataset::store_ops::delete(&*store, &path).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::path_of;
+
+    #[test]
+    fn every_spelling_of_a_file_has_one_path() {
+        for uri in [
+            "file:/a/b:c",
+            "file:///a//b:c",
+            "/a/b:c/",
+            "hdfs://nn:8020/a/b:c",
+            "hdfs:/a/b:c",
+        ] {
+            assert_eq!(path_of(uri), "/a/b:c", "{uri}");
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The files that a snapshot holds.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use broker_common::sync::Mutex;
+
+use crate::io::{FileIo, path_of};
+use crate::manifest::{self, Entry, ManifestFile};
+use crate::metadata::{Snapshot, TableMetadata};
+use crate::partition::Datum;
+use crate::{Error, Result};
+
+/// A file of a snapshot, without most of its metrics.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LiveFile {
+    /// Its location.
+    pub uri: String,
+    /// Its partition spec.
+    pub spec_id: i32,
+    /// Its partition.
+    pub partition: Vec<Datum>,
+    /// The number of its rows, including those that delete files hide.
+    pub rows: u64,
+    /// Its length.
+    pub bytes: u64,
+    /// The least and the greatest value of the [`FileLister`]'s column, if it is known and never null.
+    pub bounds: Option<(i64, i64)>,
+    /// False for ORC and Avro.
+    pub is_parquet: bool,
+    /// The manifest that lists it.
+    pub(crate) manifest: Arc<str>,
+    sequence_number: i64,
+    has_equality_deletes: bool,
+}
+
+/// The files of a snapshot. Each takes about 300 bytes.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct LiveFiles {
+    /// The manifests.
+    pub manifests: Vec<ManifestFile>,
+    /// The data files, by URI.
+    pub data: BTreeMap<String, Arc<LiveFile>>,
+    /// The delete files, by spec and partition. Those without a partition apply everywhere, and have no key.
+    deletes: HashMap<Option<(i32, Vec<Datum>)>, Vec<Arc<LiveFile>>>,
+}
+
+impl LiveFiles {
+    /// Returns the delete files that may hide rows of a data file.
+    pub fn deletes_for(&self, file: &LiveFile) -> impl Iterator<Item = &Arc<LiveFile>> {
+        let keys = [None, Some((file.spec_id, file.partition.clone()))];
+        let near = keys
+            .into_iter()
+            .filter_map(|key| self.deletes.get(&key))
+            .flatten();
+        near.filter(|deletes| {
+            file.sequence_number + i64::from(deletes.has_equality_deletes)
+                <= deletes.sequence_number
+        })
+    }
+
+    /// Returns the files of positions that may hide rows of a data file.
+    ///
+    /// # Errors
+    /// [`Error::Unsupported`] if the file or its deletes cannot be read.
+    pub fn position_deletes_for(&self, file: &LiveFile) -> Result<Vec<Arc<LiveFile>>> {
+        let deletes: Vec<_> = self.deletes_for(file).cloned().collect();
+        let problem = if !file.is_parquet || deletes.iter().any(|deletes| !deletes.is_parquet) {
+            "it or its deletes are not Parquet"
+        } else if deletes.iter().any(|deletes| deletes.has_equality_deletes) {
+            "equality deletes apply to it"
+        } else {
+            return Ok(deletes);
+        };
+        Err(Error::unsupported(
+            format!("cannot read {}: {problem}", file.uri),
+            "rewrite it as Parquet, for example with Spark's `rewrite_data_files` and the option 'rewrite-all'",
+        ))
+    }
+}
+
+/// Lists snapshots. It reads each manifest once.
+#[derive(Debug)]
+pub struct FileLister {
+    io: FileIo,
+    /// The id of a column of 64 bits whose bounds are kept.
+    column: i32,
+    known: Mutex<HashMap<String, Arc<[Arc<LiveFile>]>>>,
+}
+
+/// Reads the manifest list of a snapshot.
+pub async fn manifests(io: &FileIo, snapshot: Option<&Snapshot>) -> Result<Vec<ManifestFile>> {
+    match snapshot.map(|snapshot| &snapshot.manifest_list) {
+        Some(uri) => manifest::manifest_list(uri, &io.read(uri).await?),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Passes the files of a manifest that belong to the table to `visit`.
+pub(crate) async fn visit_entries(
+    io: &FileIo,
+    table: &TableMetadata,
+    listed: &ManifestFile,
+    visit: &mut (dyn FnMut(Entry) + Send),
+) -> Result<()> {
+    if listed.live_files() == 0 {
+        return Ok(());
+    }
+    manifest::entries(
+        listed,
+        table.spec(listed.spec_id)?,
+        &io.read(&listed.uri).await?,
+        visit,
+    )
+}
+
+impl FileLister {
+    /// Returns a lister that keeps the bounds of one column of 64 bits.
+    #[must_use]
+    pub fn new(io: FileIo, column: i32) -> Self {
+        Self {
+            io,
+            column,
+            known: Mutex::default(),
+        }
+    }
+
+    /// Lists the files that readers see.
+    pub async fn list(&self, table: &TableMetadata) -> Result<LiveFiles> {
+        let mut live = LiveFiles::default();
+        for listed in manifests(&self.io, table.main()).await? {
+            let files = self.files(table, &listed).await?;
+            for file in files.iter().cloned() {
+                if listed.has_deletes {
+                    let is_global = file.partition.iter().all(|value| *value == Datum::Null);
+                    let key = (!is_global).then(|| (file.spec_id, file.partition.clone()));
+                    live.deletes.entry(key).or_default().push(file);
+                } else if let Some(twice) = live.data.insert(file.uri.clone(), file) {
+                    return Err(Error::damaged(&twice.uri, "is in the table twice"));
+                }
+            }
+            live.manifests.push(listed);
+        }
+        Ok(live)
+    }
+
+    /// Returns the URIs of the manifest lists, manifests, data files and delete files that these snapshots reach, by
+    /// their [paths](path_of).
+    pub async fn reachable(
+        &self,
+        table: &TableMetadata,
+        snapshots: &[&Snapshot],
+    ) -> Result<HashMap<String, String>> {
+        let mut reached = HashMap::new();
+        let mut add = |uri: &str| reached.insert(path_of(uri), uri.to_owned()).is_none();
+        for snapshot in snapshots {
+            add(&snapshot.manifest_list);
+            for listed in manifests(&self.io, Some(snapshot)).await? {
+                if add(&listed.uri) {
+                    for file in &*self.files(table, &listed).await? {
+                        add(&file.uri);
+                    }
+                }
+            }
+        }
+        Ok(reached)
+    }
+
+    async fn files(
+        &self,
+        table: &TableMetadata,
+        listed: &ManifestFile,
+    ) -> Result<Arc<[Arc<LiveFile>]>> {
+        if let Some(files) = self.known.lock().get(&listed.uri) {
+            return Ok(Arc::clone(files));
+        }
+        let files = self.read(table, listed).await?;
+        self.known
+            .lock()
+            .insert(listed.uri.clone(), Arc::clone(&files));
+        Ok(files)
+    }
+
+    async fn read(
+        &self,
+        table: &TableMetadata,
+        listed: &ManifestFile,
+    ) -> Result<Arc<[Arc<LiveFile>]>> {
+        let (mut files, manifest) = (Vec::new(), Arc::from(listed.uri.as_str()));
+        let mut add = |Entry {
+                           file,
+                           sequence_number,
+                           ..
+                       }: Entry| {
+            let bound = |bounds: &[(i32, Vec<u8>)]| {
+                let (_, bytes) = bounds.iter().find(|(id, _)| *id == self.column)?;
+                Some(i64::from_le_bytes(bytes.as_slice().try_into().ok()?))
+            };
+            let bounds = bound(&file.metrics.lower_bounds).zip(bound(&file.metrics.upper_bounds));
+            files.push(Arc::new(LiveFile {
+                bounds: bounds
+                    .filter(|_| file.metrics.null_value_counts.contains(&(self.column, 0))),
+                is_parquet: file.format.eq_ignore_ascii_case("parquet"),
+                uri: file.uri,
+                spec_id: listed.spec_id,
+                partition: file.partition,
+                rows: file.rows,
+                bytes: file.bytes,
+                manifest: Arc::clone(&manifest),
+                sequence_number,
+                has_equality_deletes: file.content == 2,
+            }));
+        };
+        visit_entries(&self.io, table, listed, &mut add).await?;
+        Ok(files.into())
+    }
+}

@@ -1,0 +1,146 @@
+//! The snapshots that may expire, by the specification's retention policy.
+
+use std::collections::HashSet;
+
+use crate::metadata::{MAIN, Snapshot, TableMetadata};
+
+const DEFAULT_MAX_AGE_MS: i64 = 5 * 86_400_000;
+
+/// The refs and snapshots that a table no longer has to keep.
+#[derive(Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expired {
+    /// The names of branches and tags.
+    pub refs: Vec<String>,
+    /// The ids of snapshots.
+    pub snapshots: Vec<i64>,
+}
+
+impl TableMetadata {
+    /// Returns false if the table forbids deleting its files, because it shares them.
+    #[must_use]
+    pub fn collects_garbage(&self) -> bool {
+        self.property("gc.enabled").unwrap_or(true)
+    }
+
+    /// The age at which a snapshot of `main` expires.
+    #[must_use]
+    pub fn max_snapshot_age_ms(&self) -> i64 {
+        let own = self
+            .refs
+            .get(MAIN)
+            .and_then(|main| main.max_snapshot_age_ms);
+        own.unwrap_or_else(|| self.default_snapshot_age_ms())
+    }
+
+    fn default_snapshot_age_ms(&self) -> i64 {
+        self.property("history.expire.max-snapshot-age-ms")
+            .unwrap_or(DEFAULT_MAX_AGE_MS)
+    }
+
+    /// Applies the retention policy. `max_age_ms` overrides the table's property, but not a branch's own setting.
+    #[must_use]
+    pub fn expired(&self, now_ms: i64, max_age_ms: Option<i64>) -> Expired {
+        let mut expired = Expired::default();
+        if !self.collects_garbage() {
+            return expired;
+        }
+        let max_age_ms = max_age_ms.unwrap_or_else(|| self.default_snapshot_age_ms());
+        let is_younger = |snapshot: &Snapshot, age_ms: i64| {
+            now_ms.saturating_sub(snapshot.timestamp_ms) < age_ms
+        };
+        let (mut kept, mut reached) = (HashSet::new(), HashSet::new());
+        for (name, target) in &self.refs {
+            let mut history: Vec<_> = self.ancestors(Some(target.snapshot_id)).collect();
+            let ref_age_ms = target
+                .max_ref_age_ms
+                .or_else(|| self.property("history.expire.max-ref-age-ms"));
+            if name != MAIN
+                && history
+                    .first()
+                    .zip(ref_age_ms)
+                    .is_some_and(|(head, age)| !is_younger(head, age))
+            {
+                expired.refs.push(name.clone());
+                continue;
+            }
+            if target.kind != "branch" {
+                history.truncate(1);
+            }
+            let least = target
+                .min_snapshots_to_keep
+                .or_else(|| self.property("history.expire.min-snapshots-to-keep"));
+            let age_ms = target.max_snapshot_age_ms.unwrap_or(max_age_ms);
+            let young = history.iter().enumerate();
+            let young = young
+                .take_while(|(at, one)| *at < least.unwrap_or(1).max(1) || is_younger(one, age_ms));
+            kept.extend(young.map(|(_, snapshot)| snapshot.snapshot_id));
+            reached.extend(history.iter().map(|snapshot| snapshot.snapshot_id));
+        }
+        let is_kept = |snapshot: &Snapshot| match reached.contains(&snapshot.snapshot_id) {
+            true => kept.contains(&snapshot.snapshot_id),
+            false => is_younger(snapshot, max_age_ms),
+        };
+        let old = self.snapshots.iter().filter(|snapshot| !is_kept(snapshot));
+        expired.snapshots = old.map(|snapshot| snapshot.snapshot_id).collect();
+        expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Snapshots 1 to 6 were made at the times 10 to 60. Number 5 is on no branch.
+    fn table(refs: &Value, properties: &Value) -> TableMetadata {
+        let snapshots: Value = [(1, 0), (2, 1), (3, 2), (4, 3), (5, 4), (6, 4)]
+            .into_iter()
+            .map(|(id, parent)| json!({"snapshot-id": id, "parent-snapshot-id": parent, "timestamp-ms": id * 10, "manifest-list": ""}))
+            .collect();
+        let json = json!({
+            "format-version": 2, "table-uuid": uuid::Uuid::nil(), "location": "", "last-sequence-number": 0,
+            "last-updated-ms": 0, "last-column-id": 0, "current-schema-id": 0, "schemas": [{"fields": []}],
+            "default-spec-id": 0, "partition-specs": [], "last-partition-id": 0, "current-snapshot-id": 6,
+            "snapshots": snapshots, "refs": refs, "properties": properties,
+        });
+        TableMetadata::parse(json.to_string().as_bytes(), "test").unwrap()
+    }
+
+    #[test]
+    fn expiry_honours_refs_and_properties() {
+        let (none, age) = (
+            json!({}),
+            json!({"history.expire.max-snapshot-age-ms": "25"}),
+        );
+        let expired = |refs: &Value, properties: &Value, age| {
+            table(refs, properties).expired(70, age).snapshots
+        };
+        assert_eq!(expired(&none, &none, None), [0; 0]);
+        assert_eq!(expired(&none, &age, None), [1, 2, 3, 4]);
+        assert_eq!(expired(&none, &age, Some(0)), [1, 2, 3, 4, 5]);
+        assert_eq!(
+            expired(&none, &json!({"gc.enabled": "False"}), Some(0)),
+            [0; 0]
+        );
+        assert_eq!(
+            expired(
+                &none,
+                &json!({"history.expire.min-snapshots-to-keep": "3"}),
+                Some(0)
+            ),
+            [1, 2, 5]
+        );
+        let refs = json!({
+            "kept": {"type": "tag", "snapshot-id": 2},
+            "old": {"type": "tag", "snapshot-id": 1, "max-ref-age-ms": 5},
+            "side": {"type": "branch", "snapshot-id": 5, "min-snapshots-to-keep": 2},
+        });
+        let found = table(&refs, &none).expired(70, Some(0));
+        assert_eq!(
+            (found.refs, found.snapshots),
+            (vec!["old".to_owned()], vec![1, 3])
+        );
+    }
+}

@@ -1,0 +1,75 @@
+//! Keeps an Iceberg table in step with a dataset: it gains whole runs, in order, together with its position.
+//!
+//! ```text
+//! context ─► follower: read the table, check its position, decide, commit, and read again
+//!               ├─ columns: before planning       ├─ catch_up ─► rewound
+//!               └─ rewrite ─► rows                └─ contents: for queries
+//! ```
+//! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "any call to the catalog or the store can fail"
+)]
+
+mod catch_up;
+mod columns;
+mod contents;
+mod context;
+pub(crate) mod follower;
+mod partitions;
+mod position;
+pub(crate) mod rewound;
+pub(crate) mod rewrite;
+pub(crate) mod rows;
+
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::Manifest;
+use serde::Serialize;
+
+pub use self::columns::check;
+pub(crate) use self::columns::{TablePlanning, planned_pin};
+pub use self::contents::{TableContents, TableEntry, contents};
+pub use self::context::IcebergContext;
+use self::follower::Access;
+pub use self::rows::TableFile;
+use crate::error::Error;
+
+/// The state of a table after [`follow`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Followed {
+    /// The table.
+    pub table: String,
+    /// The last run that it has.
+    pub run: RunNumber,
+}
+
+/// Adds all published runs to the dataset's table. `published` is a run that the caller has just published. Returns `None`
+/// for a plain dataset. It can be cancelled at any point, repeated, and run concurrently.
+pub fn follow<'a>(
+    context: &'a IcebergContext,
+    place: &'a DatasetLocation,
+    published: Option<&'a Manifest>,
+) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
+    Box::pin(async move {
+        let newest = match published {
+            Some(run) => Some(run.clone()),
+            None => latest_if_any(place).await?,
+        };
+        let Some(follower) = context
+            .follower(place, newest.as_ref(), Access::Write)
+            .await?
+        else {
+            return Ok(None);
+        };
+        let state = follower.catch_up().await?;
+        Ok(Some(Followed {
+            table: follower.name(),
+            run: state.position.run,
+        }))
+    })
+}

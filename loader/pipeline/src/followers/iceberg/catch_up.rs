@@ -1,0 +1,231 @@
+//! Adds the published runs that a table lacks, each as one snapshot.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _};
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::markers::{mark_complete_hours, read_followed, write_number};
+use loader_dataset::commit::rewind_cleanup::is_rewound;
+use loader_dataset::data_file::{ParquetFile, StoredFile};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
+use loader_dataset::{Error as DatasetError, failpoint};
+use loader_iceberg::commit::Commit;
+use loader_iceberg::manifest::DataFile;
+use loader_iceberg::snapshot::SnapshotChange;
+
+use super::follower::{Access, Follower, TableChange, TableState};
+use super::partitions::PartitionLayout;
+use super::rewound::RewoundRows;
+use crate::error::{Error, Exit, chain, refused};
+
+/// The footers that are read at once.
+const OPEN_FILES: usize = 16;
+/// A snapshot's summary leaves out longer lists of offsets, because every metadata file repeats it.
+const MAX_OFFSETS_BYTES: usize = 2_048;
+
+impl Follower {
+    /// Gives the table every published run, then marks their hours as complete.
+    pub(crate) async fn catch_up(&self) -> Result<TableState, Error> {
+        let state = self.apply(&mut CatchUp::default()).await?;
+        let (place, run) = (&self.place, state.position.run);
+        let followed = read_followed(place).await;
+        for number in (followed.0 + 1..=run.0).map(RunNumber) {
+            let manifest = read_manifest(place, number).await?;
+            if !manifest.complete_hours.is_empty() && !is_rewound(place, number).await? {
+                mark_complete_hours(place, &manifest).await;
+            }
+        }
+        if followed != run {
+            failpoint!("table.marked");
+            write_number(place, &place.layout.followed(), run.0.cast_signed()).await;
+        }
+        Ok(state)
+    }
+
+    /// Reads the manifest of the last run that the table has. Fails if the dataset lacks that run.
+    pub(crate) async fn last_run(&self, state: &TableState) -> Result<Option<Manifest>, Error> {
+        let Some(uuid) = state.position.run_uuid else {
+            return Ok(None);
+        };
+        match read_manifest(&self.place, state.position.run).await {
+            Ok(run) if run.uuid == uuid => Ok(Some(run)),
+            Ok(_) | Err(DatasetError::Inconsistent { .. }) => Err(refused(
+                format!(
+                    "the table {} has a {} that the dataset lacks",
+                    self.name(),
+                    state.position.run.directory()
+                ),
+                "restore the dataset's newest runs, or load into a new dataset",
+            )),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct CatchUp {
+    /// The runs after the table's position that have been read, each with its target if it is a rewind.
+    pending: BTreeMap<RunNumber, Option<RunNumber>>,
+}
+
+impl CatchUp {
+    /// Returns the oldest pending rewind that takes back the next run or an earlier one, or else the next run.
+    async fn next_run(
+        &mut self,
+        follower: &Follower,
+        position: RunNumber,
+    ) -> Result<Option<Manifest>, Error> {
+        let (place, mut number, mut first) = (&follower.place, position.next(), None);
+        loop {
+            let target = match self.pending.get(&number) {
+                Some(target) => *target,
+                None if place.store.stat(&place.layout.run(number)).await?.is_none() => break,
+                None => read_manifest(place, number)
+                    .await?
+                    .rewind
+                    .map(|rewind| rewind.to),
+            };
+            self.pending.insert(number, target);
+            if target.is_some_and(|target| target <= position) {
+                first = Some(number);
+                break;
+            }
+            (first, number) = (first.or(Some(number)), number.next());
+        }
+        Ok(match first {
+            Some(number) => Some(read_manifest(place, number).await?),
+            None => None,
+        })
+    }
+}
+
+impl TableChange for CatchUp {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        if self.pending.is_empty() {
+            follower.last_run(state).await?;
+        }
+        if !state.has_position {
+            return follower.empty_snapshot(state).await.map(Some);
+        }
+        let Some(run) = self.next_run(follower, state.position.run).await? else {
+            return Ok(None);
+        };
+        let mut change = SnapshotChange::default();
+        if let Some(rewind) = &run.rewind {
+            let rows = RewoundRows::find(follower, state, rewind).await?;
+            change = rows
+                .removal(follower, state, follower.access == Access::Accept)
+                .await?;
+        } else {
+            let table = state.metadata();
+            let pin = run
+                .table
+                .as_ref()
+                .filter(|pin| pin.uuid == table.table_uuid);
+            let pin =
+                pin.ok_or_else(|| unusable(follower, &run, "it was written for another table"))?;
+            let layout = PartitionLayout::new(&run.grouping, &run.schema, &pin.field_ids);
+            let Some(spec) = table.spec_like(&layout.fields) else {
+                let mut commit = state.commit();
+                commit.add_spec(table, &layout.fields, false);
+                return Ok(Some(commit));
+            };
+            let files: Vec<_> = run
+                .files
+                .iter()
+                .filter(|file| file.kind == FileKind::Data)
+                .map(|file| describe(follower, &run, &layout, file))
+                .collect();
+            let described = futures::stream::iter(files).buffered(OPEN_FILES);
+            change.added = described
+                .map_ok(|file| (spec.spec_id, file))
+                .try_collect()
+                .await?;
+        }
+        change
+            .summary
+            .extend(offsets(&run).map(|json| ("logferry.offsets".to_owned(), json)));
+        let mut position = state.position.clone();
+        (position.run, position.run_uuid) = (run.number, Some(run.uuid));
+        follower.snapshot(state, change, position).await.map(Some)
+    }
+}
+
+/// Reads a file's footer, which also proves that it exists.
+async fn describe(
+    follower: &Follower,
+    run: &Manifest,
+    layout: &PartitionLayout,
+    file: &PublishedFile,
+) -> Result<DataFile, Error> {
+    let place = &follower.place;
+    let invalid = || {
+        unusable(
+            follower,
+            run,
+            &format!("the path {} does not fit its grouping", file.path),
+        )
+    };
+    let path = place
+        .layout
+        .run(run.number)
+        .try_join(&file.path)
+        .map_err(|_| invalid())?;
+    let uri = place.store.uri(&path);
+    let opened = match ParquetFile::open(StoredFile::new(
+        Arc::clone(&place.store),
+        path,
+        file.bytes,
+    ))
+    .await
+    {
+        Err(DatasetError::Store(loader_store::Error::NotFound { .. })) => {
+            return Err(unusable(follower, run, &format!("{uri} is missing")));
+        }
+        Err(error @ DatasetError::Inconsistent { .. }) => {
+            return Err(unusable(follower, run, &chain(&error)));
+        }
+        opened => opened?,
+    };
+    Ok(DataFile::of_parquet(
+        uri,
+        file.bytes,
+        layout.values(file).ok_or_else(invalid)?,
+        opened.footer(),
+    ))
+}
+
+fn unusable(follower: &Follower, run: &Manifest, cause: &str) -> Error {
+    Error::Table {
+        exit: Exit::Failed,
+        problem: format!(
+            "the table {} cannot take {}: {cause}",
+            follower.name(),
+            run.number.directory()
+        ),
+        remedy: format!(
+            "restore the run, or load its records again after `logferry rewind JOB --to {}`",
+            run.number.0 - 1
+        ),
+    }
+}
+
+/// Returns the next offset of each partition of the run's cluster, as JSON.
+fn offsets(run: &Manifest) -> Option<String> {
+    let own = run
+        .partitions
+        .iter()
+        .filter(|state| state.key.cluster_id == run.cluster_id);
+    let ends: BTreeMap<_, _> = own
+        .map(|state| (state.key.to_string(), state.end))
+        .collect();
+    serde_json::to_string(&ends)
+        .ok()
+        .filter(|json| json.len() <= MAX_OFFSETS_BYTES)
+}

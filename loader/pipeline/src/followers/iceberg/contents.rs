@@ -1,0 +1,79 @@
+//! The files of a table for a query.
+
+use std::collections::BTreeSet;
+
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::manifest::Manifest;
+
+use super::context::IcebergContext;
+use super::follower::Access;
+use super::partitions::PartitionLayout;
+use super::rows::TableFile;
+use crate::error::Error;
+
+/// A snapshot of a table.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TableContents {
+    /// The last run that the table has. The records after it are still in their topics.
+    pub last_run: Option<Manifest>,
+    /// The ids of the table's columns.
+    pub column_ids: BTreeSet<i32>,
+    /// Its files, in the order of their event times.
+    pub files: Vec<TableEntry>,
+}
+
+/// A file of a snapshot.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TableEntry {
+    /// The file.
+    pub file: TableFile,
+    /// Its partition as the directories of a run; `None` if another writer has partitioned it differently.
+    pub directory: Option<String>,
+    /// Its rows, including hidden ones.
+    pub rows: u64,
+    /// The least and the greatest event time in milliseconds, if every row has one.
+    pub event_time_ms: Option<(i64, i64)>,
+}
+
+/// Lists the table of a dataset whose newest run is given. Returns `None` for a plain dataset.
+pub fn contents<'a>(
+    context: &'a IcebergContext,
+    place: &'a DatasetLocation,
+    newest: &'a Manifest,
+) -> BoxFuture<'a, Result<Option<TableContents>, Error>> {
+    Box::pin(async move {
+        let (Some(pin), Some(follower)) = (
+            &newest.table,
+            context.follower(place, Some(newest), Access::Read).await?,
+        ) else {
+            return Ok(None);
+        };
+        let (state, live) = follower.open_listed().await?;
+        let layout = PartitionLayout::new(&newest.grouping, &newest.schema, &pin.field_ids);
+        let (table, mut files) = (state.metadata(), Vec::new());
+        for file in live.data.values() {
+            files.push(TableEntry {
+                file: TableFile::of(&follower.io, &live, file).await?,
+                directory: layout.directory(table.spec(file.spec_id)?, &file.partition),
+                rows: file.rows,
+                event_time_ms: file
+                    .bounds
+                    .map(|(least, greatest)| (least.div_euclid(1_000), greatest.div_euclid(1_000))),
+            });
+        }
+        files.sort_by_key(|entry| entry.event_time_ms);
+        Ok(Some(TableContents {
+            last_run: follower.last_run(&state).await?,
+            column_ids: table
+                .schema()?
+                .fields
+                .iter()
+                .map(|field| field.id)
+                .collect(),
+            files,
+        }))
+    })
+}

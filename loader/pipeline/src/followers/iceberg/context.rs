@@ -1,0 +1,229 @@
+//! The connection to a job's catalog, which its datasets share.
+
+use std::sync::Arc;
+
+use broker_client::SecretSource;
+use broker_registry::client::http_client;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::manifest::{Manifest, TablePin};
+use loader_hive::Metastore;
+use loader_iceberg::catalog::{
+    CatalogEntry, Credentials, HiveEntry, PathEntry, RestCatalog, RestEntry, RestSettings,
+};
+use loader_iceberg::io::FileIo;
+use loader_iceberg::listing::FileLister;
+use loader_store::Stores;
+use tokio::sync::OnceCell;
+use uuid::Uuid;
+
+use super::follower::{Access, Follower};
+use crate::error::{Error, config};
+use crate::job::clients::metastore_at;
+use crate::job::placeholders::{name_in, placeholder};
+use crate::job::{IcebergConfig, JobConfig};
+
+/// The means to reach the tables of a job's datasets.
+#[derive(Debug)]
+pub struct IcebergContext {
+    job: Option<JobConfig>,
+    stores: Arc<Stores>,
+    catalog: OnceCell<Catalog>,
+}
+
+#[derive(Debug, Clone)]
+enum Catalog {
+    None,
+    Rest(Arc<RestCatalog>),
+    Hive(Metastore),
+}
+
+impl IcebergContext {
+    /// Without a job that has `[iceberg]`, a table is found at the address in its dataset's manifests, with no credentials.
+    #[must_use]
+    pub fn new(job: Option<&JobConfig>, stores: Arc<Stores>) -> Self {
+        Self {
+            job: job.cloned(),
+            stores,
+            catalog: OnceCell::new(),
+        }
+    }
+
+    /// Returns the follower of a dataset whose newest run is given; `None` unless that run belongs to a table.
+    pub(crate) async fn follower(
+        &self,
+        place: &DatasetLocation,
+        newest: Option<&Manifest>,
+        access: Access,
+    ) -> Result<Option<Follower>, Error> {
+        let Some(pin) = newest.and_then(|run| run.table.as_ref()) else {
+            return Ok(None);
+        };
+        let dataset = Dataset::require(place).await?.uuid;
+        Ok(Some(
+            self.follower_of(place, dataset, Some(pin), access).await?,
+        ))
+    }
+
+    /// Returns the follower of a dataset whose table may not exist yet.
+    pub(super) async fn follower_of(
+        &self,
+        place: &DatasetLocation,
+        dataset: Uuid,
+        pin: Option<&TablePin>,
+        access: Access,
+    ) -> Result<Follower, Error> {
+        let (config, catalog) = if let Some(config) = self.settings(place) {
+            let catalog = self
+                .catalog
+                .get_or_try_init(|| self.connect(&config))
+                .await?
+                .clone();
+            (config, catalog)
+        } else {
+            let (catalog, table) = pin
+                .map(|pin| (pin.catalog.clone(), pin.name.clone()))
+                .unwrap_or_default();
+            let config = IcebergConfig {
+                catalog,
+                table,
+                ..IcebergConfig::default()
+            };
+            let catalog = self.connect(&config).await?;
+            (config, catalog)
+        };
+        let io = FileIo::new(Arc::clone(&place.store), Arc::clone(&self.stores));
+        let name = config.table.as_deref().unwrap_or_default();
+        let entry: Box<dyn CatalogEntry> = match catalog {
+            Catalog::None => Box::new(PathEntry::new(
+                io.clone(),
+                Arc::clone(&place.store),
+                place.layout.iceberg(),
+                access == Access::Read,
+            )),
+            Catalog::Rest(catalog) => Box::new(RestEntry::new(catalog, name)),
+            Catalog::Hive(metastore) => {
+                let parsed = name
+                    .parse()
+                    .map_err(|why| self::config(format!("the table `{name}` {why}")))?;
+                Box::new(HiveEntry::new(io.clone(), metastore, parsed))
+            }
+        };
+        // The event time is the last field of a file.
+        let event_time_id = pin
+            .and_then(|pin| pin.field_ids.last().copied())
+            .unwrap_or(0);
+        let job = self.job.as_ref();
+        Ok(Follower {
+            place: place.clone(),
+            dataset,
+            pinned: pin.map(|pin| pin.uuid),
+            access,
+            entry,
+            lister: FileLister::new(io.clone(), event_time_id),
+            event_time_id,
+            io,
+            config,
+            parquet: job
+                .map(|job| job.output.parquet.clone())
+                .unwrap_or_default(),
+            engine: job.map(|job| job.engine.clone()).unwrap_or_default(),
+        })
+    }
+
+    /// Returns the job's `[iceberg]` with the dataset's topic in place of the placeholder.
+    fn settings(&self, place: &DatasetLocation) -> Option<IcebergConfig> {
+        let job = self.job.as_ref()?;
+        let mut config = job.iceberg.clone()?;
+        if let Some((placeholder, topic)) =
+            placeholder(job).zip(name_in(job, &place.store.uri(place.layout.root())))
+        {
+            config.table = config
+                .table
+                .map(|name| name.replace(placeholder, &loader_hive::escape(topic.as_str())));
+            config.location = config
+                .location
+                .map(|uri| uri.replace(placeholder, topic.as_str()));
+        }
+        Some(config)
+    }
+
+    async fn connect(&self, iceberg: &IcebergConfig) -> Result<Catalog, Error> {
+        let Some(address) = &iceberg.catalog else {
+            return Ok(Catalog::None);
+        };
+        if !iceberg.has_rest_catalog() {
+            let login = &self.stores.config().login;
+            return Ok(Catalog::Hive(metastore_at(
+                address,
+                iceberg.principal.as_deref(),
+                login,
+                iceberg.timeout,
+            )));
+        }
+        let mut addresses = iceberg
+            .oauth
+            .iter()
+            .map(|oauth| &oauth.token_url)
+            .chain([address]);
+        let mut tls = None;
+        if addresses.any(|address| address.starts_with("https:")) {
+            let connector = iceberg.tls.clone().unwrap_or_default().connector().await;
+            tls = Some(connector.map_err(|error| config(format!("`[iceberg]`: {error}")))?);
+        }
+        let settings = RestSettings {
+            url: address.clone(),
+            warehouse: iceberg.warehouse.clone(),
+            credentials: credentials(iceberg).await?,
+            timeout: iceberg.timeout.as_duration(),
+        };
+        Ok(Catalog::Rest(Arc::new(RestCatalog::new(
+            http_client(tls.as_ref())?,
+            settings,
+        ))))
+    }
+}
+
+async fn credentials(iceberg: &IcebergConfig) -> Result<Credentials, Error> {
+    let (keys, file, variable) = match &iceberg.oauth {
+        Some(oauth) => (
+            [
+                "iceberg.oauth.client_secret",
+                "iceberg.oauth.client_secret_file",
+                "iceberg.oauth.client_secret_env",
+            ],
+            &oauth.client_secret_file,
+            &oauth.client_secret_env,
+        ),
+        None => (
+            ["iceberg.token", "iceberg.token_file", "iceberg.token_env"],
+            &iceberg.token_file,
+            &iceberg.token_env,
+        ),
+    };
+    let source = SecretSource {
+        keys,
+        value: None,
+        file: file.as_deref(),
+        variable: variable.as_deref(),
+    };
+    let secret = source
+        .read()
+        .await
+        .map_err(|error| config(error.to_string()))?;
+    Ok(
+        match (
+            secret.map(|secret| secret.expose().trim().to_owned()),
+            &iceberg.oauth,
+        ) {
+            (None, _) => Credentials::None,
+            (Some(token), None) => Credentials::Token(token),
+            (Some(secret), Some(oauth)) => Credentials::Client {
+                token_url: oauth.token_url.clone(),
+                id: oauth.client_id.clone(),
+                secret,
+                scope: oauth.scope.clone().unwrap_or_else(|| "catalog".to_owned()),
+            },
+        },
+    )
+}

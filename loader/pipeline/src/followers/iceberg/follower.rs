@@ -1,0 +1,306 @@
+//! The one way in which logferry changes a table: read it, check it, decide, commit, and read it again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backon::{BackoffBuilder as _, ExponentialBuilder};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
+use loader_iceberg::commit::Commit;
+use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
+use loader_iceberg::listing::{FileLister, LiveFile, LiveFiles};
+use loader_iceberg::metadata::TableMetadata;
+use loader_iceberg::snapshot::SnapshotChange;
+use uuid::Uuid;
+
+use super::position::Position;
+use crate::encode::parquet::ParquetSettings;
+use crate::error::{Error, Exit, refused};
+use crate::job::{EngineConfig, IcebergConfig};
+
+/// The attempts of one commit that others may win.
+const MAX_CONFLICTS: usize = 50;
+/// The attempts of one commit that may stay without an answer.
+const MAX_UNKNOWN: u32 = 3;
+
+/// The things that a command may do to a table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
+    /// It also accepts a table that was rolled back or replaced.
+    Accept,
+}
+
+/// A dataset and its table.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    pub(crate) place: DatasetLocation,
+    pub(super) dataset: Uuid,
+    /// The table that the dataset's runs belong to; `None` before the first.
+    pub(super) pinned: Option<Uuid>,
+    pub(super) access: Access,
+    pub(super) entry: Box<dyn CatalogEntry>,
+    pub(crate) io: FileIo,
+    pub(crate) lister: FileLister,
+    pub(crate) event_time_id: i32,
+    pub(crate) config: IcebergConfig,
+    pub(crate) parquet: ParquetSettings,
+    pub(crate) engine: EngineConfig,
+}
+
+/// A table that has passed the checks.
+#[derive(Debug)]
+pub(crate) struct TableState {
+    table: Table,
+    pub(crate) position: Position,
+    /// False if the table is being adopted or accepted, so that it does not have this position yet.
+    pub(super) has_position: bool,
+}
+
+impl TableState {
+    pub(crate) const fn metadata(&self) -> &TableMetadata {
+        &self.table.metadata
+    }
+
+    /// Begins a commit that fits only on this state.
+    pub(crate) fn commit(&self) -> Commit {
+        Commit::on(self.metadata(), now_ms())
+    }
+}
+
+/// A change that can tell from a table whether it has happened.
+pub(crate) trait TableChange: Send {
+    /// Returns the next commit, or `None` if the table needs none.
+    fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> impl Future<Output = Result<Option<Commit>, Error>> + Send;
+}
+
+/// The time of a commit.
+pub(crate) fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+impl Follower {
+    pub(crate) fn name(&self) -> String {
+        self.entry.name()
+    }
+
+    /// The directory below which rewritten files lie.
+    pub(crate) fn data_directory(&self, state: &TableState) -> String {
+        state
+            .metadata()
+            .uri(&format!("data/{OWN_PREFIX}{}", self.dataset))
+    }
+
+    pub(crate) async fn list(&self, state: &TableState) -> Result<LiveFiles, Error> {
+        Ok(self.lister.list(state.metadata()).await?)
+    }
+
+    /// Reads and checks the table.
+    pub(crate) async fn open(&self) -> Result<TableState, Error> {
+        self.open_if_any()
+            .await?
+            .ok_or_else(|| self.lost("does not exist"))
+    }
+
+    /// Reads and lists the table, and does so again if its snapshot expires meanwhile.
+    pub(crate) async fn open_listed(&self) -> Result<(TableState, LiveFiles), Error> {
+        let mut attempts = 1..MAX_CONFLICTS;
+        loop {
+            let state = self.open().await?;
+            match self.list(&state).await {
+                Err(_) if attempts.next().is_some() && self.is_outdated(&state).await => {}
+                listed => return Ok((state, listed?)),
+            }
+        }
+    }
+
+    /// Returns true if the table no longer has all of these files.
+    pub(crate) async fn has_dropped(&self, files: &[Arc<LiveFile>]) -> bool {
+        let listed = self.open_listed().await;
+        listed.is_ok_and(|(_, live)| files.iter().any(|file| !live.data.contains_key(&file.uri)))
+    }
+
+    pub(super) async fn open_if_any(&self) -> Result<Option<TableState>, Error> {
+        self.entry
+            .load()
+            .await?
+            .map(|table| self.check(table))
+            .transpose()
+    }
+
+    /// Returns true if the table has changed since `state` was read, which explains a missing file.
+    pub(crate) async fn is_outdated(&self, state: &TableState) -> bool {
+        matches!(self.entry.load().await, Ok(Some(now)) if now.metadata_uri != state.table.metadata_uri)
+    }
+
+    fn lost(&self, problem: &str) -> Error {
+        refused(
+            format!(
+                "the table {}, to which this dataset's files belong, {problem}",
+                self.name()
+            ),
+            "check `iceberg.catalog` and `iceberg.table`; if it was dropped, register its last metadata file again, or load into a new dataset",
+        )
+    }
+
+    fn check(&self, table: Table) -> Result<TableState, Error> {
+        let (metadata, name, root) = (
+            &table.metadata,
+            self.name(),
+            self.place.layout.root().as_str(),
+        );
+        if self.pinned.is_some_and(|uuid| uuid != metadata.table_uuid) {
+            return Err(self.lost("was replaced by another of that name"));
+        }
+        if format!("{root}/").starts_with(&format!("{}/", path_of(&metadata.location))) {
+            let problem = format!(
+                "the dataset lies inside the location of the table {name}, where other tools delete unknown files"
+            );
+            return Err(refused(
+                problem,
+                "choose another `output.dataset` or `iceberg.location`",
+            ));
+        }
+        let unreadable = |key| {
+            refused(
+                format!("this build cannot read the property `{key}` of the table {name}"),
+                "upgrade logferry on this machine, or restore the property",
+            )
+        };
+        let mut positions = Position::all_of(metadata).map_err(unreadable)?;
+        if let Some((_, other)) = positions
+            .iter()
+            .find(|(dataset, _)| *dataset != self.dataset)
+        {
+            let problem = format!(
+                "the table {name} belongs to another dataset, which was created at {}",
+                other.dataset
+            );
+            return Err(refused(
+                problem,
+                "choose another `iceberg.table`, or drop that table",
+            ));
+        }
+        let (mut position, mut has_position) = match positions.pop() {
+            Some((_, position)) => (position, true),
+            None if self.pinned.is_some() => {
+                return Err(self.lost(&format!(
+                    "has lost its property `logferry.{}`",
+                    self.dataset
+                )));
+            }
+            None => (Position::before_first_run(root.to_owned()), false),
+        };
+        if position.dataset != root {
+            let problem = format!(
+                "the table {name} lists the files of the dataset at {}, not at {root}",
+                position.dataset
+            );
+            return Err(refused(
+                problem,
+                "Iceberg stores absolute paths, so use the dataset under its first path",
+            ));
+        }
+        if !position.check_ancestry(metadata) {
+            if self.access != Access::Accept {
+                let snapshot = position.snapshot_id.unwrap_or_default();
+                return Err(refused(
+                    format!(
+                        "the table {name} was rolled back or replaced: it no longer descends from snapshot {snapshot}, which has {}",
+                        position.run.directory()
+                    ),
+                    format!(
+                        "make snapshot {snapshot} current again; to go on without the rows that the table lost, run `logferry load JOB --accept-table` once"
+                    ),
+                ));
+            }
+            (position.has_foreign_deletes, has_position) = (true, false);
+        }
+        Ok(TableState {
+            table,
+            position,
+            has_position,
+        })
+    }
+
+    /// Commits until the change needs no more, and returns the table as it then was. A failed commit is never sent again:
+    /// the change decides anew.
+    pub(crate) async fn apply(&self, change: &mut impl TableChange) -> Result<TableState, Error> {
+        let schedule = ExponentialBuilder::default()
+            .with_min_delay(Duration::from_millis(20))
+            .with_max_delay(Duration::from_secs(1))
+            .with_jitter()
+            .with_max_times(MAX_CONFLICTS);
+        let (mut pauses, mut unknown) = (schedule.build(), 0);
+        loop {
+            let state = self.open().await?;
+            let outcome = match change.decide(self, &state).await {
+                Ok(None) => return Ok(state),
+                Ok(Some(commit)) => {
+                    failpoint!("table.before_commit");
+                    self.entry.commit(&state.table, &commit).await?
+                }
+                Err(error) if error.exit() == Exit::Failed && self.is_outdated(&state).await => {
+                    CommitOutcome::Conflict
+                }
+                Err(error) => return Err(error),
+            };
+            match outcome {
+                CommitOutcome::Committed => {
+                    failpoint!("table.committed");
+                    (pauses, unknown) = (schedule.build(), 0);
+                    continue;
+                }
+                CommitOutcome::Conflict => {}
+                CommitOutcome::Unknown(error) if unknown + 1 == MAX_UNKNOWN => {
+                    return Err(error.into());
+                }
+                CommitOutcome::Unknown(error) => {
+                    tracing::warn!(%error, "the outcome of a commit is unknown; reading the table again");
+                    unknown += 1;
+                }
+            }
+            let pause = pauses.next().ok_or_else(|| Error::Table {
+                exit: Exit::Unavailable,
+                problem: format!(
+                    "{MAX_CONFLICTS} commits to the table {} were refused as conflicts",
+                    self.name()
+                ),
+                remedy: "run the command again when fewer writers are busy with the table"
+                    .to_owned(),
+            })?;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Returns the commit of a snapshot together with the position that follows it.
+    pub(crate) async fn snapshot(
+        &self,
+        state: &TableState,
+        mut change: SnapshotChange,
+        mut position: Position,
+    ) -> Result<Commit, Error> {
+        let (base, mut commit) = (state.metadata(), state.commit());
+        change
+            .summary
+            .insert("logferry.run".to_owned(), position.run.0.to_string());
+        let snapshot = change.write(&self.io, base, &commit).await?;
+        (position.snapshot_id, position.sequence_number) =
+            (Some(snapshot.snapshot_id), snapshot.sequence_number);
+        commit.add_snapshot(base, snapshot);
+        commit.set_properties(base, BTreeMap::from([position.property(self.dataset)]));
+        Ok(commit)
+    }
+
+    /// Returns the commit of a snapshot that changes no file. It stores the position, and makes older commits fail.
+    pub(crate) async fn empty_snapshot(&self, state: &TableState) -> Result<Commit, Error> {
+        self.snapshot(state, SnapshotChange::default(), state.position.clone())
+            .await
+    }
+}

@@ -1,0 +1,91 @@
+//! The table property that says which runs a table has.
+
+use loader_dataset::layout::RunNumber;
+use loader_iceberg::metadata::TableMetadata;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+const PREFIX: &str = "logferry.";
+const VERSION: u32 = 1;
+
+/// The value of `logferry.<dataset id>`. It changes only in a commit that moves `main`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Position {
+    version: u32,
+    /// The dataset's path. A copy elsewhere must not change the original's files.
+    pub(crate) dataset: String,
+    /// The last run that the table has; 0 before the first.
+    pub(crate) run: RunNumber,
+    pub(crate) run_uuid: Option<Uuid>,
+    /// The last snapshot that logferry made.
+    pub(crate) snapshot_id: Option<i64>,
+    pub(crate) sequence_number: i64,
+    /// Rows with earlier event times may have expired.
+    pub(crate) expired_before_ms: Option<i64>,
+    /// True if another writer may have removed rows.
+    pub(crate) has_foreign_deletes: bool,
+}
+
+impl Position {
+    pub(super) const fn before_first_run(dataset: String) -> Self {
+        Self {
+            version: VERSION,
+            dataset,
+            run: RunNumber(0),
+            run_uuid: None,
+            snapshot_id: None,
+            sequence_number: 0,
+            expired_before_ms: None,
+            has_foreign_deletes: false,
+        }
+    }
+
+    /// Reads the positions of all datasets. An error is the key of one that this build does not understand.
+    pub(super) fn all_of(table: &TableMetadata) -> Result<Vec<(Uuid, Self)>, &str> {
+        let own = table.properties.iter().filter_map(|(key, text)| {
+            let dataset = key.strip_prefix(PREFIX)?.parse().ok()?;
+            let position = serde_json::from_str::<Self>(text)
+                .ok()
+                .filter(|position| position.version == VERSION);
+            Some(
+                position
+                    .map(|position| (dataset, position))
+                    .ok_or(key.as_str()),
+            )
+        });
+        own.collect()
+    }
+
+    pub(super) fn property(&self, dataset: Uuid) -> (String, String) {
+        (
+            format!("{PREFIX}{dataset}"),
+            serde_json::to_string(self).unwrap_or_default(),
+        )
+    }
+
+    /// Returns false if `main` no longer descends from the last own snapshot. Notes the deletes of others since then.
+    pub(super) fn check_ancestry(&mut self, table: &TableMetadata) -> bool {
+        let mut oldest = None;
+        for snapshot in table.ancestors(table.main_id()) {
+            if Some(snapshot.snapshot_id) == self.snapshot_id {
+                return true;
+            }
+            if snapshot.sequence_number < self.sequence_number {
+                return false;
+            }
+            self.has_foreign_deletes |= !matches!(snapshot.operation(), "append" | "replace");
+            oldest = Some(snapshot);
+        }
+        let Some(own) = self.snapshot_id else {
+            return true;
+        };
+        // The walk has ended at an expired snapshot, unless it has reached a root beside the own one.
+        self.has_foreign_deletes = true;
+        let own_exists = table
+            .snapshots
+            .iter()
+            .any(|snapshot| snapshot.snapshot_id == own);
+        oldest.is_some_and(|oldest| oldest.parent_snapshot_id.is_some() || !own_exists)
+    }
+}

@@ -1,0 +1,202 @@
+//! Takes the rows of rewound runs out of a table: whole files if the table still has them, or else rows by their offsets.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use arrow_schema::SchemaRef;
+use futures::TryStreamExt as _;
+use loader_dataset::commit::rewind_cleanup::read_run;
+use loader_dataset::data_file::Coordinates;
+use loader_dataset::history::Runs;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest, Rewound};
+use loader_iceberg::io::path_of;
+use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_iceberg::snapshot::SnapshotChange;
+use roaring::RoaringTreemap;
+use uuid::Uuid;
+
+use super::follower::{Follower, TableState};
+use super::rewrite::Rewriter;
+use super::rows::TableFile;
+use crate::error::{Error, refused};
+
+/// The rows that a rewind takes out of a table.
+#[derive(Debug)]
+pub(crate) struct RewoundRows {
+    files: LiveFiles,
+    /// The files of the runs that the table still has, by URI.
+    whole: BTreeMap<String, Arc<LiveFile>>,
+    /// The ranges of the runs whose other files were merged, rewritten or removed.
+    moved: BTreeMap<String, Vec<(i32, Range<i64>)>>,
+    /// The least and the greatest event time of those files, in milliseconds.
+    times: Vec<(i64, i64)>,
+    /// The columns with the offsets of those rows; `None` if some have none.
+    coordinates: Option<SchemaRef>,
+    target: RunNumber,
+}
+
+impl RewoundRows {
+    pub(crate) async fn find(
+        follower: &Follower,
+        state: &TableState,
+        rewind: &Rewound,
+    ) -> Result<Self, Error> {
+        let files = follower.list(state).await?;
+        let by_path: BTreeMap<_, _> = files
+            .data
+            .values()
+            .map(|file| (path_of(&file.uri), Arc::clone(file)))
+            .collect();
+        let mut rows = Self {
+            files,
+            whole: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            times: Vec::new(),
+            coordinates: None,
+            target: rewind.to,
+        };
+        let mut has_coordinates = true;
+        for run in rewind
+            .taken_back
+            .iter()
+            .filter(|run| run.number <= state.position.run)
+        {
+            let (run, known) = (read_run(&follower.place, *run).await?, rows.times.len());
+            let directory = follower.place.layout.run(run.number);
+            for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
+                match by_path.get(&format!("{directory}/{}", file.path)) {
+                    Some(live) => drop(rows.whole.insert(live.uri.clone(), Arc::clone(live))),
+                    None => rows.times.extend(
+                        file.min_event_time_ms
+                            .zip(file.max_event_time_ms)
+                            .or(Some((i64::MIN, i64::MAX))),
+                    ),
+                }
+            }
+            if rows.times.len() > known {
+                has_coordinates &= run.schema.coordinates;
+                rows.coordinates =
+                    has_coordinates.then(|| Coordinates::columns(&run, FileKind::Data));
+                for range in &run.ranges {
+                    rows.moved
+                        .entry(range.topic.to_string())
+                        .or_default()
+                        .push((range.partition, range.start..range.end));
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    fn overlaps(&self, topic: &str, partition: i32, offsets: &Range<i64>) -> bool {
+        let mut ranges = self.moved.get(topic).into_iter().flatten();
+        ranges.any(|(number, moved)| {
+            *number == partition && moved.start < offsets.end && offsets.start < moved.end
+        })
+    }
+
+    /// Returns the reason that the rows in other files cannot be found, if there is one.
+    pub(crate) async fn obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
+        if self.moved.is_empty() {
+            return Ok(None);
+        }
+        if self.coordinates.is_none() {
+            return Ok(Some("they have no coordinate columns".to_owned()));
+        }
+        let shares_offsets = |run: &Manifest| {
+            run.ranges.iter().any(|range| {
+                self.overlaps(
+                    range.topic.as_str(),
+                    range.partition,
+                    &(range.start..range.end),
+                )
+            })
+        };
+        let mut runs = Runs::of(&follower.place).await?;
+        while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
+            if run.number <= self.target
+                && state == loader_dataset::history::RunState::Published
+                && shares_offsets(&run)
+            {
+                return Ok(Some(format!(
+                    "{} has rows with the same offsets, from another cluster or log",
+                    run.number.directory()
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay.
+    pub(super) async fn removal(
+        self,
+        follower: &Follower,
+        state: &TableState,
+        accepts: bool,
+    ) -> Result<SnapshotChange, Error> {
+        let mut change = SnapshotChange::default();
+        change.removed = self.whole.values().cloned().collect();
+        let columns = match (self.obstacle(follower).await?, &self.coordinates) {
+            (None, Some(columns)) => columns,
+            (Some(obstacle), _) if !accepts => {
+                return Err(refused(
+                    format!(
+                        "the table {} has merged rows of rewound runs, and they cannot be told from others: {obstacle}",
+                        follower.name()
+                    ),
+                    "delete those rows from the table, then run `logferry load JOB --accept-table` once",
+                ));
+            }
+            _ => return Ok(change),
+        };
+        // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
+        let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
+        let is_near = |(least, greatest): (i64, i64)| {
+            self.times.iter().any(|(from, to)| {
+                *from <= greatest.div_euclid(1_000) && least.div_euclid(1_000) <= *to
+            })
+        };
+        for live in self.files.data.values() {
+            if self.whole.contains_key(&live.uri) || !live.bounds.is_none_or(is_near) {
+                continue;
+            }
+            let file = TableFile::of(&follower.io, &self.files, live).await?;
+            let positions = self.positions(&file, columns).await?;
+            if !positions.is_empty() {
+                rewriter
+                    .copy_without(&self.files, &file, positions)
+                    .await?
+                    .add_to(&self.files, &mut change);
+            }
+        }
+        Ok(change)
+    }
+
+    async fn positions(
+        &self,
+        file: &TableFile,
+        columns: &SchemaRef,
+    ) -> Result<RoaringTreemap, Error> {
+        let (mut batches, mut positions, mut start) = (
+            file.all_rows(columns.fields()).await?,
+            RoaringTreemap::new(),
+            0,
+        );
+        while let Some(rows) = batches.try_next().await? {
+            let coordinates =
+                Coordinates::of(&rows, columns).map_err(|error| file.stored.invalid(error))?;
+            let is_rewound = |(topic, partition, offset): (&str, i32, i64)| {
+                self.overlaps(topic, partition, &(offset..offset.saturating_add(1)))
+            };
+            positions.extend(
+                (0..rows.num_rows())
+                    .filter(|row| coordinates.get(*row).is_some_and(is_rewound))
+                    .map(|row| start + row as u64),
+            );
+            start += rows.num_rows() as u64;
+        }
+        Ok(positions)
+    }
+}

@@ -1,0 +1,255 @@
+//! Writes files in place of a table's files, and commits the exchange.
+//!
+//! The new files lie in a directory that has the name of their writer's staging directory. Maintenance leaves them alone
+//! while that exists, and a writer that has lost it commits nothing.
+
+use std::sync::Arc;
+
+use arrow_schema::SchemaRef;
+use futures::TryStreamExt as _;
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
+use loader_dataset::failpoint;
+use loader_dataset::store_ops::make_all_directories;
+use loader_iceberg::commit::Commit;
+use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_iceberg::manifest::DataFile;
+use loader_iceberg::snapshot::SnapshotChange;
+use roaring::RoaringTreemap;
+use uuid::Uuid;
+
+use super::follower::{Follower, TableChange, TableState};
+use super::rows::TableFile;
+use crate::error::Error;
+
+/// The inputs, and their bytes, after which replacements are committed.
+const BATCH_FILES: usize = 2_000;
+const BATCH_BYTES: u64 = 4 << 30;
+
+/// Files of one partition, and the file that takes their place.
+#[derive(Debug)]
+pub(crate) struct Replacement {
+    /// Each with the delete files that applied to it when it was read.
+    inputs: Vec<(Arc<LiveFile>, Vec<String>)>,
+    /// `None` if no row is left.
+    pub(crate) output: Option<(i32, DataFile)>,
+}
+
+fn delete_uris(files: &LiveFiles, file: &LiveFile) -> Vec<String> {
+    let mut uris: Vec<_> = files
+        .deletes_for(file)
+        .map(|deletes| deletes.uri.clone())
+        .collect();
+    uris.sort();
+    uris
+}
+
+impl Replacement {
+    pub(crate) fn new<'a>(
+        files: &LiveFiles,
+        inputs: impl IntoIterator<Item = &'a TableFile>,
+        output: Option<(i32, DataFile)>,
+    ) -> Self {
+        let inputs = inputs
+            .into_iter()
+            .map(|file| (Arc::clone(&file.live), delete_uris(files, &file.live)));
+        Self {
+            inputs: inputs.collect(),
+            output,
+        }
+    }
+
+    pub(crate) const fn input_files(&self) -> usize {
+        self.inputs.len()
+    }
+
+    /// Returns true if these are enough for one commit.
+    pub(crate) fn fill_commit(all: &[Self]) -> bool {
+        let inputs = || all.iter().flat_map(|replacement| &replacement.inputs);
+        inputs().count() >= BATCH_FILES
+            || inputs().map(|(file, _)| file.bytes).sum::<u64>() >= BATCH_BYTES
+    }
+
+    /// Adds the exchange to a snapshot, if the table still has the inputs as they were read.
+    pub(super) fn add_to(&self, files: &LiveFiles, change: &mut SnapshotChange) {
+        let unchanged = |(input, deletes): &(Arc<LiveFile>, Vec<String>)| {
+            files
+                .data
+                .get(&input.uri)
+                .filter(|live| delete_uris(files, live) == *deletes)
+                .cloned()
+        };
+        if let Some(removed) = self
+            .inputs
+            .iter()
+            .map(unchanged)
+            .collect::<Option<Vec<_>>>()
+        {
+            change.removed.extend(removed);
+            change.added.extend(self.output.clone());
+        }
+    }
+}
+
+/// Writes files with the columns that a table has now.
+#[derive(Debug)]
+pub(crate) struct Rewriter<'a> {
+    follower: &'a Follower,
+    directory: String,
+    pub(crate) schema: SchemaRef,
+    /// The files that no commit has named yet.
+    unsent: Vec<String>,
+}
+
+impl<'a> Rewriter<'a> {
+    pub(crate) fn new(
+        follower: &'a Follower,
+        state: &TableState,
+        writer: Uuid,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            follower,
+            directory: format!("{}/{writer}", follower.data_directory(state)),
+            schema: state.metadata().schema()?.to_arrow(),
+            unsent: Vec::new(),
+        })
+    }
+
+    /// Begins the next file.
+    pub(crate) async fn create(&mut self) -> Result<FileOutput, Error> {
+        let name = format!("{}.parquet", Uuid::new_v4());
+        let (store, directory) = self.follower.io.locate(&self.directory).await?;
+        make_all_directories(&*store, &directory).await?;
+        self.unsent.push(format!("{}/{name}", self.directory));
+        let mut settings = self.follower.parquet.clone();
+        settings.row_group_bytes.0 = settings
+            .row_group_bytes
+            .0
+            .min(self.follower.engine.memory.0 / 8);
+        Ok(FileOutput::create(
+            &*store,
+            &directory.join(&name),
+            &self.schema,
+            FileEncoding::Parquet(&settings),
+        )
+        .await?)
+    }
+
+    /// Ends the last file, which must have `rows` rows of the partition of `input`.
+    pub(crate) async fn close(
+        &self,
+        output: FileOutput,
+        input: &LiveFile,
+        rows: u64,
+    ) -> Result<(i32, DataFile), Error> {
+        let (bytes, uri) = (
+            output.close().await?.bytes,
+            self.unsent.last().cloned().unwrap_or_default(),
+        );
+        failpoint!("rewrite.written");
+        let (store, path) = self.follower.io.locate(&uri).await?;
+        let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
+        let file = DataFile::of_parquet(uri, bytes, input.partition.clone(), opened.footer());
+        if file.rows != rows {
+            let problem = format!(
+                "has {} rows, but the table counts {rows} for the files that it replaces, such as {}",
+                file.rows, input.uri
+            );
+            return Err(Error::Inconsistent { path, problem });
+        }
+        Ok((input.spec_id, file))
+    }
+
+    /// Copies a file without the rows at these positions, and without those that were already hidden.
+    pub(crate) async fn copy_without(
+        &mut self,
+        files: &LiveFiles,
+        input: &TableFile,
+        positions: RoaringTreemap,
+    ) -> Result<Replacement, Error> {
+        let hidden = positions | input.deleted().await?;
+        let left = input.live.rows.saturating_sub(hidden.len());
+        if left == 0 {
+            return Ok(Replacement::new(files, [input], None));
+        }
+        let mut batches = input.rows_without(&self.schema, hidden).await?;
+        let mut output = self.create().await?;
+        while let Some(rows) = batches.try_next().await? {
+            output.write(&rows).await?;
+        }
+        Ok(Replacement::new(
+            files,
+            [input],
+            Some(self.close(output, &input.live, left).await?),
+        ))
+    }
+
+    /// Commits those replacements whose inputs are unchanged, and returns the ones whose output the table then has.
+    pub(crate) async fn commit(
+        &mut self,
+        staging: &Staging,
+        mut replacements: Vec<Replacement>,
+        keeps_rows: bool,
+    ) -> Result<Vec<Replacement>, Error> {
+        if replacements.is_empty() {
+            return Ok(replacements);
+        }
+        self.unsent.clear();
+        let state = self
+            .follower
+            .apply(&mut Replace {
+                staging,
+                replacements: &replacements,
+                keeps_rows,
+            })
+            .await?;
+        let files = self.follower.list(&state).await?;
+        replacements.retain(|replacement| {
+            replacement
+                .output
+                .as_ref()
+                .is_some_and(|(_, file)| files.data.contains_key(&file.uri))
+        });
+        Ok(replacements)
+    }
+
+    /// Deletes the files that no commit has named, which frees a full disk.
+    pub(crate) async fn discard(&mut self) {
+        for uri in std::mem::take(&mut self.unsent) {
+            if let Err(error) = self.follower.io.delete(&uri).await {
+                tracing::warn!(%error, uri, "cannot delete an unfinished file; the next maintenance does");
+            }
+        }
+    }
+}
+
+struct Replace<'a> {
+    staging: &'a Staging,
+    replacements: &'a [Replacement],
+    keeps_rows: bool,
+}
+
+impl TableChange for Replace<'_> {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());
+        for replacement in self.replacements {
+            replacement.add_to(&files, &mut change);
+        }
+        if change.removed.is_empty() {
+            return Ok(None);
+        }
+        // A sweep that finds the directory gone after this check makes the commit fail before it deletes the outputs.
+        if !self.staging.exists().await? {
+            return Err(self.staging.gone().into());
+        }
+        change.keeps_rows = self.keeps_rows;
+        follower
+            .snapshot(state, change, state.position.clone())
+            .await
+            .map(Some)
+    }
+}

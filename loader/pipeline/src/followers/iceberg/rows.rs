@@ -1,0 +1,142 @@
+//! Reads the rows of a table's files, whoever wrote them.
+
+use std::sync::Arc;
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::types::Int64Type;
+use arrow_array::{BooleanArray, RecordBatch};
+use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef};
+use arrow_select::filter::filter_record_batch;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _};
+use loader_dataset::Error as DatasetError;
+use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile};
+use loader_iceberg::io::FileIo;
+use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_rows::conform::{Matching, conform, position_of};
+use roaring::RoaringTreemap;
+
+use crate::error::Error;
+
+/// A data file of a table, with the files that hide some of its rows.
+#[derive(Debug, Clone)]
+pub struct TableFile {
+    pub(crate) live: Arc<LiveFile>,
+    pub(crate) stored: StoredFile,
+    deletes: Vec<StoredFile>,
+}
+
+async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
+    let (store, path) = io.locate(&file.uri).await?;
+    Ok(StoredFile::new(store, path, file.bytes))
+}
+
+/// Reads the file's own versions of the `wanted` columns.
+async fn read(file: &StoredFile, wanted: &Fields) -> Result<FileRows, DatasetError> {
+    let projection = |stored: &Fields| {
+        wanted
+            .iter()
+            .filter_map(|field| position_of(stored, field))
+            .collect()
+    };
+    ParquetFile::open(file.clone())
+        .await?
+        .rows(None, Some(&projection), None)
+}
+
+/// Leaves out the rows at the `hidden` positions of a file. `start` is the position of the batch, and is advanced.
+pub(crate) fn without(
+    rows: &RecordBatch,
+    hidden: &RoaringTreemap,
+    start: &mut u64,
+) -> Result<RecordBatch, ArrowError> {
+    let positions = *start..*start + rows.num_rows() as u64;
+    *start = positions.end;
+    if hidden.is_empty() {
+        return Ok(rows.clone());
+    }
+    let kept: BooleanArray = positions
+        .map(|position| Some(!hidden.contains(position)))
+        .collect();
+    filter_record_batch(rows, &kept)
+}
+
+impl TableFile {
+    pub(crate) async fn of(
+        io: &FileIo,
+        files: &LiveFiles,
+        live: &Arc<LiveFile>,
+    ) -> Result<Self, Error> {
+        let mut deletes = Vec::new();
+        for file in files.position_deletes_for(live)? {
+            deletes.push(locate(io, &file).await?);
+        }
+        Ok(Self {
+            live: Arc::clone(live),
+            stored: locate(io, live).await?,
+            deletes,
+        })
+    }
+
+    /// Its location.
+    #[must_use]
+    pub fn uri(&self) -> &str {
+        &self.live.uri
+    }
+
+    /// Reads the rows that readers see, with the `wanted` columns, which it finds by their ids.
+    #[must_use]
+    pub fn rows<'a>(
+        &'a self,
+        wanted: &'a SchemaRef,
+    ) -> BoxFuture<'a, Result<FileRows, DatasetError>> {
+        Box::pin(async move { self.rows_without(wanted, self.deleted().await?).await })
+    }
+
+    pub(crate) async fn rows_without(
+        &self,
+        wanted: &SchemaRef,
+        hidden: RoaringTreemap,
+    ) -> Result<FileRows, DatasetError> {
+        let batches = self.all_rows(wanted.fields()).await?;
+        let (file, wanted, mut start) = (self.stored.clone(), Arc::clone(wanted), 0);
+        let visible = batches.map(move |rows| {
+            let kept = without(&rows?, &hidden, &mut start);
+            kept.and_then(|rows| conform(&rows, &wanted, Matching::Identity))
+                .map_err(|error| file.invalid(error))
+        });
+        Ok(visible.boxed())
+    }
+
+    /// Reads the file's own versions of some columns, including the rows that are hidden.
+    pub(crate) async fn all_rows(&self, wanted: &Fields) -> Result<FileRows, DatasetError> {
+        read(&self.stored, wanted).await
+    }
+
+    /// Reads the positions of the hidden rows.
+    pub(crate) async fn deleted(&self) -> Result<RoaringTreemap, DatasetError> {
+        let columns = Arc::new(Schema::new(vec![
+            Field::new("file_path", DataType::Utf8, false),
+            Field::new("pos", DataType::Int64, false),
+        ]));
+        let mut positions = RoaringTreemap::new();
+        for file in &self.deletes {
+            let mut batches = read(file, columns.fields()).await?;
+            while let Some(rows) = batches.try_next().await? {
+                let rows = conform(&rows, &columns, Matching::Identity)
+                    .map_err(|error| file.invalid(error))?;
+                let pairs = rows
+                    .column(0)
+                    .as_string::<i32>()
+                    .iter()
+                    .zip(rows.column(1).as_primitive::<Int64Type>().values());
+                positions.extend(
+                    pairs
+                        .filter(|(uri, _)| *uri == Some(self.uri()))
+                        .map(|(_, at)| at.cast_unsigned()),
+                );
+            }
+        }
+        Ok(positions)
+    }
+}

@@ -1,0 +1,362 @@
+//! `[iceberg]`: the table that a dataset's files belong to.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use broker_client::TlsConfig;
+use bytesize::ByteSize;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::Offset;
+use serde::{Deserialize, Serialize};
+
+use super::JobConfig;
+use super::placeholders::{TOPIC, placeholder};
+use crate::partitioner::Grouping;
+use crate::quantity::Period;
+
+const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
+
+/// `[iceberg]`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct IcebergConfig {
+    /// The address of a REST catalog, or `thrift://…` for a Hive Metastore. Default: none; the table lies in
+    /// `<dataset>/_iceberg`.
+    pub catalog: Option<String>,
+    /// `namespace.table` in the catalog, in which `{topic}` stands for the escaped name of the topic.
+    pub table: Option<String>,
+    /// The location of a new table in a catalog. Default `<dataset>/_iceberg`.
+    pub location: Option<String>,
+    /// The warehouse, for a REST catalog that serves several.
+    pub warehouse: Option<String>,
+    /// A file that contains only a bearer token.
+    pub token_file: Option<PathBuf>,
+    /// An environment variable that holds a bearer token.
+    pub token_env: Option<String>,
+    /// An OAuth client that fetches the tokens.
+    pub oauth: Option<OAuthConfig>,
+    /// Certificates for `https://`. Default: the system's CAs, and no client certificate.
+    pub tls: Option<TlsConfig>,
+    /// The Metastore's Kerberos principal. Default: no SASL.
+    pub principal: Option<String>,
+    /// The timeout of each call to the catalog. Default 1 min.
+    pub timeout: Period,
+    /// Table properties, which each load sets.
+    pub properties: BTreeMap<String, String>,
+    /// The age of the event time at which rows expire. Default: never.
+    pub keep: Option<Period>,
+    /// The age of a run from which its files are merged. Default 1 day.
+    pub min_age: Period,
+    /// The target size of a merged file. Default 128 MiB.
+    #[serde(with = "crate::quantity::byte_size")]
+    pub file_bytes: ByteSize,
+    /// Makes a load maintain the table if that was last done longer ago than this. Default: never.
+    pub maintain_every: Option<Period>,
+}
+
+/// `[iceberg.oauth]`
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct OAuthConfig {
+    /// The address that issues tokens.
+    pub token_url: String,
+    /// The client's name.
+    pub client_id: String,
+    /// A file that contains only its secret.
+    pub client_secret_file: Option<PathBuf>,
+    /// An environment variable that holds its secret.
+    pub client_secret_env: Option<String>,
+    /// The scope of the tokens. Default `catalog`.
+    pub scope: Option<String>,
+}
+
+impl Default for IcebergConfig {
+    fn default() -> Self {
+        Self {
+            catalog: None,
+            table: None,
+            location: None,
+            warehouse: None,
+            token_file: None,
+            token_env: None,
+            oauth: None,
+            tls: None,
+            principal: None,
+            timeout: Period::from_ms(60_000),
+            properties: BTreeMap::new(),
+            keep: None,
+            min_age: Period::days(1),
+            file_bytes: ByteSize::mib(128),
+            maintain_every: None,
+        }
+    }
+}
+
+fn is_http(address: &str) -> bool {
+    address.starts_with("http://") || address.starts_with("https://")
+}
+
+impl IcebergConfig {
+    pub(crate) fn has_rest_catalog(&self) -> bool {
+        self.catalog.as_deref().is_some_and(is_http)
+    }
+
+    /// Returns only the keys that decide which table the files are for.
+    pub(crate) fn identity(&self) -> Self {
+        Self {
+            catalog: self.catalog.clone(),
+            table: self.table.clone(),
+            ..Self::default()
+        }
+    }
+
+    fn catalog_problems(&self, job: &JobConfig) -> Vec<String> {
+        let (catalog, is_rest) = (self.catalog.as_deref(), self.has_rest_catalog());
+        let is_hive = catalog.is_some_and(|address| address.starts_with("thrift://"));
+        let has_token = self.token_file.is_some() || self.token_env.is_some();
+        let has_rest_keys =
+            has_token || self.oauth.is_some() || self.tls.is_some() || self.warehouse.is_some();
+        let oauth = self.oauth.as_ref();
+        let rules = [
+            (
+                catalog.is_some() && !is_rest && !is_hive,
+                "`iceberg.catalog` must begin with http://, https:// or thrift://",
+            ),
+            (
+                catalog.is_some_and(|address| address.contains(['@', '?'])),
+                "`iceberg.catalog` is stored with each run, so it must have no user and no query; use `iceberg.token_file`, `iceberg.oauth` or `iceberg.warehouse`",
+            ),
+            (
+                catalog.is_some() != self.table.is_some(),
+                "`iceberg.catalog` and `iceberg.table` need each other",
+            ),
+            (
+                catalog.is_none() && self.location.is_some(),
+                "`iceberg.location` needs `iceberg.catalog`",
+            ),
+            (
+                has_rest_keys && !is_rest,
+                "`iceberg.warehouse`, `tls`, `oauth` and tokens need a REST catalog",
+            ),
+            (
+                self.principal.is_some() && !is_hive,
+                "`iceberg.principal` needs a thrift:// catalog",
+            ),
+            (
+                has_token && oauth.is_some(),
+                "`[iceberg]` may have a token or `oauth`, but not both",
+            ),
+            (
+                oauth.is_some_and(|oauth| !is_http(&oauth.token_url)),
+                "`iceberg.oauth.token_url` must begin with http:// or https://",
+            ),
+            (
+                oauth.is_some_and(|oauth| {
+                    oauth.client_secret_file.is_none() && oauth.client_secret_env.is_none()
+                }),
+                "`iceberg.oauth` needs `client_secret_file` or `client_secret_env`",
+            ),
+            (
+                is_rest
+                    && self.table.as_ref().is_some_and(|name| {
+                        !name.contains('.') || name.split('.').any(str::is_empty)
+                    }),
+                "`iceberg.table` is not NAMESPACE.TABLE",
+            ),
+        ];
+        let mut problems = broken(rules);
+        let placeholder = placeholder(job).unwrap_or(TOPIC);
+        for (key, text) in [("table", &self.table), ("location", &self.location)] {
+            if text.as_ref().is_some_and(|text| {
+                text.contains(placeholder) != job.output.dataset.contains(placeholder)
+            }) {
+                problems.push(format!("`iceberg.{key}` must contain {placeholder} if `output.dataset` does, and only then"));
+            }
+        }
+        if let Some((address, table)) = catalog.zip(self.table.as_ref()).filter(|_| is_hive) {
+            let name = table
+                .replace(placeholder, "t")
+                .parse::<loader_hive::TableName>();
+            problems.extend(name.err().map(|why| format!("`iceberg.table` {why}")));
+            problems.extend(
+                loader_hive::addresses(address)
+                    .err()
+                    .map(|why| format!("`iceberg.catalog` {why}")),
+            );
+        }
+        problems
+    }
+}
+
+fn broken<const N: usize>(rules: [(bool, &str); N]) -> Vec<String> {
+    rules
+        .into_iter()
+        .filter(|(is_broken, _)| *is_broken)
+        .map(|(_, problem)| problem.to_owned())
+        .collect()
+}
+
+/// Returns the mistakes in `[iceberg]`, and its conflicts with other tables.
+pub(super) fn problems(job: &JobConfig) -> Vec<String> {
+    let Some(iceberg) = &job.iceberg else {
+        return Vec::new();
+    };
+    let has_time_key = job.grouping.keys.iter().any(|key| key.time.is_some());
+    let is_own = |key: &String| key == "format-version" || key.starts_with("logferry.");
+    let rules = [
+        (
+            job.hive.is_some(),
+            "a job may have `[iceberg]` or `[hive]`, but not both; `iceberg.catalog` may name the Metastore",
+        ),
+        (
+            !job.output.format.is_parquet(),
+            "`[iceberg]` needs `output.format = \"parquet\"`",
+        ),
+        (
+            !job.output.parquet.compatibility.is_standard(),
+            "`[iceberg]` fixes the Parquet types; remove `output.parquet.compatibility`",
+        ),
+        (
+            has_time_key && TimeGrain::of(&job.grouping).is_none(),
+            "a table is partitioned by year, month, day or hour, so the time keys of `grouping` must together give exactly one of them, such as \"%Y-%m-%d\" and \"%H\"",
+        ),
+        (
+            iceberg.keep.is_some() && !has_time_key,
+            "`iceberg.keep` needs a time key in `grouping`",
+        ),
+        (
+            iceberg
+                .keep
+                .is_some_and(|keep| keep < job.grouping.max_past),
+            "`iceberg.keep` is shorter than `grouping.max_past`, so rows could expire as soon as they are loaded",
+        ),
+        (iceberg.timeout.as_ms() == 0, "`iceberg.timeout` is 0"),
+        (
+            iceberg.file_bytes.as_u64() == 0,
+            "`iceberg.file_bytes` is 0",
+        ),
+        (
+            iceberg.properties.keys().any(is_own),
+            "`iceberg.properties` must not set `format-version` or a key that begins with `logferry.`",
+        ),
+    ];
+    [iceberg.catalog_problems(job), broken(rules)].concat()
+}
+
+/// The span of event times in one partition of a table, in UTC.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeGrain {
+    Year,
+    Month,
+    Day,
+    Hour,
+}
+
+impl TimeGrain {
+    /// Returns the span of a grouping's directories, if Iceberg has it.
+    pub(crate) fn of(grouping: &Grouping) -> Option<Self> {
+        let has = |specifier| {
+            grouping
+                .keys
+                .iter()
+                .filter_map(|key| key.time.as_ref())
+                .any(|format| format.contains(specifier))
+        };
+        let has_day = has("%j") || (has("%m") && has("%d"));
+        match (has_day, has("%H"), has("%m")) {
+            _ if !has("%Y") || has("%M") => None,
+            (true, true, _) => Some(Self::Hour),
+            (true, false, _) => Some(Self::Day),
+            (false, false, _) if has("%d") => None,
+            (false, false, true) => Some(Self::Month),
+            (false, false, false) => Some(Self::Year),
+            (false, true, _) => None,
+        }
+    }
+
+    /// The name of Iceberg's transform.
+    pub(crate) const fn transform(self) -> &'static str {
+        match self {
+            Self::Year => "year",
+            Self::Month => "month",
+            Self::Day => "day",
+            Self::Hour => "hour",
+        }
+    }
+
+    /// Returns the number of whole spans between 1970 and a time.
+    pub(crate) fn number(self, ms: i64) -> Option<i64> {
+        let months = || {
+            let date = Offset::UTC
+                .to_datetime(Timestamp::from_millisecond(ms).ok()?)
+                .date();
+            Some((i64::from(date.year()) - 1970) * 12 + i64::from(date.month()) - 1)
+        };
+        match self {
+            Self::Year => months().map(|months| months.div_euclid(12)),
+            Self::Month => months(),
+            Self::Day => Some(ms.div_euclid(DAY_MS)),
+            Self::Hour => Some(ms.div_euclid(HOUR_MS)),
+        }
+    }
+
+    /// Returns the start of the span with this [number](Self::number).
+    pub(crate) fn start(self, number: i64) -> Option<Timestamp> {
+        let of_month = |months: i64| {
+            let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) + 1);
+            let date = Date::new(year.try_into().ok()?, month.try_into().ok()?, 1).ok()?;
+            Offset::UTC.to_timestamp(date.into()).ok()
+        };
+        match self {
+            Self::Year => of_month(number.checked_mul(12)?),
+            Self::Month => of_month(number),
+            Self::Day => Timestamp::from_millisecond(number.checked_mul(DAY_MS)?).ok(),
+            Self::Hour => Timestamp::from_millisecond(number.checked_mul(HOUR_MS)?).ok(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partitioner::GroupKey;
+
+    #[test]
+    fn time_keys_must_name_one_whole_span() {
+        let grain = |formats: &[&str]| {
+            let keys = formats
+                .iter()
+                .map(|format| GroupKey::time("key", format))
+                .collect();
+            TimeGrain::of(&Grouping {
+                keys,
+                ..Grouping::default()
+            })
+        };
+        assert_eq!(grain(&["%Y-%m-%d", "%H"]), Some(TimeGrain::Hour));
+        assert_eq!(grain(&["%Y", "%j"]), Some(TimeGrain::Day));
+        assert_eq!(grain(&["%m/%Y"]), Some(TimeGrain::Month));
+        assert_eq!(grain(&["%Y"]), Some(TimeGrain::Year));
+        for formats in ["%H", "%m-%d", "%Y %d", "%Y-%m %H", "%Y-%m-%d %H%M"] {
+            assert_eq!(grain(&[formats]), None, "{formats}");
+        }
+    }
+
+    #[test]
+    fn spans_before_1970_have_negative_numbers() {
+        let cases = [
+            (TimeGrain::Year, "1969-01-01T00:00:00Z"),
+            (TimeGrain::Month, "1969-12-01T00:00:00Z"),
+            (TimeGrain::Day, "1969-12-31T00:00:00Z"),
+            (TimeGrain::Hour, "1969-12-31T23:00:00Z"),
+        ];
+        for (grain, start) in cases {
+            assert_eq!((grain.number(-1), grain.number(0)), (Some(-1), Some(0)));
+            assert_eq!(grain.start(-1).unwrap().to_string(), start);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Consecutive runs of a plain dataset that become one run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Peekable;
+
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest};
+use loader_dataset::removals::Removals;
+use uuid::Uuid;
+
+use crate::encode::parquet::Compatibility;
+use crate::error::Error;
+use crate::untaken::Untaken;
+
+/// The sizes at which a span ends.
+const MAX_BYTES: u64 = 1 << 30;
+const MAX_DIRECTORIES: usize = 1_000;
+const MAX_RUNS: usize = 1_000;
+
+/// Runs with the same cluster and columns, each of which continues the one before it without a gap.
+#[derive(Debug)]
+pub(super) struct Span {
+    /// Oldest first, with their files as they are now.
+    pub(super) runs: Vec<Manifest>,
+    last: Manifest,
+}
+
+impl Span {
+    /// Takes the next span from runs that are given with true if they are pruned.
+    pub(super) async fn read(
+        place: &DatasetLocation,
+        removals: &Removals,
+        left: &mut Peekable<std::vec::IntoIter<(RunNumber, bool)>>,
+    ) -> Result<Option<Self>, Error> {
+        let (mut runs, mut directories, mut bytes) = (Vec::<Manifest>::new(), BTreeSet::new(), 0);
+        while let Some(&(number, is_pruned)) = left.peek().filter(|_| {
+            bytes < MAX_BYTES && directories.len() < MAX_DIRECTORIES && runs.len() < MAX_RUNS
+        }) {
+            let mut run = read_manifest(place, number).await?;
+            if runs.last().is_some_and(|before| !continues(&run, before)) {
+                break;
+            }
+            run.files = if is_pruned {
+                Vec::new()
+            } else {
+                removals.files(place, &run).await?
+            };
+            for file in &run.files {
+                bytes += file.bytes;
+                directories.insert(
+                    file.path
+                        .rsplit_once('/')
+                        .map(|(directory, _)| directory.to_owned()),
+                );
+            }
+            runs.push(run);
+            left.next();
+        }
+        Ok(runs.last().cloned().map(|last| Self { runs, last }))
+    }
+
+    pub(super) const fn last(&self) -> &Manifest {
+        &self.last
+    }
+
+    /// Returns the manifest of one run after `previous` that has loaded all of the span. It lists no files yet.
+    pub(super) fn manifest(&self, previous: Option<&Manifest>, uuid: Uuid) -> Manifest {
+        let mut manifest = self.last.clone();
+        (manifest.number, manifest.uuid) =
+            (previous.map_or(RunNumber(1), |run| run.number.next()), uuid);
+        (manifest.previous, manifest.rewind, manifest.build) =
+            (previous.map(Manifest::run_ref), None, BUILD.to_owned());
+        (manifest.file_format, manifest.compatibility) =
+            (FileFormat::Parquet, Compatibility::Standard);
+        manifest.accepted_gaps = self
+            .runs
+            .iter()
+            .flat_map(|run| run.accepted_gaps.clone())
+            .collect();
+        manifest.complete_hours = self
+            .runs
+            .iter()
+            .flat_map(|run| run.complete_hours.clone())
+            .collect();
+        manifest.unknown_fields = self.runs.iter().map(|run| run.unknown_fields).sum();
+        manifest.untaken = Untaken::of_run(
+            self.runs
+                .iter()
+                .map(|run| (&run.untaken, run.counts().rows)),
+        );
+        let mut starts = BTreeMap::new();
+        for state in self.runs.iter().flat_map(|run| &run.partitions) {
+            let (_, epochs) = starts
+                .entry(&state.key)
+                .or_insert_with(|| (state.start, Vec::new()));
+            epochs.extend(&state.epoch_starts);
+        }
+        for state in &mut manifest.partitions {
+            (state.start, state.epoch_starts) = starts.remove(&state.key).unwrap_or_default();
+        }
+        let mut ranges: BTreeMap<_, LoadedRange> = BTreeMap::new();
+        for range in self.runs.iter().flat_map(|run| &run.ranges) {
+            let whole = ranges
+                .entry((&range.topic, range.partition))
+                .or_insert_with(|| {
+                    LoadedRange::new(range.topic.clone(), range.partition, range.start..range.end)
+                });
+            (whole.end, whole.leader_epoch) = (range.end, range.leader_epoch);
+            whole.counts.add(&range.counts);
+        }
+        manifest.ranges = ranges.into_values().collect();
+        manifest
+    }
+}
+
+fn continues(run: &Manifest, before: &Manifest) -> bool {
+    let states: BTreeMap<_, _> = run
+        .partitions
+        .iter()
+        .map(|state| (&state.key, (state.topic_id, state.start)))
+        .collect();
+    run.cluster_id == before.cluster_id
+        && run.accepted_gaps.is_empty()
+        && run.schema == before.schema
+        && before
+            .partitions
+            .iter()
+            .all(|old| states.get(&old.key) == Some(&(old.topic_id, old.end)))
+}

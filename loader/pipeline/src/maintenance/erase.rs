@@ -1,0 +1,210 @@
+//! `logferry erase`: removes the rows and the rejected records that have one of some values in a field.
+//!
+//! ```text
+//! exclude other erasures ─► table: rewrite its files, commit ─► runs: rewrite their files, record, rename over the old
+//! ```
+//! The offsets of the rows are recorded before any file changes. The values are never stored.
+
+mod runs;
+mod search;
+mod table;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::latest_manifest;
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::Manifest;
+use loader_dataset::{DatasetLocation, failpoint, store_ops};
+use serde::Serialize;
+
+use self::search::Search;
+use super::steps::StepProgress;
+use crate::error::{Error, refused};
+use crate::followers::iceberg::follower::Access;
+use crate::run::load::lease_timeout;
+use crate::run::session::Session;
+
+/// Marks the staging directory of an erasure.
+const MARKER: &str = "erasing";
+
+/// One erasure of a job's datasets.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Erasure<'a> {
+    /// The job's session.
+    pub session: &'a Session,
+    /// Columns, keys of records and paths; `_key` is the record's key.
+    pub fields: &'a [String],
+    /// The values whose rows go.
+    pub values: &'a [String],
+    /// Also removes the rejected records whose fields cannot be read.
+    pub takes_unjudged: bool,
+    /// False to count only.
+    pub execute: bool,
+    /// The receiver of progress reports.
+    pub progress: &'a dyn StepProgress,
+    /// The time, in milliseconds since the epoch.
+    pub now_ms: i64,
+}
+
+impl std::fmt::Debug for Erasure<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Erasure")
+            .field("fields", &self.fields)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The effect of an erasure.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ErasureReport {
+    /// The rows with one of the values.
+    pub rows: u64,
+    /// The rejected records that go.
+    pub rejected: u64,
+    /// The files that held them.
+    pub files: usize,
+    /// The rejected records that stay because their fields cannot be read.
+    pub unjudged: u64,
+    /// The first few of those, as `topic-partition@offset`.
+    pub unjudged_samples: Vec<String>,
+    /// The fields that no row has.
+    pub unknown_fields: Vec<String>,
+    /// Set for a table, whose older snapshots keep the old files.
+    pub table: Option<RetainedFiles>,
+}
+
+/// The time for which a table keeps files that its current snapshot lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RetainedFiles {
+    /// The time from which maintenance deletes them; `None` if the table forbids that.
+    pub until_ms: Option<i64>,
+    /// The tags and other branches, which may keep them for longer.
+    pub refs: Vec<String>,
+}
+
+impl<'a> Erasure<'a> {
+    /// Returns an erasure that only counts.
+    #[must_use]
+    pub const fn new(
+        session: &'a Session,
+        (fields, values): (&'a [String], &'a [String]),
+        progress: &'a dyn StepProgress,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            session,
+            fields,
+            values,
+            takes_unjudged: false,
+            execute: false,
+            progress,
+            now_ms,
+        }
+    }
+
+    /// Erases from one dataset. It can be killed at any point and repeated.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] for a field that cannot be erased by; [`Error::Fenced`] while another erasure is at work.
+    #[must_use]
+    pub fn run(self, place: &'a DatasetLocation) -> BoxFuture<'a, Result<ErasureReport, Error>> {
+        Box::pin(async move {
+            if self.values.is_empty() {
+                return Err(refused(
+                    "the list of values is empty",
+                    "give at least one value",
+                ));
+            }
+            Dataset::require(place).await?;
+            let Some(newest) = latest_manifest(place).await? else {
+                return Ok(ErasureReport::default());
+            };
+            let mut search = Search::new(self, place, &newest).await?;
+            if !self.execute {
+                self.steps(place, &newest, &mut search, None).await?;
+                return Ok(search.into_report());
+            }
+            let staging = exclude_others(place, lease_timeout(self.session.job())).await?;
+            let erased = self
+                .steps(place, &newest, &mut search, Some(&staging))
+                .await;
+            let is_fenced = erased.is_err() && matches!(staging.exists().await, Ok(false));
+            let erased = if is_fenced {
+                Err(staging.gone().into())
+            } else {
+                erased
+            };
+            staging.discard().await;
+            erased.map(|()| search.into_report())
+        })
+    }
+
+    async fn steps(
+        self,
+        place: &DatasetLocation,
+        newest: &Manifest,
+        search: &mut Search,
+        staging: Option<&Staging>,
+    ) -> Result<(), Error> {
+        let access = if self.execute {
+            Access::Write
+        } else {
+            Access::Read
+        };
+        let mut in_table = RunNumber(0);
+        if let Some(follower) = self
+            .session
+            .iceberg()
+            .follower(place, Some(newest), access)
+            .await?
+        {
+            in_table = Box::pin(table::erase(self, &follower, search, staging)).await?;
+        }
+        Box::pin(runs::erase(self, (place, in_table), search, staging)).await
+    }
+}
+
+/// Returns a staging directory beside which no other erasure has one. It waits until the lease of a dead one has expired.
+async fn exclude_others(
+    place: &DatasetLocation,
+    lease_timeout: Duration,
+) -> Result<Staging, Error> {
+    let started = tokio::time::Instant::now();
+    let mut has_warned = false;
+    loop {
+        let staging = Staging::without_plan(place, lease_timeout).await?;
+        store_ops::make_directory(&*place.store, &staging.paths().directory().join(MARKER)).await?;
+        let mut is_alone = true;
+        for other in staging.others().await? {
+            is_alone &= place.store.stat(&other.join(MARKER)).await?.is_none();
+        }
+        if is_alone {
+            failpoint!("erase.alone");
+            return Ok(staging);
+        }
+        // Two erasures that have seen each other must not come back at the same time.
+        let pause = lease_timeout.min(Duration::from_secs(10)) / 1_000
+            * u32::from(staging.run().as_bytes()[0]);
+        staging.discard().await;
+        if started.elapsed() > lease_timeout.saturating_mul(2) {
+            return Err(Error::Table {
+                exit: crate::error::Exit::Fenced,
+                problem: "another erasure is at work on the dataset".to_owned(),
+                remedy: "run the command again when it has ended; this one has changed nothing"
+                    .to_owned(),
+            });
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(
+                "waiting for another erasure to end, or for its lease to expire (see engine.lease_timeout)"
+            );
+        }
+        tokio::time::sleep(pause).await;
+    }
+}

@@ -1,0 +1,271 @@
+//! Erases rows and rejected records from the files that runs own.
+//!
+//! A replacement is written into the erasure's staging directory, recorded, and renamed over the old file. An erasure that
+//! has lost its directory can therefore replace nothing.
+
+use std::sync::Arc;
+
+use arrow_schema::Fields;
+use futures::TryStreamExt as _;
+use loader_dataset::commit::latest::{latest_manifest, read_manifest};
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::commit::{rewind_cleanup, run_removal};
+use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileFormat, FileKind, Manifest, PublishedFile};
+use loader_dataset::removals::{Removal, Removals};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_rows::conform::position_of;
+use loader_store::StorePath;
+use roaring::RoaringTreemap;
+use uuid::Uuid;
+
+use super::Erasure;
+use super::search::{Search, SearchedFiles};
+use crate::encode::parquet::Compatibility;
+use crate::error::Error;
+use crate::followers::iceberg::rows::without;
+
+/// The replacements, and their bytes, after which they are recorded and renamed.
+const BATCH_FILES: usize = 2_000;
+const BATCH_BYTES: u64 = 1 << 30;
+
+/// Searches the runs that exist now. The data files of the runs up to `in_table` belong to a table. Without `staging` it
+/// only counts.
+pub(super) async fn erase(
+    erasure: Erasure<'_>,
+    (place, in_table): (&DatasetLocation, RunNumber),
+    search: &mut Search,
+    staging: Option<&Staging>,
+) -> Result<(), Error> {
+    if let Some(newest) = latest_manifest(place).await?.filter(|_| staging.is_some()) {
+        rewind_cleanup::finish(place, &newest).await?;
+    }
+    search.learn(place).await?;
+    let is_searched = |run: &Manifest, file: &PublishedFile| {
+        file.kind == FileKind::Rejected
+            || run.table.is_none()
+            || (staging.is_none() && run.number > in_table)
+    };
+    let (mut runs, mut published, mut bytes) = (Runs::of(place).await?, Vec::new(), 0);
+    while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
+        if state == RunState::Published {
+            bytes += run
+                .files
+                .iter()
+                .filter(|file| is_searched(&run, file))
+                .map(|file| file.bytes)
+                .sum::<u64>();
+            published.push(run.number);
+        } else if staging.is_some() {
+            run_removal::finish(place, run.number).await?;
+        }
+    }
+    erasure.progress.begin("searching the runs", bytes);
+    let mut eraser = RunEraser {
+        erasure,
+        place,
+        removals: Removals::read(place).await?,
+        search,
+        staging,
+        removal: Removal::default(),
+        written: Vec::new(),
+    };
+    for number in published.into_iter().rev() {
+        let run = read_manifest(place, number).await?;
+        if staging.is_some() {
+            eraser.removals.delete_taken(place, &run).await?;
+        }
+        for kind in [FileKind::Data, FileKind::Rejected] {
+            let searched = eraser.search.files_of_run(&run, kind)?;
+            for file in run
+                .files
+                .iter()
+                .filter(|file| file.kind == kind && is_searched(&run, file))
+            {
+                if !eraser.removals.has_taken(&run, file)
+                    && let Err(error) = eraser.erase_from(&run, file, &searched).await
+                    && !is_removed(place, &run, file).await?
+                {
+                    return Err(error);
+                }
+                erasure.progress.advance(file.bytes);
+            }
+        }
+        let pending = &eraser.removal.replaced;
+        if pending.len() >= BATCH_FILES
+            || pending.iter().map(|(_, file)| file.bytes).sum::<u64>() >= BATCH_BYTES
+        {
+            eraser.replace().await?;
+        }
+    }
+    eraser.replace().await
+}
+
+/// Returns true if a prune or a rewind has taken the file meanwhile.
+async fn is_removed(
+    place: &DatasetLocation,
+    run: &Manifest,
+    file: &PublishedFile,
+) -> Result<bool, Error> {
+    Ok(run_removal::is_removed(place, run.number).await?
+        || Removals::read(place).await?.has_taken(run, file))
+}
+
+struct RunEraser<'a> {
+    erasure: Erasure<'a>,
+    place: &'a DatasetLocation,
+    removals: Removals,
+    search: &'a mut Search,
+    staging: Option<&'a Staging>,
+    /// The record of the files that are not in place yet.
+    removal: Removal,
+    /// Their paths in the staging directory, in the same order.
+    written: Vec<StorePath>,
+}
+
+impl RunEraser<'_> {
+    async fn erase_from(
+        &mut self,
+        run: &Manifest,
+        published: &PublishedFile,
+        searched: &SearchedFiles,
+    ) -> Result<(), Error> {
+        let place = self.place;
+        let damaged = |path, problem: &str| Error::Inconsistent {
+            path,
+            problem: problem.to_owned(),
+        };
+        let directory = place.layout.run(run.number);
+        let path = directory
+            .try_join(&published.path)
+            .map_err(|_| damaged(directory, "lists a file outside the run"))?;
+        let current = self
+            .removals
+            .replacement(place, run.number, &published.path)
+            .await?
+            .unwrap_or(published);
+        let file = StoredFile::new(Arc::clone(&place.store), path, current.bytes);
+        let (format, columns) = (format_of(run, published), searched.columns());
+        let projection = |stored: &Fields| {
+            columns
+                .iter()
+                .filter_map(|field| position_of(stored, field))
+                .collect()
+        };
+        let projection = (published.kind == FileKind::Data).then_some(&projection as _);
+        let batches = file
+            .clone()
+            .rows(format, run.file_schema(published.kind), projection)
+            .await?;
+        let matches = self.search.find(searched, &file, batches).await?;
+        if matches.positions.is_empty() {
+            return Ok(());
+        }
+        let report = &mut self.search.report;
+        report.files += 1;
+        *(if published.kind == FileKind::Data {
+            &mut report.rows
+        } else {
+            &mut report.rejected
+        }) += matches.positions.len();
+        let Some(staging) = self.staging else {
+            return Ok(());
+        };
+        // A new checksum must not cover up damage.
+        if self
+            .removals
+            .identify(place, run.number, published)
+            .await?
+            .is_none()
+        {
+            return Err(damaged(
+                file.path,
+                "does not have the checksum of its manifest, so it was not rewritten",
+            ));
+        }
+        let temporary = staging
+            .paths()
+            .directory()
+            .join(&format!("{}.part", Uuid::new_v4()));
+        let replacement = self
+            .copy_without((run, published), file, &matches.positions, &temporary)
+            .await?;
+        self.removal.replaced.push((run.number, replacement));
+        self.removal.erased.extend(matches.erased());
+        self.written.push(temporary);
+        Ok(())
+    }
+
+    async fn copy_without(
+        &self,
+        (run, published): (&Manifest, &PublishedFile),
+        file: StoredFile,
+        positions: &RoaringTreemap,
+        target: &StorePath,
+    ) -> Result<PublishedFile, Error> {
+        let (job, schema, format) = (
+            self.erasure.session.job(),
+            run.file_schema(published.kind),
+            format_of(run, published),
+        );
+        let mut parquet = job.output.parquet.clone();
+        parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
+        parquet.compatibility = if published.kind == FileKind::Data {
+            run.compatibility
+        } else {
+            Compatibility::Standard
+        };
+        let encoding = if format.is_parquet() {
+            FileEncoding::Parquet(&parquet)
+        } else {
+            FileEncoding::Avro(job.output.avro)
+        };
+        let mut output = FileOutput::create(&*self.place.store, target, &schema, encoding).await?;
+        let (mut batches, mut start) = (file.clone().rows(format, schema, None).await?, 0);
+        while let Some(rows) = batches.try_next().await? {
+            output
+                .write(&without(&rows, positions, &mut start).map_err(|error| file.invalid(error))?)
+                .await?;
+        }
+        let (written, mut replacement) = (output.close().await?, published.clone());
+        failpoint!("erase.written");
+        (replacement.rows, replacement.bytes, replacement.checksum) =
+            (written.rows, written.bytes, written.checksum);
+        Ok(replacement)
+    }
+
+    /// Records the replacements, then puts them in place.
+    async fn replace(&mut self) -> Result<(), Error> {
+        let (place, mut removal) = (self.place, std::mem::take(&mut self.removal));
+        if self.written.is_empty() {
+            return Ok(());
+        }
+        removal.at_ms = self.erasure.now_ms;
+        removal.record(place).await?;
+        failpoint!("erase.recorded");
+        for ((number, file), temporary) in removal
+            .replaced
+            .iter()
+            .zip(std::mem::take(&mut self.written))
+        {
+            let target = place.layout.run(*number).join(&file.path);
+            if let Err(error) = place.store.rename_overwriting(&temporary, &target).await
+                && !is_removed(place, &read_manifest(place, *number).await?, file).await?
+            {
+                return Err(error.into());
+            }
+            failpoint!("erase.replaced");
+        }
+        Ok(())
+    }
+}
+
+fn format_of(run: &Manifest, file: &PublishedFile) -> FileFormat {
+    if file.kind == FileKind::Data {
+        run.file_format
+    } else {
+        FileFormat::Parquet
+    }
+}

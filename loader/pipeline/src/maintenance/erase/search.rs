@@ -1,0 +1,308 @@
+//! Finds the rows to erase in a file, and keeps the counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use arrow_array::RecordBatch;
+use arrow_array::cast::AsArray as _;
+use arrow_schema::{Fields, SchemaRef};
+use futures::TryStreamExt as _;
+use loader_dataset::DatasetLocation;
+use loader_dataset::data_file::{Coordinates, FileRows, StoredFile};
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::removals::ErasedRows;
+use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict};
+use roaring::RoaringTreemap;
+
+use super::{Erasure, ErasureReport};
+use crate::columns::TableSchema;
+use crate::error::{Error, refused};
+use crate::job::{MaskSecret, PrivacyConfig};
+
+/// The unjudged records that a report names.
+const MAX_SAMPLES: usize = 10;
+
+/// The rows to erase in one file.
+#[derive(Debug, Default)]
+pub(super) struct Matches {
+    pub(super) positions: RoaringTreemap,
+    /// Their offsets, by entries that are otherwise empty.
+    offsets: BTreeMap<ErasedRows, (u64, Vec<i64>)>,
+}
+
+impl Matches {
+    /// Returns the entries for the erasure's record.
+    pub(super) fn erased(&self) -> impl Iterator<Item = ErasedRows> {
+        self.offsets.iter().map(|(empty, (rows, offsets))| {
+            let mut entry = empty.clone();
+            (entry.rows, entry.offsets) = (*rows, offsets.clone());
+            entry
+        })
+    }
+}
+
+/// The kind and the columns of the files to search.
+#[derive(Debug)]
+pub(super) struct SearchedFiles {
+    kind: FileKind,
+    places: Vec<FieldPlace>,
+    coordinates: SchemaRef,
+    /// The run whose files they are, or the last run of their table.
+    pub(super) run: RunNumber,
+    is_table: bool,
+}
+
+impl SearchedFiles {
+    /// The columns that the search reads.
+    pub(super) fn columns(&self) -> Fields {
+        let searched = self.places.iter().filter_map(|place| place.steps.first());
+        searched.chain(self.coordinates.fields()).cloned().collect()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Search {
+    filter: ErasureFilter,
+    /// The fields as the user has named them, each with its places in any run.
+    named: Vec<(String, Vec<FieldPlace>)>,
+    /// The paths that some JSON has had.
+    seen: BTreeSet<String>,
+    /// The last run whose columns are known.
+    known: RunNumber,
+    has_rows: bool,
+    takes_unjudged: bool,
+    pub(super) report: ErasureReport,
+}
+
+fn places(filter: &ErasureFilter, run: &Manifest) -> Result<Vec<FieldPlace>, Error> {
+    filter
+        .places(&run.schema, run.file_schema(FileKind::Data).fields())
+        .map_err(|problem| {
+            refused(
+                format!("cannot erase by this field: {problem}"),
+                "name a field of text, bytes or whole numbers, such as `user.id` instead of `user`",
+            )
+        })
+}
+
+fn places_of_field(field: &str, run: &Manifest) -> Result<Vec<FieldPlace>, Error> {
+    let mut filter = ErasureFilter::new([field.to_owned()], &[], None);
+    filter.learn_names(&run.schema);
+    places(&filter, run)
+}
+
+impl Search {
+    pub(super) async fn new(
+        erasure: Erasure<'_>,
+        place: &DatasetLocation,
+        newest: &Manifest,
+    ) -> Result<Self, Error> {
+        let secret = erasure
+            .session
+            .job()
+            .privacy
+            .as_ref()
+            .and_then(PrivacyConfig::secret);
+        let key = MaskSecret::read(secret.as_ref()).await?;
+        let fingerprint = key.as_ref().map(crate::privacy::MaskKey::fingerprint);
+        let mut search = Self {
+            filter: ErasureFilter::new(
+                erasure.fields.iter().cloned(),
+                erasure.values,
+                key.as_ref(),
+            ),
+            named: erasure
+                .fields
+                .iter()
+                .map(|field| (field.clone(), Vec::new()))
+                .collect(),
+            seen: BTreeSet::new(),
+            known: RunNumber(0),
+            has_rows: false,
+            takes_unjudged: erasure.takes_unjudged,
+            report: ErasureReport::default(),
+        };
+        let secrets = search.learn(place).await?;
+        if secrets
+            .iter()
+            .any(|secret| Some(secret) != fingerprint.as_ref())
+        {
+            tracing::warn!(
+                "some runs were masked with a secret that the job does not have; to find masked values there, erase again with that secret"
+            );
+        }
+        for column in newest
+            .grouping
+            .keys
+            .iter()
+            .filter_map(|key| key.column.as_ref())
+        {
+            let in_paths = places_of_field(column, newest).unwrap_or_default();
+            if let Some((field, _)) = search
+                .named
+                .iter()
+                .find(|(_, places)| places.iter().any(|place| in_paths.contains(place)))
+            {
+                return Err(refused(
+                    format!(
+                        "cannot erase by `{field}`: its values are in the names of directories, and in the manifests"
+                    ),
+                    "erase by another field, or `logferry convert` the dataset into one with another grouping first",
+                ));
+            }
+        }
+        Ok(search)
+    }
+
+    /// Reads the columns of the runs that are new. Returns the checks of the secrets that masked them.
+    pub(super) async fn learn(
+        &mut self,
+        place: &DatasetLocation,
+    ) -> Result<BTreeSet<String>, Error> {
+        let (mut runs, mut secrets) = (Runs::of(place).await?, BTreeSet::new());
+        let (after, mut last): (_, Option<TableSchema>) = (self.known, None);
+        while !runs.are_all_pruned()
+            && let Some((run, state)) = runs.next_after(after).await?
+        {
+            self.known = self.known.max(run.number);
+            self.has_rows |= state == RunState::Published && run.counts().rows > 0;
+            if state != RunState::Published || last.as_ref() == Some(&run.schema) {
+                continue;
+            }
+            self.filter.learn_names(&run.schema);
+            secrets.extend(
+                run.schema
+                    .privacy
+                    .as_ref()
+                    .and_then(|privacy| privacy.secret_check.clone()),
+            );
+            for (field, known) in &mut self.named {
+                let new: Vec<_> = places_of_field(field, &run)?
+                    .into_iter()
+                    .filter(|place| !known.contains(place))
+                    .collect();
+                known.extend(new);
+            }
+            last = Some(run.schema);
+        }
+        Ok(secrets)
+    }
+
+    /// Describes the files of one kind in a run.
+    pub(super) fn files_of_run(
+        &self,
+        run: &Manifest,
+        kind: FileKind,
+    ) -> Result<SearchedFiles, Error> {
+        Ok(SearchedFiles {
+            kind,
+            places: if kind == FileKind::Data {
+                places(&self.filter, run)?
+            } else {
+                Vec::new()
+            },
+            coordinates: Coordinates::columns(run, kind),
+            run: run.number,
+            is_table: false,
+        })
+    }
+
+    /// Describes the files of a table, which have the columns of any run up to `last`.
+    pub(super) fn files_of_table(&self, last: &Manifest) -> SearchedFiles {
+        SearchedFiles {
+            kind: FileKind::Data,
+            places: self
+                .named
+                .iter()
+                .flat_map(|(_, places)| places)
+                .cloned()
+                .collect(),
+            coordinates: Coordinates::columns(last, FileKind::Data),
+            run: last.number,
+            is_table: true,
+        }
+    }
+
+    /// Searches the batches of one file.
+    pub(super) async fn find(
+        &mut self,
+        files: &SearchedFiles,
+        file: &StoredFile,
+        mut batches: FileRows,
+    ) -> Result<Matches, Error> {
+        let (mut matches, mut start) = (Matches::default(), 0);
+        let columns = Arc::clone(&files.coordinates);
+        while let Some(rows) = batches.try_next().await? {
+            let coordinates =
+                Coordinates::of(&rows, &columns).map_err(|error| file.invalid(error))?;
+            let marks = match files.kind {
+                FileKind::Data => self.filter.matches(&rows, &files.places, &mut self.seen),
+                FileKind::Rejected => self
+                    .judge(&rows, &coordinates)
+                    .ok_or_else(|| file.invalid("it lacks the columns of rejected records"))?,
+            };
+            for row in marks
+                .iter()
+                .enumerate()
+                .filter_map(|(row, is_marked)| is_marked.then_some(row))
+            {
+                matches.positions.insert(start + row as u64);
+                let (found, in_table) = (
+                    coordinates.get(row),
+                    files.is_table.then(|| coordinates.table_place(row)),
+                );
+                let (topic, partition) =
+                    found.map_or(("", 0), |(topic, partition, _)| (topic, partition));
+                let (count, offsets) = matches
+                    .offsets
+                    .entry(ErasedRows::new(
+                        files.run,
+                        topic.to_owned(),
+                        partition,
+                        in_table,
+                    ))
+                    .or_default();
+                *count += 1;
+                offsets.extend(found.map(|(.., offset)| offset));
+            }
+            start += rows.num_rows() as u64;
+        }
+        Ok(matches)
+    }
+
+    fn judge(&mut self, rows: &RecordBatch, coordinates: &Coordinates) -> Option<Vec<bool>> {
+        let column = |name| rows.column_by_name(name)?.as_binary_opt::<i32>();
+        let records = column("key")?.iter().zip(column("value")?).enumerate();
+        let marks = records.map(|(row, (key, value))| match self.filter.judge(key, value) {
+            Verdict::Differs => false,
+            Verdict::Unknown if !self.takes_unjudged => {
+                self.report.unjudged += 1;
+                let sample = coordinates
+                    .get(row)
+                    .filter(|_| self.report.unjudged_samples.len() < MAX_SAMPLES);
+                self.report.unjudged_samples.extend(
+                    sample
+                        .map(|(topic, partition, offset)| format!("{topic}-{partition}@{offset}")),
+                );
+                false
+            }
+            _ => true,
+        });
+        Some(marks.collect())
+    }
+
+    pub(super) fn into_report(mut self) -> ErasureReport {
+        let is_unknown = |places: &[FieldPlace]| {
+            self.has_rows && !places.iter().any(|place| place.exists(&self.seen))
+        };
+        self.report.unknown_fields = self
+            .named
+            .iter()
+            .filter(|(_, places)| is_unknown(places))
+            .map(|(field, _)| field.clone())
+            .collect();
+        self.report
+    }
+}

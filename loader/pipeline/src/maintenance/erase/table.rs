@@ -1,0 +1,195 @@
+//! Erases rows from a table: every live file is searched, until none is left that has not been.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::failpoint;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::removals::Removal;
+use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_iceberg::metadata::MAIN;
+
+use super::search::{Matches, Search, SearchedFiles};
+use super::{Erasure, RetainedFiles};
+use crate::error::{Error, Exit};
+use crate::followers::iceberg::TableFile;
+use crate::followers::iceberg::follower::{Follower, now_ms};
+use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+
+/// The listings in which others may have added files that still have to be searched.
+const MAX_ROUNDS: usize = 100;
+
+/// Returns the last run that the table has. Without `staging` it only counts.
+pub(super) async fn erase(
+    erasure: Erasure<'_>,
+    follower: &Follower,
+    search: &mut Search,
+    staging: Option<&Staging>,
+) -> Result<RunNumber, Error> {
+    let mut eraser = TableEraser {
+        erasure,
+        follower,
+        search,
+        staging,
+        clean: BTreeSet::new(),
+        counted: BTreeMap::new(),
+        rows_without_offsets: 0,
+    };
+    for _ in 0..MAX_ROUNDS {
+        if staging.is_some() {
+            follower.catch_up().await?;
+        }
+        let (state, files) = follower.open_listed().await?;
+        eraser.search.learn(&follower.place).await?;
+        let left: Vec<_> = files
+            .data
+            .values()
+            .filter(|file| !eraser.clean.contains(&file.uri))
+            .cloned()
+            .collect();
+        if let Some(last) = follower.last_run(&state).await? {
+            let searched = eraser.search.files_of_table(&last);
+            let mut rewriter = Rewriter::new(
+                follower,
+                &state,
+                staging.map(Staging::run).unwrap_or_default(),
+            )?;
+            let done = eraser.round(&files, &left, &searched, &mut rewriter).await;
+            rewriter.discard().await;
+            done?;
+        }
+        // Files that this round has found clean were all that the table had when it was listed.
+        if staging.is_none() || left.iter().all(|file| eraser.clean.contains(&file.uri)) {
+            let table = state.metadata();
+            eraser.search.report.rows += eraser.rows_without_offsets
+                + eraser
+                    .counted
+                    .values()
+                    .map(roaring::RoaringTreemap::len)
+                    .sum::<u64>();
+            eraser.search.report.table = Some(RetainedFiles {
+                until_ms: table
+                    .collects_garbage()
+                    .then(|| now_ms().saturating_add(table.max_snapshot_age_ms())),
+                refs: table
+                    .refs
+                    .keys()
+                    .filter(|name| *name != MAIN)
+                    .cloned()
+                    .collect(),
+            });
+            return Ok(state.position.run);
+        }
+    }
+    Err(Error::Table {
+        exit: Exit::Fenced,
+        problem: format!(
+            "other writers have changed the table {} during all {MAX_ROUNDS} searches",
+            follower.name()
+        ),
+        remedy: "erase again while no compaction is running".to_owned(),
+    })
+}
+
+struct TableEraser<'a> {
+    erasure: Erasure<'a>,
+    follower: &'a Follower,
+    search: &'a mut Search,
+    staging: Option<&'a Staging>,
+    /// The URIs of the files that have none of the values.
+    clean: BTreeSet<String>,
+    /// The offsets that were found, by their entries. A row is found again if another writer has moved it meanwhile.
+    counted: BTreeMap<
+        (String, i32, Option<loader_dataset::removals::TablePlace>),
+        roaring::RoaringTreemap,
+    >,
+    rows_without_offsets: u64,
+}
+
+impl TableEraser<'_> {
+    async fn round(
+        &mut self,
+        files: &LiveFiles,
+        left: &[Arc<LiveFile>],
+        searched: &SearchedFiles,
+        rewriter: &mut Rewriter<'_>,
+    ) -> Result<(), Error> {
+        self.erasure.progress.begin(
+            "searching the table",
+            left.iter().map(|file| file.bytes).sum(),
+        );
+        let (mut pending, mut removal) = (Vec::new(), Removal::default());
+        for (done, file) in (1..).zip(left) {
+            match self.rewrite(files, file, searched, rewriter).await {
+                Ok(None) => drop(self.clean.insert(file.uri.clone())),
+                Ok(Some((matches, replacement))) => {
+                    self.count(&matches);
+                    removal.erased.extend(matches.erased());
+                    pending.extend(replacement);
+                }
+                // Another writer has replaced the file, and it has expired since.
+                Err(_)
+                    if self.staging.is_some()
+                        && self.follower.has_dropped(std::slice::from_ref(file)).await => {}
+                Err(error) => return Err(error),
+            }
+            self.erasure.progress.advance(file.bytes);
+            let is_due =
+                !pending.is_empty() && (done == left.len() || Replacement::fill_commit(&pending));
+            if let Some(staging) = self.staging.filter(|_| is_due) {
+                removal.at_ms = self.erasure.now_ms;
+                std::mem::take(&mut removal)
+                    .record(&self.follower.place)
+                    .await?;
+                failpoint!("erase.recorded");
+                let committed = rewriter
+                    .commit(staging, std::mem::take(&mut pending), false)
+                    .await?;
+                self.clean.extend(
+                    committed
+                        .into_iter()
+                        .filter_map(|replacement| Some(replacement.output?.1.uri)),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, matches: &Matches) {
+        self.search.report.files += 1;
+        for entry in matches.erased() {
+            self.rows_without_offsets += entry.rows - entry.offsets.len() as u64;
+            let offsets = self
+                .counted
+                .entry((entry.topic, entry.partition, entry.in_table))
+                .or_default();
+            offsets.extend(entry.offsets.iter().map(|offset| offset.cast_unsigned()));
+        }
+    }
+
+    /// Returns `None` if the file has none of the values. Rows that a delete file hides count too, for their bytes.
+    async fn rewrite(
+        &mut self,
+        files: &LiveFiles,
+        file: &Arc<LiveFile>,
+        searched: &SearchedFiles,
+        rewriter: &mut Rewriter<'_>,
+    ) -> Result<Option<(Matches, Option<Replacement>)>, Error> {
+        let file = TableFile::of(&self.follower.io, files, file).await?;
+        let batches = file.all_rows(&searched.columns()).await?;
+        let matches = self.search.find(searched, &file.stored, batches).await?;
+        if matches.positions.is_empty() {
+            return Ok(None);
+        }
+        let replacement = match self.staging {
+            Some(_) => Some(
+                rewriter
+                    .copy_without(files, &file, matches.positions.clone())
+                    .await?,
+            ),
+            None => None,
+        };
+        Ok(Some((matches, replacement)))
+    }
+}

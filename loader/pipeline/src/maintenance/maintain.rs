@@ -1,0 +1,165 @@
+//! `logferry maintain`: keeps a dataset's table small and quick to read.
+//!
+//! ```text
+//! catch up ─► expire rows ─► merge files ─► merge manifests ─► expire snapshots ─► sweep
+//! ```
+//! Each step is one or more commits that stand by themselves, so it can be killed, repeated and run twice at once.
+
+mod expiry;
+mod merge;
+mod sort;
+mod sweep;
+
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::latest_manifest;
+use loader_dataset::commit::markers::{read_number, write_number};
+use loader_dataset::manifest::Manifest;
+use serde::Serialize;
+
+use super::steps::StepProgress;
+use crate::error::{Error, refused};
+use crate::followers::iceberg::follower::{Access, Follower};
+use crate::quantity::Period;
+use crate::run::session::Session;
+
+/// The maintenance of a job's tables.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Maintenance<'a> {
+    /// The job's session.
+    pub session: &'a Session,
+    /// Report, and change nothing.
+    pub dry_run: bool,
+    /// Overrides the age at which the table's snapshots expire.
+    pub snapshot_age: Option<Period>,
+    /// Overrides `iceberg.min_age`.
+    pub min_age: Option<Period>,
+    /// The receiver of progress reports.
+    pub progress: &'a dyn StepProgress,
+    /// The time from which ages count, in milliseconds since the epoch.
+    pub now_ms: i64,
+}
+
+/// The effect of a maintenance.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct MaintenanceReport {
+    /// The table; `None` before the dataset's first run.
+    pub table: Option<String>,
+    /// The rows that were older than `iceberg.keep`.
+    pub expired_rows: u64,
+    /// The small files that were merged.
+    pub merged_files: usize,
+    /// The files that they became.
+    pub written_files: usize,
+    /// The manifests that were merged.
+    pub merged_manifests: usize,
+    /// The snapshots that expired.
+    pub expired_snapshots: usize,
+    /// The files that were deleted because no snapshot has them. A dry run does not count them.
+    pub deleted_files: usize,
+}
+
+impl<'a> Maintenance<'a> {
+    /// Returns a maintenance by the job's and the table's settings.
+    #[must_use]
+    pub const fn new(session: &'a Session, progress: &'a dyn StepProgress, now_ms: i64) -> Self {
+        Self {
+            session,
+            dry_run: false,
+            snapshot_age: None,
+            min_age: None,
+            progress,
+            now_ms,
+        }
+    }
+
+    /// Returns true if `iceberg.maintain_every` asks a load to maintain the dataset now.
+    pub async fn is_due(&self, place: &DatasetLocation) -> bool {
+        let Some(every) = self
+            .session
+            .job()
+            .iceberg
+            .as_ref()
+            .and_then(|iceberg| iceberg.maintain_every)
+        else {
+            return false;
+        };
+        let last_ms = read_number(place, &place.layout.maintained()).await;
+        last_ms.is_none_or(|last_ms| self.now_ms.abs_diff(last_ms) >= every.as_ms().unsigned_abs())
+    }
+
+    /// Maintains the table of one dataset.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] for a plain dataset; any error of the catalog or the store.
+    #[must_use]
+    pub fn run(
+        self,
+        place: &'a DatasetLocation,
+    ) -> BoxFuture<'a, Result<MaintenanceReport, Error>> {
+        Box::pin(async move {
+            Dataset::require(place).await?;
+            let Some(newest) = latest_manifest(place).await? else {
+                return Ok(MaintenanceReport::default());
+            };
+            let access = if self.dry_run {
+                Access::Read
+            } else {
+                Access::Write
+            };
+            let Some(follower) = self
+                .session
+                .iceberg()
+                .follower(place, Some(&newest), access)
+                .await?
+            else {
+                return Err(refused(
+                    format!(
+                        "{} is a plain dataset, whose files cannot be merged while others read them",
+                        place.store.uri(place.layout.root())
+                    ),
+                    "`logferry convert` copies it into a table; `logferry prune --before DATE` deletes its old days",
+                ));
+            };
+            self.steps(&follower, &newest).await
+        })
+    }
+
+    async fn steps(
+        self,
+        follower: &Follower,
+        newest: &Manifest,
+    ) -> Result<MaintenanceReport, Error> {
+        let mut report = MaintenanceReport {
+            table: Some(follower.name()),
+            ..MaintenanceReport::default()
+        };
+        if !self.dry_run {
+            follower.catch_up().await?;
+        }
+        let mut rows = expiry::ExpireRows::new(follower, newest, self);
+        follower.apply(&mut rows).await?;
+        report.expired_rows = rows.expired;
+        (report.merged_files, report.written_files) =
+            Box::pin(merge::merge_files(follower, self, rows.before_ms)).await?;
+        let mut manifests = merge::MergeManifests::new(self.dry_run);
+        follower.apply(&mut manifests).await?;
+        report.merged_manifests = manifests.merged;
+        let mut snapshots = expiry::ExpireSnapshots::new(self);
+        follower.apply(&mut snapshots).await?;
+        report.expired_snapshots = snapshots.expired;
+        if !self.dry_run {
+            report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
+            write_number(
+                &follower.place,
+                &follower.place.layout.maintained(),
+                self.now_ms,
+            )
+            .await;
+        }
+        Ok(report)
+    }
+}

@@ -1,0 +1,132 @@
+//! Expires rows by their event time, and snapshots by their age.
+
+use loader_dataset::failpoint;
+use loader_dataset::manifest::Manifest;
+use loader_iceberg::commit::Commit;
+use loader_iceberg::snapshot::SnapshotChange;
+
+use super::{Maintenance, sweep};
+use crate::error::Error;
+use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+use crate::job::TimeGrain;
+
+/// Removes the files whose rows are all before the partition in which `iceberg.keep` ends.
+#[derive(Debug)]
+pub(super) struct ExpireRows {
+    /// The start of that partition.
+    pub(super) before_ms: Option<i64>,
+    dry_run: bool,
+    /// The rows in the last attempt.
+    pub(super) expired: u64,
+}
+
+impl ExpireRows {
+    pub(super) fn new(
+        follower: &Follower,
+        newest: &Manifest,
+        maintenance: Maintenance<'_>,
+    ) -> Self {
+        let boundary = || {
+            let grain = TimeGrain::of(&newest.grouping)?;
+            let oldest_ms = maintenance
+                .now_ms
+                .checked_sub(follower.config.keep?.as_ms())?;
+            Some(grain.start(grain.number(oldest_ms)?)?.as_millisecond())
+        };
+        Self {
+            before_ms: boundary(),
+            dry_run: maintenance.dry_run,
+            expired: 0,
+        }
+    }
+}
+
+impl TableChange for ExpireRows {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let Some(before_ms) = self.before_ms else {
+            return Ok(None);
+        };
+        let mut change = SnapshotChange::default();
+        let files = follower.list(state).await?.data.into_values();
+        change.removed = files
+            .filter(|file| {
+                file.bounds
+                    .is_some_and(|(_, greatest)| greatest.div_euclid(1_000) < before_ms)
+            })
+            .collect();
+        if change.removed.is_empty() {
+            return Ok(None);
+        }
+        self.expired = change.removed.iter().map(|file| file.rows).sum();
+        if self.dry_run {
+            return Ok(None);
+        }
+        let mut position = state.position.clone();
+        position.expired_before_ms = position.expired_before_ms.max(Some(before_ms));
+        follower.snapshot(state, change, position).await.map(Some)
+    }
+}
+
+/// Applies the table's retention policy.
+#[derive(Debug)]
+pub(super) struct ExpireSnapshots {
+    now_ms: i64,
+    max_age_ms: Option<i64>,
+    dry_run: bool,
+    /// The snapshots in the last attempt.
+    pub(super) expired: usize,
+}
+
+impl ExpireSnapshots {
+    pub(super) fn new(maintenance: Maintenance<'_>) -> Self {
+        // The snapshots of the earlier steps are younger than the command.
+        Self {
+            now_ms: now_ms(),
+            max_age_ms: maintenance.snapshot_age.map(|age| age.as_ms()),
+            dry_run: maintenance.dry_run,
+            expired: 0,
+        }
+    }
+}
+
+impl TableChange for ExpireSnapshots {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let table = state.metadata();
+        let expired = table.expired(self.now_ms, self.max_age_ms);
+        if expired.snapshots.is_empty() && expired.refs.is_empty() {
+            return Ok(None);
+        }
+        self.expired = expired.snapshots.len();
+        if self.dry_run {
+            return Ok(None);
+        }
+        if state
+            .position
+            .snapshot_id
+            .is_some_and(|own| expired.snapshots.contains(&own))
+        {
+            // Without its own snapshot, the follower could no longer tell what others have done since.
+            return follower.empty_snapshot(state).await.map(Some);
+        }
+        let (gone, kept): (Vec<_>, Vec<_>) = table
+            .snapshots
+            .iter()
+            .partition(|snapshot| expired.snapshots.contains(&snapshot.snapshot_id));
+        let needed = follower.lister.reachable(table, &kept).await?;
+        let mut files = follower.lister.reachable(table, &gone).await?;
+        files.retain(|path, _| !needed.contains_key(path));
+        sweep::record(&follower.place, files.into_values()).await?;
+        failpoint!("expiry.recorded");
+        let mut commit = state.commit();
+        commit.expire(table, &expired.refs, expired.snapshots);
+        Ok(Some(commit))
+    }
+}

@@ -1,0 +1,261 @@
+//! Merges the small files of each partition, and small manifests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::layout::RunNumber;
+use loader_iceberg::commit::Commit;
+use loader_iceberg::io::path_of;
+use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
+use loader_iceberg::snapshot::{MANIFEST_FILES, SnapshotChange};
+
+use super::Maintenance;
+use super::sort::RowSorter;
+use crate::error::Error;
+use crate::followers::iceberg::TableFile;
+use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
+use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+
+type FileGroup = Vec<Arc<LiveFile>>;
+
+/// The most that one merged file holds.
+#[derive(Debug, Clone, Copy)]
+struct FileLimits {
+    bytes: u64,
+    rows: u64,
+}
+
+/// Returns the numbers of files that were merged, and of those that they became.
+pub(super) async fn merge_files(
+    follower: &Follower,
+    maintenance: Maintenance<'_>,
+    expired_before_ms: Option<i64>,
+) -> Result<(usize, usize), Error> {
+    let (state, files) = follower.open_listed().await?;
+    let sorter = RowSorter::new(&follower.engine, follower.event_time_id);
+    let limits = FileLimits {
+        bytes: follower.config.file_bytes.0,
+        rows: sorter.max_rows(),
+    };
+    let min_age = maintenance.min_age.unwrap_or(follower.config.min_age);
+    let settled = last_settled(
+        follower,
+        &state,
+        maintenance.now_ms.saturating_sub(min_age.as_ms()),
+    )
+    .await?;
+    let (runs, rewritten) = (
+        format!("{}/", follower.place.layout.root()),
+        path_of(&follower.data_directory(&state)),
+    );
+    let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
+    for file in files.data.values() {
+        let path = path_of(&file.uri);
+        let run = path
+            .strip_prefix(&runs)
+            .and_then(|inner| RunNumber::from_directory(inner.split('/').next()?));
+        let is_own = run.map_or_else(|| path.starts_with(&rewritten), |run| run <= settled);
+        let has_expired = file
+            .bounds
+            .zip(expired_before_ms)
+            .is_some_and(|((_, greatest), ms)| greatest.div_euclid(1_000) < ms);
+        if is_own && !has_expired && files.deletes_for(file).next().is_none() {
+            partitions
+                .entry((file.spec_id, &file.partition))
+                .or_default()
+                .push(Arc::clone(file));
+        }
+    }
+    let groups: Vec<_> = partitions
+        .into_values()
+        .flat_map(|files| groups(files, limits))
+        .collect();
+    if maintenance.dry_run {
+        return Ok((groups.iter().map(Vec::len).sum(), groups.len()));
+    }
+    // This also removes the staging directories of dead commands, whose files the sweep may then delete.
+    let staging =
+        Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration()).await?;
+    maintenance.progress.begin(
+        "merging",
+        groups.iter().flatten().map(|file| file.bytes).sum(),
+    );
+    let mut merger = Merger {
+        follower,
+        files: &files,
+        sorter,
+        rewriter: Rewriter::new(follower, &state, staging.run())?,
+    };
+    let merged = merger.merge_all(&groups, &staging, maintenance).await;
+    merger.rewriter.discard().await;
+    staging.discard().await;
+    merged
+}
+
+/// Returns the last run that was planned by this time.
+async fn last_settled(
+    follower: &Follower,
+    state: &TableState,
+    planned_by_ms: i64,
+) -> Result<RunNumber, Error> {
+    for number in (1..=state.position.run.0).rev().map(RunNumber) {
+        if read_manifest(&follower.place, number).await?.planned_at_ms <= planned_by_ms {
+            return Ok(number);
+        }
+    }
+    Ok(RunNumber(0))
+}
+
+/// Divides the small files of one partition into those that become one file.
+fn groups(mut files: FileGroup, limits: FileLimits) -> Vec<FileGroup> {
+    files.retain(|file| file.bytes < limits.bytes / 4 * 3 && file.rows < limits.rows / 4 * 3);
+    files.sort_by_key(|file| file.bytes);
+    let total: u64 = files.iter().map(|file| file.bytes).sum();
+    // A few late rows are not worth rewriting a large file.
+    files.pop_if(|largest| largest.bytes > (4 * (total - largest.bytes)).max(limits.bytes / 16));
+    files.sort_by_key(|file| file.bounds);
+    let mut groups: Vec<(FileLimits, FileGroup)> = Vec::new();
+    for file in files {
+        let fits = |(sum, _): &&mut (FileLimits, _)| {
+            sum.bytes < limits.bytes / 4 * 3 && sum.rows + file.rows <= limits.rows
+        };
+        match groups.last_mut().filter(fits) {
+            Some((sum, group)) => {
+                (sum.bytes, sum.rows) = (sum.bytes + file.bytes, sum.rows + file.rows);
+                group.push(file);
+            }
+            None => groups.push((
+                FileLimits {
+                    bytes: file.bytes,
+                    rows: file.rows,
+                },
+                vec![file],
+            )),
+        }
+    }
+    groups
+        .into_iter()
+        .map(|(_, group)| group)
+        .filter(|group| group.len() > 1)
+        .collect()
+}
+
+struct Merger<'a> {
+    follower: &'a Follower,
+    files: &'a LiveFiles,
+    sorter: RowSorter,
+    rewriter: Rewriter<'a>,
+}
+
+impl Merger<'_> {
+    async fn merge_all(
+        &mut self,
+        groups: &[FileGroup],
+        staging: &Staging,
+        maintenance: Maintenance<'_>,
+    ) -> Result<(usize, usize), Error> {
+        let (mut pending, mut inputs, mut outputs) = (Vec::new(), 0, 0);
+        for (done, group) in (1..).zip(groups) {
+            match self.merge(group).await {
+                Ok(replacement) => pending.extend(replacement),
+                // Another writer has replaced the files, and they have expired since.
+                Err(_) if self.follower.has_dropped(group).await => {}
+                Err(error) => return Err(error),
+            }
+            maintenance
+                .progress
+                .advance(group.iter().map(|file| file.bytes).sum());
+            if done == groups.len() || Replacement::fill_commit(&pending) {
+                let committed = self
+                    .rewriter
+                    .commit(staging, std::mem::take(&mut pending), true)
+                    .await?;
+                inputs += committed
+                    .iter()
+                    .map(Replacement::input_files)
+                    .sum::<usize>();
+                outputs += committed.len();
+            }
+        }
+        Ok((inputs, outputs))
+    }
+
+    async fn merge(&mut self, group: &FileGroup) -> Result<Option<Replacement>, Error> {
+        let Some(first) = group.first() else {
+            return Ok(None);
+        };
+        let mut inputs = Vec::new();
+        for file in group {
+            inputs.push(TableFile::of(&self.follower.io, self.files, file).await?);
+        }
+        let mut output = self.rewriter.create().await?;
+        self.sorter
+            .write(&inputs, &self.rewriter.schema, &mut output)
+            .await?;
+        let written = self
+            .rewriter
+            .close(output, first, group.iter().map(|file| file.rows).sum())
+            .await?;
+        Ok(Some(Replacement::new(self.files, &inputs, Some(written))))
+    }
+}
+
+/// Writes the manifests that are not full anew, if that leaves fewer.
+#[derive(Debug)]
+pub(super) struct MergeManifests {
+    dry_run: bool,
+    /// The small manifests at the start. Later ones wait, or busy loads would keep this going.
+    first_seen: Option<BTreeSet<String>>,
+    /// The manifests in the last attempt.
+    pub(super) merged: usize,
+}
+
+impl MergeManifests {
+    pub(super) const fn new(dry_run: bool) -> Self {
+        Self {
+            dry_run,
+            first_seen: None,
+            merged: 0,
+        }
+    }
+}
+
+impl TableChange for MergeManifests {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let full = MANIFEST_FILES as u64;
+        let mut small = manifests(&follower.io, state.metadata().main()).await?;
+        small
+            .retain(|manifest| !manifest.has_deletes && (1..full).contains(&manifest.live_files()));
+        let first_seen = self
+            .first_seen
+            .get_or_insert_with(|| small.iter().map(|manifest| manifest.uri.clone()).collect());
+        small.retain(|manifest| first_seen.contains(&manifest.uri));
+        small.sort_by_key(|manifest| manifest.spec_id);
+        let mut change = SnapshotChange::default();
+        for of_spec in small.chunk_by(|one, next| one.spec_id == next.spec_id) {
+            let files: u64 = of_spec.iter().map(|manifest| manifest.live_files()).sum();
+            if files.div_ceil(full) < of_spec.len() as u64 {
+                change
+                    .rewritten
+                    .extend(of_spec.iter().map(|manifest| manifest.uri.clone()));
+            }
+        }
+        if change.rewritten.is_empty() {
+            return Ok(None);
+        }
+        (self.merged, change.keeps_rows) = (change.rewritten.len(), true);
+        match self.dry_run {
+            true => Ok(None),
+            false => follower
+                .snapshot(state, change, state.position.clone())
+                .await
+                .map(Some),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! Deletes the files that no snapshot reaches and no commit can still add (T3).
+//!
+//! ```text
+//! list the candidates ─► move `main`, so that every older commit fails ─► read the table ─► delete the unreachable
+//! ```
+//! The candidates are the files that expired snapshots have reached, and logferry's own: those of the runs that the table
+//! has passed, those of rewrites whose staging directory is gone, and its manifests.
+
+use std::collections::{BTreeSet, HashMap};
+
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
+use loader_dataset::manifest::FileKind;
+use loader_dataset::removals::{PrunedDays, Removal, Removals};
+use loader_dataset::store_ops::{delete, list_if_any, make_all_directories, write_temp};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_iceberg::commit::Commit;
+use loader_iceberg::io::{OWN_PREFIX, path_of};
+use loader_store::{Entry, StorePath};
+
+use crate::error::Error;
+use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+
+/// Stores the URIs of files that are about to become unreachable, so that a later sweep finds them after a kill.
+pub(super) async fn record(
+    place: &DatasetLocation,
+    uris: impl Iterator<Item = String>,
+) -> Result<(), Error> {
+    let (store, directory) = (&*place.store, place.layout.expired());
+    let json = serde_json::Value::from_iter(uris).to_string();
+    make_all_directories(store, &directory).await?;
+    write_temp(store, &directory, ".json", &json.into()).await?;
+    Ok(())
+}
+
+/// Files that may be deleted unless a snapshot reaches them.
+#[derive(Debug, Default)]
+struct Candidates {
+    /// Each group has the directory that holds only these files, if there is one.
+    groups: Vec<(Option<String>, Vec<String>)>,
+    /// The paths of the files that a snapshot has had, so that no commit adds them again.
+    expired: BTreeSet<String>,
+    records: Vec<StorePath>,
+    /// The runs that have rejected records.
+    with_rejected: Vec<RunNumber>,
+}
+
+/// Returns the number of files that it has deleted.
+pub(super) async fn sweep(
+    follower: &Follower,
+    expired_before_ms: Option<i64>,
+) -> Result<usize, Error> {
+    let state = follower.open().await?;
+    if !state.metadata().collects_garbage() {
+        return Ok(0);
+    }
+    let mut candidates = Candidates::default();
+    candidates.add_recorded(&follower.place).await?;
+    candidates
+        .add_runs(&follower.place, state.position.run)
+        .await?;
+    candidates.add_own(follower, &state).await?;
+    failpoint!("sweep.listed");
+    let mut fence = Fence {
+        candidates: &candidates,
+        first_sequence_number: None,
+        reachable: HashMap::new(),
+    };
+    follower.apply(&mut fence).await?;
+    failpoint!("sweep.fenced");
+    let mut deleted = BTreeSet::new();
+    for (directory, files) in &candidates.groups {
+        let unreachable: Vec<_> = files
+            .iter()
+            .filter(|uri| !fence.reachable.contains_key(&path_of(uri)))
+            .collect();
+        let whole = directory
+            .as_ref()
+            .filter(|_| unreachable.len() == files.len());
+        if let Some(directory) = whole {
+            follower.io.delete(directory).await?;
+        }
+        for uri in unreachable {
+            let is_new = deleted.insert(path_of(uri));
+            if is_new && whole.is_none() {
+                follower.io.delete(uri).await?;
+                failpoint!("sweep.deleted");
+            }
+        }
+    }
+    for record in &candidates.records {
+        delete(&*follower.place.store, record).await?;
+    }
+    if let Some(before_ms) = expired_before_ms {
+        expire_rejected(&follower.place, &candidates.with_rejected, before_ms).await?;
+    }
+    Ok(deleted.len())
+}
+
+impl Candidates {
+    async fn add_recorded(&mut self, place: &DatasetLocation) -> Result<(), Error> {
+        for Entry { path, .. } in list_if_any(&*place.store, &place.layout.expired()).await? {
+            // A record that is not whole, or is gone, belongs to a commit that was not sent yet or to a finished sweep.
+            let uris = place
+                .store
+                .read(&path)
+                .await
+                .ok()
+                .and_then(|json| serde_json::from_slice::<Vec<String>>(&json).ok());
+            self.expired
+                .extend(uris.iter().flatten().map(|uri| path_of(uri)));
+            self.groups.extend(uris.map(|uris| (None, uris)));
+            self.records.push(path);
+        }
+        Ok(())
+    }
+
+    async fn add_runs(&mut self, place: &DatasetLocation, last: RunNumber) -> Result<(), Error> {
+        for number in (1..=last.0).map(RunNumber) {
+            let directory = place.layout.run(number);
+            let entries = list_if_any(&*place.store, &directory).await?;
+            let has = |name| entries.iter().any(|entry| entry.name() == name);
+            self.with_rejected.extend(has(REJECTED).then_some(number));
+            if has(TABLE) {
+                let (run, uri) = (
+                    read_manifest(place, number).await?,
+                    place.store.uri(&directory),
+                );
+                let files = run.files.iter().filter(|file| {
+                    file.kind == FileKind::Data && directory.try_join(&file.path).is_ok()
+                });
+                self.groups.push((
+                    Some(format!("{uri}/{TABLE}")),
+                    files.map(|file| format!("{uri}/{}", file.path)).collect(),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_own(&mut self, follower: &Follower, state: &TableState) -> Result<(), Error> {
+        let place = &follower.place;
+        let (store, rewritten) = follower.io.locate(&follower.data_directory(state)).await?;
+        let uris =
+            |entries: Vec<Entry>| entries.iter().map(|entry| store.uri(&entry.path)).collect();
+        for writer in list_if_any(&*store, &rewritten).await? {
+            if let Ok(id) = writer.name().parse()
+                && place
+                    .store
+                    .stat(place.layout.staging(id).directory())
+                    .await?
+                    .is_none()
+            {
+                self.groups.push((
+                    Some(store.uri(&writer.path)),
+                    uris(list_if_any(&*store, &writer.path).await?),
+                ));
+            }
+        }
+        let (_, metadata) = follower
+            .io
+            .locate(&state.metadata().uri("metadata"))
+            .await?;
+        let mut manifests = list_if_any(&*store, &metadata).await?;
+        manifests.retain(|entry| entry.name().starts_with(OWN_PREFIX));
+        self.groups.push((None, uris(manifests)));
+        Ok(())
+    }
+}
+
+/// Moves `main` if a commit that is under way could still add one of the candidates, and finds the reachable files.
+struct Fence<'a> {
+    candidates: &'a Candidates,
+    first_sequence_number: Option<i64>,
+    reachable: HashMap<String, String>,
+}
+
+impl TableChange for Fence<'_> {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let table = state.metadata();
+        self.reachable = follower
+            .lister
+            .reachable(table, &table.snapshots.iter().collect::<Vec<_>>())
+            .await?;
+        let has_moved = *self
+            .first_sequence_number
+            .get_or_insert(table.last_sequence_number)
+            < table.last_sequence_number;
+        // The table has passed the runs, so only the other candidates may be on their way into it.
+        let runs = format!("{}/run=", follower.place.layout.root());
+        let is_in_doubt = |path: String| {
+            !path.starts_with(&runs)
+                && !self.reachable.contains_key(&path)
+                && !self.candidates.expired.contains(&path)
+        };
+        let may_grow = |(directory, files): &(Option<String>, Vec<String>)| {
+            directory.is_some() && files.is_empty()
+        };
+        let needs_fence = self.candidates.groups.iter().any(|group| {
+            may_grow(group) || group.1.iter().map(|uri| path_of(uri)).any(is_in_doubt)
+        });
+        match needs_fence && !has_moved {
+            true => follower.empty_snapshot(state).await.map(Some),
+            false => Ok(None),
+        }
+    }
+}
+
+/// Deletes the rejected records of the runs that were planned before the rows' boundary.
+async fn expire_rejected(
+    place: &DatasetLocation,
+    runs: &[RunNumber],
+    before_ms: i64,
+) -> Result<(), Error> {
+    let mut old = Vec::new();
+    for number in runs {
+        let run = read_manifest(place, *number).await?;
+        if run.planned_at_ms >= before_ms {
+            break;
+        }
+        old.push(*number);
+    }
+    let Some(last) = old.last() else {
+        return Ok(());
+    };
+    let mut removal = Removal::default();
+    (removal.at_ms, removal.pruned) = (now_ms(), Some(PrunedDays::new(*last, before_ms)));
+    removal.record(place).await?;
+    let removals = Removals::read(place).await?;
+    for number in old {
+        removals
+            .delete_taken(place, &read_manifest(place, number).await?)
+            .await?;
+    }
+    Ok(())
+}

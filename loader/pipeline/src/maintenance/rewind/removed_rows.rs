@@ -1,0 +1,76 @@
+//! The checks of a rewind that concern rows which were erased or merged since their run.
+
+use loader_dataset::DatasetLocation;
+use loader_dataset::manifest::Manifest;
+use loader_dataset::removals::{ErasedRows, Removals};
+
+use super::history::RewindHistory;
+use crate::error::{Error, refused};
+use crate::followers::iceberg::IcebergContext;
+use crate::followers::iceberg::follower::Access;
+use crate::followers::iceberg::rewound::RewoundRows;
+
+/// Refuses to rewind a run that has lost rows to an erasure, because the next load would store them again.
+pub(super) async fn refuse_erased(
+    place: &DatasetLocation,
+    history: &RewindHistory,
+) -> Result<(), Error> {
+    let holds = |run: &Manifest, rows: &ErasedRows| {
+        let mut ranges = run.ranges.iter().filter(|range| {
+            range.topic.as_str() == rows.topic && range.partition == rows.partition
+        });
+        let has_offsets = ranges.any(|range| {
+            rows.offsets
+                .iter()
+                .any(|offset| (range.start..range.end).contains(offset))
+        });
+        match rows.in_table {
+            None => run.number == rows.run,
+            Some(_) => {
+                run.number <= rows.run
+                    && (has_offsets || (rows.offsets.is_empty() && !run.schema.coordinates))
+            }
+        }
+    };
+    let runs = &history.taken_back;
+    let mut found = runs.iter().find(|run| {
+        run.converted
+            .as_ref()
+            .is_some_and(|origin| origin.erasures > 0)
+    });
+    Removals::read_visiting(place, &mut |rows| {
+        found = found.or_else(|| runs.iter().find(|run| holds(run, &rows)))
+    })
+    .await?;
+    found.map_or(Ok(()), |run| {
+        Err(refused(
+            format!(
+                "rows were erased from {}, and the next load would store them again",
+                run.number.directory()
+            ),
+            "add --allow-erased, and run `logferry erase` again after that load",
+        ))
+    })
+}
+
+/// Refuses a rewind whose rows the dataset's table could not find again.
+pub(super) async fn refuse_untraceable(
+    context: &IcebergContext,
+    place: &DatasetLocation,
+    newest: &Manifest,
+    rewind: &Manifest,
+) -> Result<(), Error> {
+    let (Some(follower), Some(rewind)) = (
+        context.follower(place, Some(newest), Access::Read).await?,
+        &rewind.rewind,
+    ) else {
+        return Ok(());
+    };
+    let rows = RewoundRows::find(&follower, &follower.open().await?, rewind).await?;
+    rows.obstacle(&follower).await?.map_or(Ok(()), |obstacle| {
+        Err(refused(
+            format!("the table has merged rows of these runs, and they cannot be told from others: {obstacle}"),
+            "rewind only runs that are younger than `iceberg.min_age`, or load into a new dataset; nothing was changed",
+        ))
+    })
+}

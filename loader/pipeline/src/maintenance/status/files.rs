@@ -1,0 +1,156 @@
+//! The state of a dataset's files, or of its table.
+
+use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::markers::read_number;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::FileKind;
+use loader_dataset::removals::Removals;
+use loader_iceberg::listing::manifests;
+use loader_iceberg::snapshot::MANIFEST_FILES;
+use serde::Serialize;
+
+use super::Status;
+use crate::error::{Error, chain};
+use crate::followers::iceberg::IcebergContext;
+use crate::followers::iceberg::follower::{Access, Follower};
+
+/// From this many files on, listing and opening them takes a query seconds.
+const MANY_FILES: u64 = 5_000;
+const SMALL_BYTES: u64 = 16 << 20;
+/// A dataset with fewer runs is not sampled.
+const MANY_RUNS: usize = 100;
+const SAMPLES: usize = 16;
+/// About the number of loads after which a table needs maintenance.
+const MANY_MANIFESTS: usize = 200;
+
+/// An estimate of a plain dataset's files, from a few of its runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SmallFiles {
+    /// Their number.
+    pub files: u64,
+    /// Their average size.
+    pub average_bytes: u64,
+}
+
+/// The state of a dataset's table.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct TableStatus {
+    /// Its name.
+    pub name: String,
+    /// The published runs that it does not have yet.
+    pub pending_runs: u64,
+    /// Their offsets.
+    pub pending_offsets: u64,
+    /// The plan time of the oldest of them, in milliseconds since the epoch.
+    pub pending_since_ms: Option<i64>,
+    /// Its data files.
+    pub files: u64,
+    /// Their rows, including those that delete files hide.
+    pub rows: u64,
+    /// Its snapshots.
+    pub snapshots: usize,
+    /// The start of its last maintenance, in milliseconds since the epoch.
+    pub maintained_ms: Option<i64>,
+    /// True if the files of hundreds of loads are not merged.
+    pub needs_maintenance: bool,
+    /// The error from reading it. If set, the counts are unknown.
+    pub error: Option<String>,
+}
+
+pub(super) async fn small_files(
+    place: &DatasetLocation,
+    runs: &[RunNumber],
+) -> Result<Option<SmallFiles>, Error> {
+    if runs.len() < MANY_RUNS {
+        return Ok(None);
+    }
+    let (removals, mut sampled, mut files, mut bytes) =
+        (Removals::read(place).await.unwrap_or_default(), 0, 0, 0);
+    // An odd step does not meet the same hour of each day.
+    for number in runs.iter().step_by((runs.len() / SAMPLES) | 1) {
+        // `verify` reports a damaged manifest.
+        let Ok(run) = read_manifest(place, *number).await else {
+            continue;
+        };
+        sampled += 1;
+        for file in run.files.iter().filter(|file| {
+            file.kind == FileKind::Data && run.table.is_none() && !removals.has_taken(&run, file)
+        }) {
+            (files, bytes) = (files + 1, bytes + file.bytes);
+        }
+    }
+    let estimate = SmallFiles {
+        files: files * runs.len() as u64 / sampled.max(1),
+        average_bytes: bytes / files.max(1),
+    };
+    Ok((estimate.files >= MANY_FILES && estimate.average_bytes < SMALL_BYTES).then_some(estimate))
+}
+
+impl Status {
+    /// Reads the dataset's table, if it has one. This method is internal to logferry.
+    ///
+    /// # Errors
+    /// Fails if the dataset cannot be read. An unusable table is reported in its status.
+    #[doc(hidden)]
+    pub fn add_table<'a>(
+        &'a mut self,
+        context: &'a IcebergContext,
+        place: &'a DatasetLocation,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(newest) = self.newest_run else {
+                return Ok(());
+            };
+            if let Some(follower) = context
+                .follower(
+                    place,
+                    Some(&read_manifest(place, newest).await?),
+                    Access::Read,
+                )
+                .await?
+            {
+                let mut table = TableStatus {
+                    name: follower.name(),
+                    ..TableStatus::default()
+                };
+                table.error = table
+                    .read(&follower, newest)
+                    .await
+                    .err()
+                    .map(|error| chain(&error));
+                table.maintained_ms = read_number(place, &place.layout.maintained()).await;
+                self.table = Some(table);
+            }
+            Ok(())
+        })
+    }
+}
+
+impl TableStatus {
+    async fn read(&mut self, follower: &Follower, newest: RunNumber) -> Result<(), Error> {
+        let state = follower.open().await?;
+        for number in (state.position.run.0 + 1..=newest.0).map(RunNumber) {
+            let run = read_manifest(&follower.place, number).await?;
+            (self.pending_runs, self.pending_offsets) = (
+                self.pending_runs + 1,
+                self.pending_offsets + run.counts().total(),
+            );
+            self.pending_since_ms.get_or_insert(run.planned_at_ms);
+        }
+        let mut listed = manifests(&follower.io, state.metadata().main()).await?;
+        listed.retain(|manifest| !manifest.has_deletes);
+        self.files = listed.iter().map(|manifest| manifest.live_files()).sum();
+        self.rows = listed.iter().map(|manifest| manifest.live_rows()).sum();
+        self.snapshots = state.metadata().snapshots.len();
+        self.needs_maintenance = listed
+            .iter()
+            .filter(|manifest| manifest.live_files() < MANIFEST_FILES as u64 / 2)
+            .count()
+            >= MANY_MANIFESTS;
+        Ok(())
+    }
+}

@@ -1,0 +1,401 @@
+//! Checks T1 from a table's rows: no offset more often than it was loaded, and none missing unless it expired or was erased.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use futures::TryStreamExt as _;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::data_file::Coordinates;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::removals::{ErasedRows, Removals, TablePlace};
+use loader_iceberg::listing::LiveFiles;
+use roaring::RoaringTreemap;
+use serde::Serialize;
+
+use super::offsets::NOT_ERASED;
+use super::{Problem, Verifier};
+use crate::error::{Error, Exit, chain};
+use crate::followers::iceberg::follower::{Access, Follower, TableState};
+use crate::followers::iceberg::{IcebergContext, TableFile};
+
+/// The maximum checks of a table whose snapshots keep expiring.
+const MAX_CHECKS: u32 = 5;
+
+/// The state of a dataset's table. The counts of rows are 0 if its files were not read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TableReport {
+    /// Its name.
+    pub name: String,
+    /// The published runs that it does not have yet.
+    pub pending_runs: u64,
+    /// Its data files.
+    pub files: usize,
+    /// The rows that readers see.
+    pub rows: u64,
+    /// The loaded rows whose event times are before the last expiry.
+    pub expired_rows: u64,
+    /// The other loaded rows that were erased.
+    pub erased_rows: u64,
+    /// The loaded rows that are missing after another writer has deleted rows, or the table was rolled back.
+    pub deleted_rows: u64,
+    /// The rows that no load has written.
+    pub foreign_rows: u64,
+}
+
+/// Offsets that may occur several times, as they do from two clusters. Layer n has those that occur more than n times.
+#[derive(Debug, Default)]
+struct OffsetCounts(Vec<RoaringTreemap>);
+
+impl OffsetCounts {
+    fn add(&mut self, mut offsets: RoaringTreemap) {
+        for layer in &mut self.0 {
+            let again = &*layer & &offsets;
+            *layer |= offsets;
+            offsets = again;
+        }
+        self.0.extend((!offsets.is_empty()).then_some(offsets));
+    }
+
+    /// Returns the occurrences of offsets that `allowed` lacks altogether, and those beyond its counts.
+    fn excess(&self, allowed: &Self) -> (u64, u64) {
+        let beyond = |(at, layer): (usize, &RoaringTreemap)| {
+            allowed
+                .0
+                .get(at)
+                .map_or_else(|| layer.len(), |allowed| layer.difference_len(allowed))
+        };
+        let mut layers = self.0.iter().enumerate().map(beyond);
+        (layers.next().unwrap_or(0), layers.sum())
+    }
+}
+
+fn offsets_of(range: Range<i64>) -> RoaringTreemap {
+    let mut offsets = RoaringTreemap::new();
+    offsets.insert_range(range.start.max(0).cast_unsigned()..range.end.max(0).cast_unsigned());
+    offsets
+}
+
+#[derive(Debug, Default)]
+struct PartitionRows {
+    loaded: OffsetCounts,
+    seen: OffsetCounts,
+    /// The ranges of the rewound runs, whose erased rows may have been loaded again.
+    rewound: Vec<(RunNumber, Range<i64>)>,
+    erased: BTreeMap<TablePlace, RoaringTreemap>,
+    /// All of `erased` in one set.
+    any_erased: RoaringTreemap,
+    /// The erased rows that the table still has.
+    left: u64,
+}
+
+/// The rows that a table should have, and those that it has. Only event times from `since_ms` on are counted.
+#[derive(Debug, Default)]
+struct TableRows {
+    since_ms: i64,
+    partitions: HashMap<String, BTreeMap<i32, PartitionRows>>,
+    has_coordinates: bool,
+    loaded: u64,
+    erased: u64,
+    seen: u64,
+    report: TableReport,
+    problems: Vec<String>,
+}
+
+impl Verifier<'_> {
+    /// Checks the table of the dataset whose newest run is given, if it has one.
+    pub(super) async fn check_table(
+        &mut self,
+        context: &IcebergContext,
+        newest: Option<&Manifest>,
+    ) -> Result<(), Error> {
+        let (Some(newest), Some(follower)) = (
+            newest,
+            context.follower(self.place, newest, Access::Read).await?,
+        ) else {
+            return Ok(());
+        };
+        let mut attempts = 1..MAX_CHECKS;
+        let checked = loop {
+            let (state, files) = match follower.open_listed().await {
+                Ok(opened) => opened,
+                Err(error) => break Err(error),
+            };
+            let checked = self.table_rows(&follower, (&state, &files), newest).await;
+            let is_healthy = checked.as_ref().is_ok_and(|rows| rows.problems.is_empty());
+            if is_healthy || attempts.next().is_none() || !follower.is_outdated(&state).await {
+                break checked;
+            }
+        };
+        let mut rows = match checked {
+            Err(error)
+                if error.exit() == Exit::Unavailable || matches!(error, Error::Config { .. }) =>
+            {
+                return Err(error);
+            }
+            Err(error) => {
+                let remedy = error
+                    .remedy()
+                    .filter(|_| error.exit() == Exit::Usage)
+                    .map(|remedy| format!("; {remedy}"));
+                TableRows {
+                    problems: vec![chain(&error) + &remedy.unwrap_or_default()],
+                    ..TableRows::default()
+                }
+            }
+            Ok(rows) => rows,
+        };
+        rows.report.name = follower.name();
+        self.report.offsets_proved &= rows.has_coordinates;
+        self.report
+            .problems
+            .extend(rows.problems.into_iter().map(|problem| Problem {
+                path: follower.name(),
+                problem,
+            }));
+        self.report.table = Some(rows.report);
+        Ok(())
+    }
+
+    async fn table_rows(
+        &self,
+        follower: &Follower,
+        (state, files): (&TableState, &LiveFiles),
+        newest: &Manifest,
+    ) -> Result<TableRows, Error> {
+        let mut rows = TableRows {
+            since_ms: state.position.expired_before_ms.unwrap_or(i64::MIN),
+            ..TableRows::default()
+        };
+        follower.last_run(state).await?;
+        (rows.report.files, rows.report.pending_runs) = (
+            files.data.len(),
+            newest.number.0.saturating_sub(state.position.run.0),
+        );
+        rows.check_pending(follower, state.position.run, newest.number)
+            .await?;
+        if self.options.newest_only {
+            return Ok(rows);
+        }
+        let reads_rows = !self.options.without_data;
+        if reads_rows {
+            rows.expect(follower, state.position.run).await?;
+        }
+        let columns = Coordinates::columns(newest, FileKind::Data);
+        for live in files.data.values() {
+            let file = TableFile::of(&follower.io, files, live).await?;
+            match file
+                .stored
+                .store
+                .stat(&file.stored.path)
+                .await?
+                .map(|entry| entry.len)
+            {
+                None => rows
+                    .problems
+                    .push(format!("{} is in the table but missing", live.uri)),
+                Some(length) if length != live.bytes => rows.problems.push(format!(
+                    "{} has {length} bytes, the table says {}",
+                    live.uri, live.bytes
+                )),
+                Some(_) if reads_rows => {
+                    let mut batches = file.rows(&columns).await?;
+                    while let Some(batch) = batches.try_next().await? {
+                        rows.add(
+                            &Coordinates::of(&batch, &columns)
+                                .map_err(|error| file.stored.invalid(error))?,
+                            batch.num_rows(),
+                        );
+                    }
+                }
+                Some(_) => {}
+            }
+        }
+        if reads_rows {
+            rows.compare(state.position.has_foreign_deletes);
+        }
+        Ok(rows)
+    }
+}
+
+impl TableRows {
+    /// The files of the runs that the table has not taken must all exist, unless a later run takes them back.
+    async fn check_pending(
+        &mut self,
+        follower: &Follower,
+        last: RunNumber,
+        newest: RunNumber,
+    ) -> Result<(), Error> {
+        let (place, mut number) = (&follower.place, newest);
+        while number > last {
+            let run = read_manifest(place, number).await?;
+            for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
+                if let Ok(path) = place.layout.run(number).try_join(&file.path)
+                    && place.store.stat(&path).await?.is_none()
+                {
+                    self.problems.push(format!(
+                        "{} is missing, so the table cannot take its run",
+                        place.store.uri(&path)
+                    ));
+                }
+            }
+            number = run
+                .rewind
+                .map_or(RunNumber(u64::MAX), |rewind| rewind.to)
+                .min(RunNumber(number.0 - 1));
+        }
+        Ok(())
+    }
+
+    fn partition(&mut self, topic: &str, partition: i32) -> &mut PartitionRows {
+        self.partitions
+            .entry(topic.to_owned())
+            .or_default()
+            .entry(partition)
+            .or_default()
+    }
+
+    /// Reads the manifests up to the table's position, and the records of erasures.
+    async fn expect(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
+        let mut rewound_to = last;
+        self.has_coordinates = true;
+        for number in (1..=last.0).rev().map(RunNumber) {
+            let run = read_manifest(&follower.place, number).await?;
+            let is_rewound = number > rewound_to;
+            rewound_to = run
+                .rewind
+                .as_ref()
+                .map_or(rewound_to, |rewind| rewind.to.min(rewound_to));
+            for range in &run.ranges {
+                let partition = self.partition(range.topic.as_str(), range.partition);
+                match is_rewound {
+                    true => partition.rewound.push((number, range.start..range.end)),
+                    false => partition.loaded.add(offsets_of(range.start..range.end)),
+                }
+            }
+            for file in run
+                .files
+                .iter()
+                .filter(|file| file.kind == FileKind::Data && !is_rewound)
+            {
+                self.has_coordinates &= run.schema.coordinates;
+                let has_expired = file.max_event_time_ms.is_some_and(|ms| ms < self.since_ms);
+                *(if has_expired {
+                    &mut self.report.expired_rows
+                } else {
+                    &mut self.loaded
+                }) += file.rows;
+            }
+        }
+        Removals::read_visiting(&follower.place, &mut |rows| self.add_erased(rows)).await?;
+        Ok(())
+    }
+
+    fn add_erased(&mut self, rows: ErasedRows) {
+        let Some(place) = rows
+            .in_table
+            .filter(|place| place.hour_ms.is_none_or(|ms| ms >= self.since_ms))
+        else {
+            return;
+        };
+        if !self.has_coordinates {
+            self.erased += rows.rows;
+        } else if let Some(partition) = self
+            .partitions
+            .get_mut(&rows.topic)
+            .and_then(|of_topic| of_topic.get_mut(&rows.partition))
+        {
+            let is_rewound = |offset: &i64| {
+                partition
+                    .rewound
+                    .iter()
+                    .any(|(run, range)| *run <= rows.run && range.contains(offset))
+            };
+            let offsets: RoaringTreemap = rows
+                .offsets
+                .into_iter()
+                .filter(|offset| !is_rewound(offset))
+                .map(i64::cast_unsigned)
+                .collect();
+            partition.any_erased |= &offsets;
+            *partition.erased.entry(place).or_default() |= offsets;
+        }
+    }
+
+    fn add(&mut self, coordinates: &Coordinates, rows: usize) {
+        self.report.rows += rows as u64;
+        let mut offsets: BTreeMap<(&str, i32), Vec<u64>> = BTreeMap::new();
+        for row in 0..rows {
+            let found = coordinates.get(row).filter(|_| self.has_coordinates);
+            let partition = found
+                .and_then(|(topic, number, _)| self.partitions.get_mut(topic)?.get_mut(&number));
+            if let Some(((topic, number, offset), partition)) = found.zip(partition) {
+                let offset = offset.cast_unsigned();
+                offsets.entry((topic, number)).or_default().push(offset);
+                let erased = partition
+                    .any_erased
+                    .contains(offset)
+                    .then(|| partition.erased.get(&coordinates.table_place(row)));
+                partition.left += u64::from(
+                    erased
+                        .flatten()
+                        .is_some_and(|erased| erased.contains(offset)),
+                );
+            } else if self.has_coordinates {
+                self.report.foreign_rows += 1;
+                continue;
+            }
+            self.seen += u64::from(
+                coordinates
+                    .event_time_ms(row)
+                    .is_none_or(|ms| ms >= self.since_ms),
+            );
+        }
+        for ((topic, number), mut offsets) in offsets {
+            while !offsets.is_empty() {
+                let mut layer = RoaringTreemap::new();
+                offsets.retain(|offset| !layer.insert(*offset));
+                self.partition(topic, number).seen.add(layer);
+            }
+        }
+    }
+
+    fn compare(&mut self, has_foreign_deletes: bool) {
+        let (mut excess, mut problems) = (0, Vec::new());
+        for (topic, of_topic) in &self.partitions {
+            for (number, partition) in of_topic {
+                let (outside, twice) = partition.seen.excess(&partition.loaded);
+                let findings = [
+                    (outside, "are in no run that the table has (T1)"),
+                    (twice, "are in the table twice (T1)"),
+                    (partition.left, NOT_ERASED),
+                ];
+                let findings = findings.into_iter().filter(|(count, _)| *count > 0);
+                problems.extend(
+                    findings
+                        .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
+                );
+                excess += outside + twice;
+                self.erased += partition
+                    .erased
+                    .values()
+                    .map(RoaringTreemap::len)
+                    .sum::<u64>()
+                    .saturating_sub(partition.left);
+            }
+        }
+        problems.sort();
+        self.problems.append(&mut problems);
+        let seen = self.seen.saturating_sub(excess);
+        self.report.foreign_rows += seen.saturating_sub(self.loaded);
+        self.report.erased_rows = self.erased.min(self.loaded.saturating_sub(seen));
+        match self.loaded.saturating_sub(seen) - self.report.erased_rows {
+            0 => {}
+            missing if has_foreign_deletes => self.report.deleted_rows = missing,
+            missing => self.problems.push(format!(
+                "lacks {missing} loaded rows that have neither expired nor been erased (T1)"
+            )),
+        }
+    }
+}

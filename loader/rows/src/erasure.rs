@@ -1,0 +1,381 @@
+//! Finds the rows and the rejected records that have one of some values in a field. This module is internal to logferry.
+//!
+//! A field may be in a column, inside a struct, a list, a map or `json`, and in the rest column. All are searched.
+
+use std::collections::{BTreeSet, HashSet};
+
+use arrow_array::cast::AsArray as _;
+use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
+use arrow_array::{Array, ArrayRef, RecordBatch};
+use arrow_schema::{DataType, FieldRef, Fields};
+
+use crate::columns::{ColumnType, KEY, TableSchema};
+use crate::conform::position_of;
+use crate::decode::json::{checked, elements, members, string_of};
+use crate::privacy::MaskKey;
+
+/// The values to find, and the fields in which to look for them.
+#[derive(Debug)]
+pub struct ErasureFilter {
+    /// Column names, keys of records, and paths; [`KEY`] is the record's key.
+    fields: BTreeSet<String>,
+    texts: HashSet<Vec<u8>>,
+    numbers: HashSet<i128>,
+}
+
+/// A place in a file where one of the fields is stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldPlace {
+    /// The column, then one field for each struct on the way. Lists need no step.
+    pub steps: Vec<FieldRef>,
+    /// The rest of the path, inside a map or inside JSON.
+    inside: String,
+    is_json: bool,
+}
+
+impl FieldPlace {
+    /// Returns true if the place is a column, or [`ErasureFilter::matches`] has seen its field in some JSON.
+    #[must_use]
+    pub fn exists(&self, seen: &BTreeSet<String>) -> bool {
+        !self.is_json || seen.contains(&self.inside)
+    }
+}
+
+/// The verdict on a rejected record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// It has one of the values.
+    Matches,
+    /// It has none of them.
+    Differs,
+    /// Its fields cannot be read.
+    Unknown,
+}
+
+/// Returns the part of `path` after the field `name`, if it begins with that field.
+fn after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
+    let rest = path.strip_prefix(name)?;
+    rest.strip_prefix('.')
+        .or_else(|| rest.is_empty().then_some(rest))
+}
+
+impl ErasureFilter {
+    /// With the secret of `[privacy]`, it also finds the hashes of the values.
+    #[must_use]
+    pub fn new(
+        fields: impl IntoIterator<Item = String>,
+        values: &[String],
+        key: Option<&MaskKey>,
+    ) -> Self {
+        let hashes = values
+            .iter()
+            .filter_map(|value| Some(key?.hash(value.as_bytes())));
+        Self {
+            fields: fields.into_iter().collect(),
+            texts: values
+                .iter()
+                .cloned()
+                .chain(hashes)
+                .map(String::into_bytes)
+                .collect(),
+            numbers: values
+                .iter()
+                .filter_map(|value| value.parse().ok())
+                .collect(),
+        }
+    }
+
+    /// The fields, under all names that [`Self::learn_names`] has found.
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(String::as_str)
+    }
+
+    /// Adds the record's name for each field that is named by its column.
+    pub fn learn_names(&mut self, schema: &TableSchema) {
+        for column in schema
+            .columns
+            .iter()
+            .filter(|column| column.field.is_some())
+        {
+            let inner = self
+                .fields
+                .iter()
+                .filter_map(|path| after(path, &column.name));
+            let paths: Vec<_> = inner
+                .map(|inner| [column.json_key(), inner].join("."))
+                .collect();
+            self.fields.extend(
+                paths
+                    .iter()
+                    .map(|path| path.trim_end_matches('.').to_owned()),
+            );
+        }
+    }
+
+    /// Returns the places of the fields in the files of a run, whose columns are `stored`.
+    ///
+    /// # Errors
+    /// A field has a type whose values cannot be named exactly.
+    pub fn places(&self, schema: &TableSchema, stored: &Fields) -> Result<Vec<FieldPlace>, String> {
+        let mut places = Vec::new();
+        let field = |name: &str| stored.find(name).map(|(_, field)| field);
+        for path in self.fields() {
+            let mut add = |name: &str, column_type: &ColumnType, inner: &str| match field(name) {
+                Some(field) => find(
+                    column_type,
+                    inner,
+                    vec![FieldRef::clone(field)],
+                    &mut places,
+                )
+                .map_err(|found| format!("`{path}` has the type {found}")),
+                None => Ok(()),
+            };
+            if path == KEY {
+                add(KEY, &ColumnType::Binary, "")?;
+                continue;
+            }
+            for column in &schema.columns {
+                if let Some(inner) =
+                    after(path, &column.name).or_else(|| after(path, column.json_key()))
+                {
+                    add(&column.name, &column.column_type, inner)?;
+                }
+            }
+            if let Some(rest) = &schema.rest_column {
+                add(rest, &ColumnType::Json, path)?;
+            }
+        }
+        Ok(places)
+    }
+
+    /// Returns for each row whether it has one of the values. Adds the fields that some JSON has to `seen`.
+    pub fn matches(
+        &self,
+        rows: &RecordBatch,
+        places: &[FieldPlace],
+        seen: &mut BTreeSet<String>,
+    ) -> Vec<bool> {
+        let mut found = vec![false; rows.num_rows()];
+        for place in places {
+            let mut search = Search {
+                filter: self,
+                place,
+                has_field: false,
+            };
+            let marks = search.fields((rows.schema_ref().fields(), rows.columns()), &place.steps);
+            found
+                .iter_mut()
+                .zip(marks)
+                .for_each(|(found, mark)| *found |= mark);
+            if search.has_field && !seen.contains(&place.inside) {
+                seen.insert(place.inside.clone());
+            }
+        }
+        found
+    }
+
+    /// Judges a rejected record.
+    #[must_use]
+    pub fn judge(&self, key: Option<&[u8]>, value: Option<&[u8]>) -> Verdict {
+        if self.fields.contains(KEY) && key.is_some_and(|key| self.texts.contains(key)) {
+            return Verdict::Matches;
+        }
+        let mut paths = self.fields().filter(|path| *path != KEY).peekable();
+        let Some(value) = value.filter(|_| paths.peek().is_some()) else {
+            return Verdict::Differs;
+        };
+        let mut has_field = false;
+        if checked(value)
+            .is_ok_and(|json| paths.any(|path| self.is_in_json(json, path, &mut has_field)))
+        {
+            return Verdict::Matches;
+        }
+        let is_text = str::from_utf8(value)
+            .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
+        let is_mentioned = || {
+            self.texts
+                .iter()
+                .any(|text| memchr::memmem::find(value, text).is_some())
+        };
+        match has_field || (is_text && !is_mentioned()) {
+            true => Verdict::Differs,
+            false => Verdict::Unknown,
+        }
+    }
+
+    fn is_in_json(&self, json: &str, path: &str, has_field: &mut bool) -> bool {
+        if let Some(elements) = elements(json) {
+            return elements
+                .iter()
+                .any(|element| self.is_in_json(element, path, has_field));
+        }
+        if path.is_empty() {
+            *has_field = true;
+            let is_number = || {
+                json.parse()
+                    .is_ok_and(|number| self.numbers.contains(&number))
+            };
+            return match string_of(json) {
+                Some(text) => self.texts.contains(text.as_bytes()),
+                None => json != "null" && (self.texts.contains(json.as_bytes()) || is_number()),
+            };
+        }
+        let members = members(json.as_bytes()).unwrap_or_default();
+        members.iter().any(|(key, value)| {
+            after(path, key).is_some_and(|inner| self.is_in_json(value, inner, has_field))
+        })
+    }
+}
+
+/// Adds the places of `path` inside the last of `steps`. An error is a type that cannot be searched.
+fn find(
+    column_type: &ColumnType,
+    path: &str,
+    steps: Vec<FieldRef>,
+    places: &mut Vec<FieldPlace>,
+) -> Result<(), String> {
+    use ColumnType as C;
+    let is_union = matches!(column_type, C::Union(_));
+    match (column_type, path) {
+        (C::List(element), _) => return find(&element.column_type, path, steps, places),
+        (C::Struct(_), "") => return Err(column_type.to_string()),
+        (C::Struct(fields) | C::Union(fields), _) => {
+            let mut outer = steps.last().map(|field| field.data_type());
+            while let Some(DataType::List(element)) = outer {
+                outer = Some(element.data_type());
+            }
+            let Some(DataType::Struct(stored)) = outer else {
+                return Ok(());
+            };
+            for (column, field) in fields.iter().zip(stored) {
+                if let Some(inner) = after(path, &column.name).or_else(|| is_union.then_some(path))
+                {
+                    let steps = [&steps[..], std::slice::from_ref(field)].concat();
+                    // A branch of another type cannot hold the values.
+                    find(&column.column_type, inner, steps, places)
+                        .or_else(|found| is_union.then_some(()).ok_or(found))?;
+                }
+            }
+            return Ok(());
+        }
+        (C::Json, _)
+        | (
+            C::String | C::Binary | C::Int32 | C::Int64 | C::Float64 | C::Decimal { scale: 0, .. },
+            "",
+        ) => {}
+        (C::Map(value), key)
+            if !key.is_empty() && matches!(value.column_type, C::String | C::Int32 | C::Int64) => {}
+        (C::Map(_), _) | (_, "") => return Err(column_type.to_string()),
+        _ => return Ok(()),
+    }
+    places.push(FieldPlace {
+        steps,
+        inside: path.to_owned(),
+        is_json: *column_type == C::Json,
+    });
+    Ok(())
+}
+
+/// The search of one place in one batch.
+struct Search<'a> {
+    filter: &'a ErasureFilter,
+    place: &'a FieldPlace,
+    has_field: bool,
+}
+
+impl Search<'_> {
+    /// Returns a mark for each row, or none if the rows lack the field.
+    fn fields(
+        &mut self,
+        (fields, columns): (&Fields, &[ArrayRef]),
+        steps: &[FieldRef],
+    ) -> Vec<bool> {
+        let found = steps
+            .split_first()
+            .and_then(|(step, rest)| Some((columns.get(position_of(fields, step)?)?, rest)));
+        found
+            .map(|(values, rest)| self.values(values, rest))
+            .unwrap_or_default()
+    }
+
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "only whole numbers are cast"
+    )]
+    fn values(&mut self, values: &ArrayRef, steps: &[FieldRef]) -> Vec<bool> {
+        let (filter, inside) = (self.filter, &*self.place.inside);
+        let number =
+            |number: Option<i128>| number.is_some_and(|number| filter.numbers.contains(&number));
+        let text = |text: Option<&[u8]>| text.is_some_and(|text| filter.texts.contains(text));
+        let any_of = |offsets: &[i32], marks: &[bool]| {
+            let items = |[start, end]: &[i32; 2]| {
+                marks.get(start.unsigned_abs() as usize..end.unsigned_abs() as usize)
+            };
+            offsets
+                .array_windows()
+                .map(|ends| items(ends).is_some_and(|marks| marks.contains(&true)))
+                .collect()
+        };
+        match values.data_type() {
+            DataType::Struct(fields) => self.fields((fields, values.as_struct().columns()), steps),
+            DataType::List(_) => {
+                let list = values.as_list::<i32>();
+                any_of(list.value_offsets(), &self.values(list.values(), steps))
+            }
+            DataType::Map(..) if let Some(keys) = values.as_map().keys().as_string_opt::<i32>() => {
+                let marks = self
+                    .values(values.as_map().values(), steps)
+                    .into_iter()
+                    .zip(keys);
+                let marks: Vec<_> = marks
+                    .map(|(mark, key)| mark && key == Some(inside))
+                    .collect();
+                any_of(values.as_map().value_offsets(), &marks)
+            }
+            DataType::Utf8 if self.place.is_json => {
+                let mut is_in = |json| filter.is_in_json(json, inside, &mut self.has_field);
+                values
+                    .as_string::<i32>()
+                    .iter()
+                    .map(|json| json.is_some_and(&mut is_in))
+                    .collect()
+            }
+            DataType::Utf8 => values
+                .as_string::<i32>()
+                .iter()
+                .map(|value| text(value.map(str::as_bytes)))
+                .collect(),
+            DataType::Binary => values.as_binary::<i32>().iter().map(text).collect(),
+            DataType::Int32 => values
+                .as_primitive::<Int32Type>()
+                .iter()
+                .map(|value| number(value.map(i128::from)))
+                .collect(),
+            DataType::Int64 => values
+                .as_primitive::<Int64Type>()
+                .iter()
+                .map(|value| number(value.map(i128::from)))
+                .collect(),
+            DataType::Decimal128(..) => values
+                .as_primitive::<Decimal128Type>()
+                .iter()
+                .map(number)
+                .collect(),
+            DataType::Float64 => {
+                let whole = |value: Option<f64>| {
+                    value
+                        .filter(|value| value.fract() == 0.0)
+                        .map(|value| value as i128)
+                };
+                values
+                    .as_primitive::<Float64Type>()
+                    .iter()
+                    .map(whole)
+                    .map(number)
+                    .collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+}
