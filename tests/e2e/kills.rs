@@ -61,6 +61,7 @@ fn every_step_of_the_source_is_in_the_list() {
             "-rhoE",
             "failpoint!\\(\"[a-z_.]+\"",
             concat!(env!("CARGO_MANIFEST_DIR"), "/loader/dataset/src"),
+            concat!(env!("CARGO_MANIFEST_DIR"), "/loader/iceberg/src"),
             concat!(env!("CARGO_MANIFEST_DIR"), "/loader/pipeline/src"),
         ])
         .output()
@@ -82,6 +83,7 @@ fn every_step_of_the_source_is_in_the_list() {
     known.extend(crate::prune::STEPS);
     known.extend(crate::rewind::STEPS);
     known.extend(crate::hive::STEPS);
+    known.extend(crate::tables::STEPS.concat());
     known.sort_unstable();
     known.dedup();
     assert_eq!(found, known);

@@ -127,6 +127,7 @@ mod source_changes;
 mod sql;
 mod store_faults;
 mod stored_formats;
+mod tables;
 mod takeover;
 mod times;
 mod walkthrough;

@@ -76,13 +76,13 @@ fn a_dataset_of_version_2_opens_and_a_newer_one_is_refused_by_name() {
     assert_eq!(report["untaken"]["dropped_fields"]["user"]["count"], 1);
     assert_eq!(job.load().expect(0).rows(), 1);
     let mut newer = manifest(&job, 4);
-    newer["version"] = json!(6);
+    newer["version"] = json!(7);
     fs::write(
         format!("{}/run=000004/_manifest.json", job.dataset),
         newer.to_string(),
     )
     .unwrap();
-    job.load().expect(1).says(&["has version 6", "upgrade"]);
+    job.load().expect(1).says(&["has version 7", "upgrade"]);
 }
 
 #[test]
@@ -137,4 +137,38 @@ fn a_dataset_of_version_5_opens_with_its_stored_protobuf_schema_its_filter_and_i
         json!([[1], [1]])
     );
     assert_eq!(manifest(&job, 2)["version"], 5);
+}
+
+#[test]
+fn erased_rows_and_pruned_days_of_version_1_stay_explained() {
+    let job = copy_of("removal-1", &OurBroker::start());
+    let report = job.verify();
+    assert_eq!([&report["erased_rows"], &report["pruned_files"]], [1, 1]);
+    assert_eq!(job.select("id"), json!([[3]]));
+}
+
+#[test]
+fn a_table_of_version_1_opens_at_its_own_path_and_takes_a_run() {
+    // Iceberg stores absolute paths.
+    const HOME: &str = "/tmp/logferry-sample-table-1";
+    let lock = fs::File::create(format!("{HOME}.lock")).unwrap();
+    lock.lock().unwrap();
+    drop(fs::remove_dir_all(HOME));
+    let broker = OurBroker::holding(&[r#"{"id":9}"#]);
+    let job = copy_of("table-1", &broker);
+    assert_success(
+        &Command::new("mv")
+            .args([&job.dataset, HOME])
+            .output()
+            .unwrap(),
+    );
+    job.edit(
+        &format!("'{}'", job.dataset),
+        &format!("'{HOME}'\n[iceberg]\nmin_age = '0s'"),
+    );
+    assert_eq!(job.load().expect(0).rows(), 1);
+    job.prints("maintain", &["--snapshot-age", "0s"]);
+    let table = &job.verify()["table"];
+    assert_eq!([&table["rows"], &table["erased_rows"]], [4, 1]);
+    fs::remove_dir_all(HOME).unwrap();
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | mirror | sql] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | mirror | sql | tables] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -24,6 +24,7 @@ mod mirror;
 mod peers;
 mod rounds;
 mod sql;
+mod tables;
 mod transactions;
 
 use std::fs::File;
@@ -96,6 +97,8 @@ enum Part {
     },
     /// Queries and windows, beside jq, a file reader and Kafka Streams. Runs only by name.
     Sql(sql::Options),
+    /// Iceberg tables beside Kafka Connect, and over a year of loads. Runs only by name.
+    Tables(tables::Options),
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -156,6 +159,7 @@ fn main() -> Result<()> {
         }
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),
+        Part::Tables(options) => tables::run(&options, rounds),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }

@@ -40,8 +40,8 @@ pub(super) const MANIFESTS: &[Damage] = &[
     Damage {
         name: "a manifest is of a version that this build does not read",
         plant: |copy| {
-            copy.retype(&manifest_of(3), "\"version\":4", "\"version\":6");
-            sign(manifest_of(3), "has version 6")
+            copy.retype(&manifest_of(3), "\"version\":4", "\"version\":7");
+            sign(manifest_of(3), "has version 7")
         },
     },
     Damage {

@@ -71,7 +71,7 @@ fn reads_whole_runs(metastore: &Metastore, dialect: &str, engine: impl Fn() -> C
 
 /// Returns Hive 3's Metastore in the copy of a test that has a network of its own, because it listens on every
 /// address. Outside, it runs that copy and returns `None`. Nothing can be fetched inside.
-fn isolated_metastore_3(test: &str) -> Option<Metastore> {
+pub(crate) fn isolated_metastore_3(test: &str) -> Option<Metastore> {
     if std::env::var_os(ISOLATED).is_some() {
         let options = MetastoreOptions {
             version_3: true,

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use test_support::{Fault, Kdc, Metastore, MetastoreOptions, TcpProxy};
 
+pub(crate) use self::engines::isolated_metastore_3;
 use crate::harness::{Job, Loaded, OurBroker, asleep_at, assert_has, events, wake};
 
 /// The fail-points of a registration.
@@ -322,9 +323,26 @@ fn each_topic_has_its_table_and_any_value_its_partition(metastore: &Metastore) {
     job.prints("verify", &[]);
 }
 
+fn days_leave_the_table_before_their_data_goes(metastore: &Metastore) {
+    let mut shown = Shown::new(metastore, "days");
+    shown.broker.add(&[format!(
+        r#"{{"n":0,"ts":{}}}"#,
+        crate::harness::now_ms() + 60_000
+    )]);
+    let today = jiff::Timestamp::now().strftime("%Y-%m-%d").to_string();
+    shown.add().load().expect(0);
+    shown
+        .job
+        .prints("prune", &["--before", &today, "--execute"]);
+    shown.assert_in_step(1);
+    shown.add().load().expect(0);
+    shown.assert_in_step(4);
+}
+
 fn all_scenarios(metastore: &Metastore) {
     killed_loads_show_whole_runs_and_the_next_catches_up(metastore);
     runs_leave_the_table_before_their_data_goes(metastore);
+    days_leave_the_table_before_their_data_goes(metastore);
     columns_are_added_and_other_shapes_refused(metastore);
     somebody_elses_partition_is_kept_only_if_it_is_right(metastore);
     an_outage_delays_only_the_table(metastore);
@@ -339,6 +357,7 @@ fn the_table_follows_the_dataset() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
     all_scenarios(&metastore);
     files::timestamps_for_hive_3_are_refused(&metastore);
+    crate::tables::catalogs::a_table_lives_in_hive_4(&metastore);
 }
 
 #[test]

@@ -212,3 +212,12 @@ fn the_next_window_has_the_rows_that_were_stored_before_the_start() {
     assert_has(&of_recent, "windows that are still open: 1");
     assert!(!of_recent.contains("--max-lead"), "{of_recent}");
 }
+
+#[test]
+fn from_without_follow_names_the_way_that_works() {
+    super::fails(
+        sql("127.0.0.1:1", &["--from", "-1h"], "select 1"),
+        2,
+        &["--follow"],
+    );
+}

@@ -296,3 +296,15 @@ fn another_job_reads_splits(site: &Site<'_>, records: u64) {
         records.to_string()
     );
 }
+
+#[test]
+#[ignore = "starts YARN: tests/long table_yarn"]
+fn long_table_yarn() {
+    let site = Site::start(test_support::hdfs(), None, 2, 300);
+    let job = site.job("[iceberg]");
+    assert_eq!(
+        job.load_with(&["--on", "yarn"]).expect(0).json["iceberg"]["run"],
+        1
+    );
+    assert_eq!(job.verify()["table"]["rows"], 600);
+}

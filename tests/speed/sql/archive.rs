@@ -8,12 +8,13 @@ use super::Workload;
 use crate::cost::output;
 use crate::peers::logferry;
 
-const EVENTS_PER_RUN: u64 = 100;
+pub(crate) const EVENTS_PER_RUN: u64 = 100;
 const HOUR_MS: u64 = 3_600_000;
 /// 2025-01-01T00:00Z
 const FIRST_MS: u64 = 1_735_689_600_000;
 
-pub(super) fn one_hour(workload: &Workload, runs: u64) -> Result<()> {
+/// Returns the events of this many runs as JSON lines.
+pub(crate) fn hourly_events(runs: u64) -> String {
     let event = |n: u64| {
         let hours_late = Some(n % EVENTS_PER_RUN)
             .filter(|index| *index <= 5)
@@ -21,20 +22,33 @@ pub(super) fn one_hour(workload: &Workload, runs: u64) -> Result<()> {
         let ts = FIRST_MS + n * HOUR_MS / EVENTS_PER_RUN - hours_late * HOUR_MS;
         format!("{{\"n\":{n},\"ts\":{ts},\"url\":\"https://shop.example.com/products/{n}\"}}\n")
     };
-    let directory = workload.scratch.path();
-    fs::write(
-        directory.join("year.json"),
-        (0..runs * EVENTS_PER_RUN).map(event).collect::<String>(),
-    )?;
-    let job = format!(
-        "source = {{ brokers = ['{}'], topics = ['year'] }}
-        output.dataset = 'dataset'
+    (0..runs * EVENTS_PER_RUN).map(event).collect()
+}
+
+/// Returns a job that loads one run's events at a time from the topic `year`.
+pub(crate) fn hourly_job(brokers: &str, dataset: &str) -> String {
+    format!(
+        "source = {{ brokers = ['{brokers}'], topics = ['year'] }}
+        output.dataset = '{dataset}'
         grouping = {{ event_time = ['ts'], max_past = '36500d' }}
         limits.max_offsets_per_partition = {EVENTS_PER_RUN}
-        schema.columns = [{{ name = 'n', type = 'int64' }}, {{ name = 'ts', type = 'timestamp_ms' }}, {{ name = 'url', type = 'string' }}]",
-        workload.broker.address
-    );
-    fs::write(directory.join("year.toml"), job)?;
+        schema.columns = [{{ name = 'n', type = 'int64' }}, {{ name = 'ts', type = 'timestamp_ms' }}, {{ name = 'url', type = 'string' }}]"
+    )
+}
+
+pub(crate) fn middle_hour(runs: u64) -> Result<jiff::Timestamp> {
+    Ok(jiff::Timestamp::from_millisecond(i64::try_from(
+        FIRST_MS + runs / 2 * HOUR_MS,
+    )?)?)
+}
+
+pub(super) fn one_hour(workload: &Workload, runs: u64) -> Result<()> {
+    let directory = workload.scratch.path();
+    fs::write(directory.join("year.json"), hourly_events(runs))?;
+    fs::write(
+        directory.join("year.toml"),
+        hourly_job(&workload.broker.address, "dataset"),
+    )?;
     workload.broker.create_topic("year", 1)?;
     // A load lists all runs, so the older ones wait elsewhere until the last is there.
     let mut load = logferry();
@@ -53,7 +67,7 @@ pub(super) fn one_hour(workload: &Workload, runs: u64) -> Result<()> {
     }
     output(&mut workload.shell("mv older/* dataset"))?;
 
-    let middle = jiff::Timestamp::from_millisecond(i64::try_from(FIRST_MS + runs / 2 * HOUR_MS)?)?;
+    let middle = middle_hour(runs)?;
     let (day, hour) = (middle.strftime("%Y-%m-%d"), middle.strftime("%H"));
     let (select, filter) = (
         "select count(*), sum(n) from",

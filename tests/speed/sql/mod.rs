@@ -2,7 +2,7 @@
 //!
 //! It needs `jq`, and `logferry-sql` beside the binary: `cargo build --release -p logferry-sql`.
 
-mod archive;
+pub(crate) mod archive;
 mod windows;
 
 use std::fs;

@@ -296,7 +296,10 @@ impl Jars {
             let mut words = artifact.split_whitespace();
             let parts = words.next().unwrap_or_default().split(':');
             dependencies.push_str("<dependency>");
-            for (tag, part) in ["groupId", "artifactId", "version", "classifier"].into_iter().zip(parts) {
+            for (tag, part) in ["groupId", "artifactId", "version", "classifier"]
+                .into_iter()
+                .zip(parts)
+            {
                 dependencies.push_str(&format!(
                     "<{tag}>{}</{tag}>",
                     part.replace('$', self.version)

@@ -215,7 +215,15 @@ fn create_lock_tables(class_path: &str, options: &[String], folder: &Path) -> Re
     let classes = tempfile::tempdir()?;
     let source = classes.path().join("LockTables.java");
     fs::write(&source, include_str!("../java/LockTables.java"))?;
-    let output = java(256, class_path).args(options).arg(source).current_dir(folder).output()?;
-    ensure!(output.status.success(), "cannot create the lock tables: {}", String::from_utf8_lossy(&output.stderr));
+    let output = java(256, class_path)
+        .args(options)
+        .arg(source)
+        .current_dir(folder)
+        .output()?;
+    ensure!(
+        output.status.success(),
+        "cannot create the lock tables: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }

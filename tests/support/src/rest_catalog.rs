@@ -28,15 +28,29 @@ impl RestCatalog {
     /// # Errors
     /// If the jars cannot be fetched, or it does not start within three minutes.
     pub fn start() -> Result<Self> {
-        let (scratch, jars) = (Scratch::new("logferry-catalog-")?, jars::ICEBERG_REST.fetch()?);
+        let (scratch, jars) = (
+            Scratch::new("logferry-catalog-")?,
+            jars::ICEBERG_REST.fetch()?,
+        );
         let classes = compile_strictly(Path::new(SOURCE), &jars)?;
         let port = net::free_ports(1)?.pop().context("no free port")?;
-        let mut command = java(384, &format!("{}:{}/*", classes.path().display(), jars.display()));
-        command.args(["RestCatalog", &port.to_string()]).arg(scratch.path());
+        let mut command = java(
+            384,
+            &format!("{}:{}/*", classes.path().display(), jars.display()),
+        );
+        command
+            .args(["RestCatalog", &port.to_string()])
+            .arg(scratch.path());
         let process = Process::start("catalog", &command, &scratch.path().join("catalog.log"))?;
         scratch.used_by(&process)?;
-        process.wait_ready(START_TIMEOUT, |_| Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok()))?;
-        Ok(Self { _process: process, port, _files: (classes, scratch) })
+        process.wait_ready(START_TIMEOUT, |_| {
+            Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok())
+        })?;
+        Ok(Self {
+            _process: process,
+            port,
+            _files: (classes, scratch),
+        })
     }
 
     /// `host:port`.

@@ -1,0 +1,348 @@
+//! Tables in Iceberg's reference REST catalog and in Hive's Metastore, beside outages and other writers.
+
+mod gateway;
+
+use std::fs;
+
+use serde_json::json;
+use test_support::{Kdc, Metastore, MetastoreOptions, RestCatalog};
+
+use self::gateway::{Gateway, Misbehaviour};
+use super::clients::LineClient;
+use super::{Fixture, KEEP_ONE_SNAPSHOT};
+use crate::harness::{asleep_at, assert_has, wake};
+
+/// Hive 4 compares the metadata's location itself, and the tests' Metastore has no tables for locks.
+pub(super) const WITHOUT_LOCKS: &str = "properties = { 'engine.hive.lock-enabled' = 'false' }\n";
+
+/// One test, because a catalog takes seconds to start.
+#[test]
+fn a_table_in_a_rest_catalog_survives_outages_and_other_writers() {
+    let catalog = RestCatalog::start().unwrap();
+    paused_and_killed_commands_commit_once(Fixture::in_catalog(
+        &catalog.url(),
+        "new.level.kills",
+        "",
+    ));
+    a_failing_catalog_delays_only_the_table(&catalog);
+    tokens_are_sent_and_fetched(&catalog);
+    others_compact_delete_alter_and_expire(&catalog.url());
+    others_roll_back_drop_and_recreate(&catalog.url());
+    an_existing_table_is_adopted_if_its_columns_fit(&catalog.url());
+}
+
+/// Runs in the test of Hive tables, which has a Metastore.
+pub(crate) fn a_table_lives_in_hive_4(metastore: &Metastore) {
+    paused_and_killed_commands_commit_once(Fixture::in_catalog(
+        &metastore.uri(),
+        "default.iceberg",
+        WITHOUT_LOCKS,
+    ));
+    let mut table = Fixture::in_catalog(&metastore.uri(), "nowhere.iceberg", "");
+    table
+        .add()
+        .load()
+        .expect(2)
+        .says(&["no database `nowhere`"]);
+}
+
+fn paused_and_killed_commands_commit_once(mut table: Fixture) {
+    table.load_runs(1);
+    for step in ["table.before_commit", "table.committed"] {
+        table.add();
+        table.kill_at(step, "load", &[]);
+        table.job.load().expect(0);
+        let sleeper = asleep_at(table.add().load_command(&[]), step);
+        table.load_runs(1);
+        wake(sleeper).expect(0);
+    }
+    table.job.edit(
+        "{name='name',",
+        "{name='geo', type='struct<tags: map<string>>'}, {name='name',",
+    );
+    assert_has(&table.add().prints("check", &[]), "gets new columns");
+    table.job.load().expect(0);
+    assert_ne!(
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0).json["deleted_files"],
+        0
+    );
+    table.prove(&table.table[0]);
+    assert_eq!(table.stored_files() as u64, table.records.div_ceil(9));
+}
+
+fn a_failing_catalog_delays_only_the_table(catalog: &RestCatalog) {
+    let gateway = Gateway::start(catalog.address());
+    let mut table = Fixture::in_catalog(&gateway.url(), "db.outages", "timeout = '2s'\n");
+    table.table[0] = catalog.url();
+    gateway.set(Misbehaviour::Close);
+    table
+        .add()
+        .load()
+        .expect(69)
+        .says(&["cannot reach", "`iceberg.catalog`"]);
+    gateway.set(Misbehaviour::LoseAnswers(1));
+    table.job.load().expect(0);
+    let faults = [
+        (Misbehaviour::Close, "cannot reach"),
+        (Misbehaviour::Hang, "no answer within"),
+        (Misbehaviour::Answer(401, "{}"), "token"),
+        (Misbehaviour::Answer(200, "<html>Sign in</html>"), "HTML"),
+        (
+            Misbehaviour::AnswerCommits(500, r#"{"error":{"message":"out of order"}}"#, 99),
+            "out of order",
+        ),
+        (
+            Misbehaviour::AnswerCommits(200, "<html>OK</html>", 99),
+            "HTML",
+        ),
+    ];
+    for (fault, message) in faults {
+        gateway.set(fault);
+        table
+            .add()
+            .load()
+            .expect(76)
+            .says(&["Iceberg table", message, "published runs are safe"]);
+    }
+    gateway.set(Misbehaviour::Close);
+    assert_has(&table.job.prints("status", &[]), "cannot be used");
+    table.run("verify", &[]).expect(69);
+    table.job.edit(
+        "{name='name',",
+        "{name='more', type='int32'}, {name='name',",
+    );
+    table.add().load().expect(69);
+    for fault in [
+        Misbehaviour::AnswerCommits(409, "{}", 3),
+        Misbehaviour::LoseAnswers(2),
+    ] {
+        gateway.set(fault);
+        table.add().load().expect(0);
+    }
+    gateway.set(Misbehaviour::LoseAnswers(1));
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    table.prove("after the outages");
+}
+
+fn tokens_are_sent_and_fetched(catalog: &RestCatalog) {
+    let gateway = Gateway::start(catalog.address());
+    gateway.set(Misbehaviour::NeedToken);
+    let mut table = Fixture::in_catalog(&gateway.url(), "db.tokens", "");
+    table.table[0] = catalog.url();
+    table.add().load().expect(69).says(&["401", "token"]);
+    table.job.set("TOKEN", gateway::TOKEN);
+    table
+        .job
+        .edit("[iceberg]", "[iceberg]\ntoken_env = 'TOKEN'");
+    table.job.load().expect(0);
+    table.job.set("SECRET", gateway::CLIENT_SECRET);
+    let client = format!(
+        "oauth = {{ token_url = '{}/token', client_id = 'loader', client_secret_env = 'SECRET' }}",
+        gateway.url()
+    );
+    table.job.edit("token_env = 'TOKEN'", &client);
+    table.load_runs(1);
+    table.prove("with an OAuth client");
+    assert_eq!(
+        table.ask(&json!(["holding", table.job.dataset, gateway::TOKEN])),
+        json!([])
+    );
+}
+
+fn others_compact_delete_alter_and_expire(catalog: &str) {
+    let mut table = Fixture::in_catalog(catalog, "db.shared", "");
+    table.load_runs(2);
+    let during = asleep_at(table.add().load_command(&[]), "table.before_commit");
+    table.ask(&json!(["compact"]));
+    table.ask(&json!(["rename", "name", "label"]));
+    table.ask(&json!(["expire"]));
+    wake(during).expect(0);
+    table.load_runs(1);
+    table.prove("after a compaction");
+    assert_eq!(
+        table.ask(&json!(["select", ["label"], "n = 23"])),
+        json!([["event 23"]])
+    );
+    assert_eq!(
+        table.query(&[], "select count(name) n from job"),
+        "{\"n\":24}\n"
+    );
+
+    table.ask(&json!(["delete", "n = 3"]));
+    table.ask(&json!(["append", {"n": 100, "label": "event 5"}]));
+    table.ask(&json!(["tag", "audit"]));
+    let erased = table
+        .run(
+            "erase",
+            &["--field", "name", "--value", "event 5", "--execute"],
+        )
+        .expect(0)
+        .json;
+    assert_eq!(
+        (&erased["rows"], &erased["table"]["refs"]),
+        (&json!(2), &json!(["audit"]))
+    );
+    table.ask(&json!(["drop_column", "label"]));
+    table.ask(&json!(["add_column", "name", false]));
+    table.load_runs(1);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    assert_eq!(
+        table.ask(&json!(["select", ["n"], "name is not null"])),
+        json!([])
+    );
+    assert_eq!(
+        table.ask(&json!(["snapshots"])).as_array().unwrap().len(),
+        2
+    );
+    let report = &table.job.verify()["table"];
+    assert_eq!(
+        [
+            &report["rows"],
+            &report["deleted_rows"],
+            &report["erased_rows"]
+        ],
+        [28, 1, 1]
+    );
+
+    table.ask(&json!(["append", {"n": 0, "_topic": "t", "_kafka_partition": 0, "_offset": 0}]));
+    assert_has(
+        &table.job.verify_report().1["problems"].to_string(),
+        "1 offsets are in the table twice",
+    );
+    table.ask(&json!(["add_column", "needed", true]));
+    table
+        .add()
+        .load()
+        .expect(2)
+        .says(&["requires the column `needed`"]);
+}
+
+fn others_roll_back_drop_and_recreate(catalog: &str) {
+    let mut table = Fixture::in_catalog(catalog, "db.lost", "");
+    table.load_runs(3);
+    let during = asleep_at(table.add().load_command(&[]), "table.before_commit");
+    table.ask(&json!(["rollback", 0]));
+    wake(during).expect(76).says(&["was rolled back"]);
+    table
+        .add()
+        .load()
+        .expect(2)
+        .says(&["was rolled back", "--accept-table"]);
+    assert_eq!(table.job.verify_report().0, 65);
+    table.job.load_with(&["--accept-table"]).expect(0);
+    assert_eq!(table.numbers(), Vec::from_iter((0..6).chain(18..30)));
+    assert_eq!(table.job.verify()["table"]["deleted_rows"], 12);
+
+    let during = asleep_at(table.add().load_command(&[]), "table.before_commit");
+    table.ask(&json!(["drop"]));
+    wake(during)
+        .expect(76)
+        .says(&["does not exist", "new dataset"]);
+    table.ask(&json!(["create", {"n": "int64"}]));
+    table
+        .add()
+        .load_with(&["--accept-table"])
+        .expect(2)
+        .says(&["replaced by another"]);
+}
+
+fn an_existing_table_is_adopted_if_its_columns_fit(catalog: &str) {
+    let mut table = Fixture::in_catalog(catalog, "db.existing", "");
+    table.ask(&json!(["create", {"own": "string", "name": "int64", "n": "int32"}]));
+    table.ask(&json!(["append", {"own": "older"}]));
+    table
+        .add()
+        .load()
+        .expect(2)
+        .says(&["`name` is long in the table", "another `name`"]);
+    table.job.edit("name='name',", "name='text', field='name',");
+    table.job.load().expect(0);
+    assert_eq!(
+        table.ask(&json!([
+            "select",
+            ["own", "text"],
+            "n = 1 or own = 'older'"
+        ])),
+        json!([[null, "event 1"], ["older", null]])
+    );
+    assert_eq!(table.job.verify()["table"]["foreign_rows"], 1);
+
+    fs::remove_dir_all(&table.job.dataset).unwrap();
+    table
+        .job
+        .load()
+        .expect(2)
+        .says(&["belongs to another dataset"]);
+}
+
+#[test]
+#[ignore = "fetches Spark, 450 MB: tests/long table_spark"]
+fn long_table_spark_deletes_rows_by_position() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(
+        &catalog.url(),
+        "db.t",
+        "properties = { 'write.delete.mode' = 'merge-on-read' }\n",
+    );
+    let mut spark = LineClient::spark(&["type=rest".to_owned(), format!("uri={}", catalog.url())]);
+    table.load_runs(4);
+    let merge = asleep_at(table.command("maintain", &[]), "table.before_commit");
+    spark.sql("delete from c.db.t where n in (1, 7)").unwrap();
+    wake(merge).expect(0);
+    assert_eq!(
+        spark.sql("select count(*) from c.db.t.delete_files"),
+        Ok(json!([[2]]))
+    );
+    table
+        .run("erase", &["--field", "n", "--value", "2", "--execute"])
+        .expect(0);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    assert_eq!(
+        spark.sql("select count(*), sum(n) from c.db.t"),
+        Ok(json!([[21, 266]]))
+    );
+    assert_eq!(
+        table.query(&[], "select sum(n) n from job"),
+        "{\"n\":266}\n"
+    );
+    let report = &table.job.verify()["table"];
+    assert_eq!([&report["deleted_rows"], &report["erased_rows"]], [2, 1]);
+    spark
+        .sql("create or replace table c.db.t using iceberg as select * from c.db.t where n < 5")
+        .unwrap();
+    table
+        .add()
+        .load()
+        .expect(2)
+        .says(&["rolled back or replaced"]);
+}
+
+#[test]
+#[ignore = "starts a KDC and a Metastore: tests/long table_kerberos"]
+fn long_table_kerberos() {
+    let kdc = Kdc::start().unwrap();
+    let metastore = Metastore::start(&MetastoreOptions {
+        kerberos: Some((&kdc, "privacy")),
+        ..Default::default()
+    })
+    .unwrap();
+    let mut table = Fixture::in_catalog(&metastore.uri(), "default.secure", WITHOUT_LOCKS);
+    table
+        .job
+        .set("KRB5_CONFIG", kdc.krb5_conf().to_str().unwrap());
+    table.job.set("KRB5CCNAME", "MEMORY:empty");
+    table
+        .add()
+        .load()
+        .expect(69)
+        .says(&["set `iceberg.principal`"]);
+    let login = format!(
+        "[hadoop]\nkeytab = {:?}\n[iceberg]\nprincipal = 'hive/_HOST@LOGFERRY.TEST'",
+        kdc.keytab("alice")
+    );
+    table.job.edit("[iceberg]", &login);
+    table.job.load().expect(0);
+    table.load_runs(1);
+    assert_eq!(table.run("maintain", &[]).expect(0).json["merged_files"], 2);
+    assert_eq!(table.job.verify()["table"]["rows"], 12);
+}

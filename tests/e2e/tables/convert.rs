@@ -1,0 +1,112 @@
+//! `logferry convert` carries rows and positions into a table.
+
+use serde_json::json;
+
+use super::{CONVERT_STEPS, Fixture, SHORT_LEASE, TABLE};
+use crate::harness::{Job, now_ms};
+
+const REJECTING: &str = "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
+
+/// Returns a table's fixture, and a plain job on its topic.
+fn jobs() -> (Fixture, Job) {
+    let table = Fixture::new(&format!("{REJECTING}{SHORT_LEASE}{TABLE}"));
+    let plain = Job::new(&table.broker.address, "t", REJECTING);
+    (table, plain)
+}
+
+#[test]
+fn a_conversion_survives_kills_takes_later_runs_and_loads_continue_it() {
+    let (mut table, plain) = jobs();
+    let from = ["--from", plain.dataset.as_str()];
+    plain.edit("type='int64', nullable", "type='int32', nullable");
+    for run in 0..4 {
+        table.add();
+        plain.load().expect(0);
+        match run {
+            1 => plain.edit("type='int32', nullable", "type='int64', nullable"),
+            2 => drop(plain.prints("rewind", &["--to", "2"])),
+            _ => {}
+        }
+    }
+    let old_files = plain.prints("files", &[]);
+    for step in [CONVERT_STEPS, &["table.metadata_written", "publish.before"]].concat() {
+        table.kill_at(step, "convert", &from);
+    }
+    table.run("convert", &from).expect(0);
+    table.prove("after the conversion");
+    assert_eq!(
+        (table.stored_files(), plain.prints("files", &[])),
+        (3, old_files)
+    );
+
+    table.add();
+    plain.load().expect(0);
+    let later = table.run("convert", &from).expect(0).json;
+    assert_eq!(
+        [&later["runs"], &later["rows"], &later["through"]],
+        [1, 6, 6]
+    );
+    assert_eq!(table.add().load().expect(0).rows(), 6);
+    table.prove("after its own load");
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["a run of its own"]);
+}
+
+#[test]
+fn avro_files_gaps_rejects_and_removed_rows_are_carried_over_under_another_grouping() {
+    let (mut table, plain) = jobs();
+    plain.edit("[output]", "[output]\nformat = 'avro'");
+    table.job.edit(
+        "event_time = ['ts']",
+        "event_time = ['ts']\nkeys = [{name='year', time='%Y'}]",
+    );
+    for run in 0..3 {
+        table.add();
+        table.broker.add(&[json!({"n": "bad", "ts": now_ms()})]);
+        plain
+            .load_with(if run == 2 { &["--skip", "t-0@14"] } else { &[] })
+            .expect(0);
+    }
+    plain.prints("prune", &["--keep-runs", "2"]);
+    plain.prints("erase", &["--field", "n", "--value", "7", "--execute"]);
+    let from = ["--from", plain.dataset.as_str()];
+    table.run("convert", &from).expect(0);
+    assert_eq!(table.numbers(), [6, 8, 9, 10, 11, 13, 14, 15, 16, 17]);
+    assert_eq!(table.job.verify()["counts"], plain.verify()["counts"]);
+    assert_eq!(
+        table.run("files", &["--rejected"]).expect(0).json["rows"],
+        2
+    );
+
+    plain.prints("erase", &["--field", "n", "--value", "8", "--execute"]);
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["erased from the old dataset", "convert again"]);
+}
+
+#[test]
+fn the_mistakes_of_a_conversion_are_named() {
+    let (mut table, plain) = jobs();
+    let from = ["--from", plain.dataset.as_str()];
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["there is no dataset at", "--from"]);
+    table
+        .run("convert", &["--from", &table.job.dataset])
+        .expect(2)
+        .says(&["in place"]);
+    for _ in 0..2 {
+        table.add();
+        plain.load().expect(0);
+    }
+    table.run("convert", &from).expect(0);
+    plain.prints("rewind", &["--to", "1"]);
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["was rewound since"]);
+}

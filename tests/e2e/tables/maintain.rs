@@ -1,0 +1,249 @@
+//! `logferry maintain` merges and expires, and deletes only what nothing needs.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use test_support::Tmpfs;
+
+use super::{COMMIT_STEPS, Fixture, KEEP_ONE_SNAPSHOT, MAINTAIN_STEPS, SHORT_LEASE, TABLE};
+use crate::harness::{
+    Job, Loaded, asleep_at, assert_has, at_time, files_below, now_ms, pause, spawn, wait, wake,
+};
+use crate::rng::Rng;
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Asserts that each partition is one sorted file, and that no other file is stored.
+#[track_caller]
+fn assert_merged(table: &Fixture) {
+    let files = table.ask(&json!(["files"]));
+    let files = files.as_array().unwrap();
+    let partitions: std::collections::BTreeSet<_> = files
+        .iter()
+        .map(|file| file["partition"].to_string())
+        .collect();
+    assert!(files.iter().all(|file| file["sorted"] == true), "{files:?}");
+    assert_eq!([files.len(), table.stored_files()], [partitions.len(); 2]);
+}
+
+#[test]
+fn young_runs_wait_and_older_ones_are_merged_once() {
+    let mut table = Fixture::new("[iceberg]\n");
+    table.load_runs(3);
+    assert_eq!(table.run("maintain", &[]).expect(0).json["merged_files"], 0);
+    let in_days = |days: u8, more: &[&str]| {
+        Loaded::from(
+            at_time(&format!("{days} days"), &table.command("maintain", more))
+                .output()
+                .unwrap(),
+        )
+        .expect(0)
+        .json
+    };
+    let before = files_below(Path::new(&table.job.dataset));
+    assert_eq!(in_days(2, &["--dry-run"])["merged_files"], 4);
+    assert_eq!(files_below(Path::new(&table.job.dataset)), before);
+    let merged = in_days(2, &[]);
+    assert_eq!(
+        [
+            &merged["merged_files"],
+            &merged["written_files"],
+            &merged["expired_snapshots"]
+        ],
+        [4, 2, 0]
+    );
+    assert_eq!(table.stored_files(), 6);
+    assert_ne!(in_days(8, &[])["expired_snapshots"], 0);
+    assert_merged(&table);
+    let again = in_days(8, &[]);
+    assert_eq!(
+        [
+            &again["merged_files"],
+            &again["merged_manifests"],
+            &again["deleted_files"]
+        ],
+        [0; 3]
+    );
+    table.prove("after merging");
+}
+
+#[test]
+fn a_maintenance_that_is_killed_or_paused_at_any_step_loses_nothing_and_leaves_nothing() {
+    let mut table = Fixture::new(&format!("{SHORT_LEASE}{TABLE}"));
+    for step in [COMMIT_STEPS, MAINTAIN_STEPS].concat() {
+        table.load_runs(2);
+        table.kill_at(step, "maintain", &KEEP_ONE_SNAPSHOT);
+        table.prove(step);
+        table.load_runs(2);
+        let sleeper = asleep_at(table.command("maintain", &KEEP_ONE_SNAPSHOT), step);
+        pause(Duration::from_millis(350));
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+        let woken = wake(sleeper);
+        assert!(matches!(woken.code, 0 | 75), "{step}: {woken:?}");
+    }
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    table.prove("at the end");
+    assert_merged(&table);
+    let metadata = files_below(&Path::new(&table.table[1]).join("metadata"));
+    assert!(
+        metadata
+            .iter()
+            .filter(|file| file.to_string_lossy().contains("/logferry-"))
+            .count()
+            <= 5,
+        "{metadata:?}"
+    );
+}
+
+#[test]
+fn a_paused_merge_whose_files_were_swept_cannot_commit_them() {
+    let mut table = Fixture::new(&format!("{SHORT_LEASE}{TABLE}"));
+    table.load_runs(3);
+    let sleeper = asleep_at(table.command("maintain", &[]), "table.before_commit");
+    pause(Duration::from_millis(350));
+    // This maintenance merges nothing, so the sleeper's inputs stay live.
+    let mut sweep = table.command("maintain", &[]);
+    let swept = Loaded::from(
+        sweep
+            .env("LOGFERRY__JOB__ICEBERG__MIN_AGE", "1d")
+            .output()
+            .unwrap(),
+    )
+    .expect(0);
+    assert_ne!(swept.json["deleted_files"], 0);
+    wake(sleeper).expect(75);
+    table.prove("after the sleeper");
+}
+
+#[test]
+fn two_at_once_beside_a_load_merge_each_file_once() {
+    let mut table = Fixture::new(TABLE);
+    table.load_runs(6);
+    table.add();
+    let commands = [
+        table.command("maintain", &KEEP_ONE_SNAPSHOT),
+        table.command("maintain", &KEEP_ONE_SNAPSHOT),
+        table.job.load_command(&[]),
+    ];
+    for running in commands.map(spawn) {
+        Loaded::from(wait(running, Duration::from_secs(120))).expect(0);
+    }
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    table.prove("after both");
+    assert_merged(&table);
+}
+
+#[test]
+fn rows_and_rejected_records_expire_by_keep_when_a_load_maintains() {
+    let records = "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
+    let table = Fixture::new(&format!(
+        "{records}{TABLE}keep = '30d'\nmaintain_every = '1d'\n"
+    ));
+    let record = |n: i64, days_ago: Option<i64>| json!({"n": n, "ts": days_ago.map(|days| now_ms() - days * DAY_MS)});
+    table.broker.add(&[
+        record(0, Some(20)),
+        record(1, Some(0)),
+        record(2, None),
+        json!({"n": "bad"}),
+    ]);
+    assert_has(&table.job.prints("load", &["--create"]), "nothing to do");
+    assert!(!table.job.prints("load", &[]).contains("_iceberg: "));
+    let in_days = |days: u8| {
+        String::from_utf8(
+            at_time(&format!("{days} days"), &table.job.command("load"))
+                .output()
+                .unwrap()
+                .stdout,
+        )
+        .unwrap()
+    };
+    assert_has(&in_days(15), "expired 1 row");
+    assert_eq!(
+        (
+            table.numbers(),
+            table.job.prints("files", &["--rejected"]).lines().count()
+        ),
+        (vec![1, 2], 1)
+    );
+    assert_has(&in_days(40), "expired 1 row");
+    assert_eq!(
+        (table.numbers(), table.job.prints("files", &["--rejected"])),
+        (vec![2], String::new())
+    );
+    let report = table.job.verify();
+    assert_eq!(
+        [&report["table"]["expired_rows"], &report["pruned_files"]],
+        [2, 1]
+    );
+}
+
+/// Loads two runs of one hour, whose text does not compress and whose times are in no order.
+fn load_large_runs(table: &mut Fixture, rows: u64, text_bytes: usize) {
+    let (mut random, hour_ms) = (Rng(1), now_ms() / 3_600_000 * 3_600_000);
+    for _ in 0..2 {
+        let record = |n: u64| {
+            let name: String = (0..text_bytes / 16)
+                .map(|_| format!("{:016x}", random.next()))
+                .collect();
+            json!({"n": n, "name": name, "ts": hour_ms + random.below(100).cast_signed()})
+        };
+        table.broker.add(
+            &(table.records..table.records + rows)
+                .map(record)
+                .collect::<Vec<Value>>(),
+        );
+        table.records += rows;
+        table.job.load().expect(0);
+    }
+}
+
+#[test]
+fn rows_that_exceed_the_memory_are_sorted_in_several_passes() {
+    let mut table = Fixture::new(&format!("[engine]\nmemory = '64MiB'\n{TABLE}"));
+    load_large_runs(&mut table, 1_200, 16_000);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    assert_merged(&table);
+    table.prove("after merging");
+}
+
+#[test]
+fn a_full_disk_in_mid_merge_changes_nothing() {
+    let (disk, mut table) = (Tmpfs::mount(4 << 20).unwrap(), Fixture::new(""));
+    let dataset = format!("{}/dataset", disk.path().display());
+    table.table[1] = format!("{dataset}/_iceberg");
+    table.job = Job::at(
+        tempfile::TempDir::new().unwrap(),
+        &table.broker.address,
+        &["t"],
+        dataset,
+        TABLE,
+    );
+    load_large_runs(&mut table, 500, 1_600);
+    let ballast = disk.path().join("ballast");
+    fs::write(&ballast, vec![1; 2_700_000]).unwrap();
+    table.run("maintain", &[]).expect(69).says(&["space"]);
+    assert_eq!(table.stored_files(), 2);
+    table.prove("on the full disk");
+    fs::remove_file(ballast).unwrap();
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    assert_merged(&table);
+}
+
+#[test]
+fn a_plain_dataset_is_told_its_ways_out() {
+    let mut plain = Fixture::new("");
+    plain.load_runs(1);
+    plain.run("maintain", &[]).expect(2).says(&[
+        "plain dataset",
+        "logferry convert",
+        "prune --before",
+    ]);
+    plain.job.edit("[schema]", "[iceberg]\n[schema]");
+    plain
+        .job
+        .load()
+        .expect(2)
+        .says(&["logferry convert JOB --from"]);
+}

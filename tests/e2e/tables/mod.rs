@@ -1,0 +1,173 @@
+//! Iceberg tables, their maintenance, and erasure. Each rule is in docs/internals/table-protocol.md.
+
+mod campaign;
+pub(crate) mod catalogs;
+mod clients;
+mod convert;
+mod erase;
+mod follow;
+mod maintain;
+mod types;
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::{Job, Loaded, OurBroker, events, files_below, pause};
+
+/// The fail-points of a commit to a table without a catalog, in their order.
+const COMMIT_STEPS: &[&str] = &[
+    "table.before_commit",
+    "table.metadata_written",
+    "table.metadata_renamed",
+    "table.committed",
+];
+const LOAD_STEPS: &[&str] = &["table.marked"];
+const MAINTAIN_STEPS: &[&str] = &[
+    "rewrite.written",
+    "expiry.recorded",
+    "sweep.listed",
+    "sweep.fenced",
+    "sweep.deleted",
+];
+const ERASE_STEPS: &[&str] = &["erase.alone", "erase.recorded"];
+const REPLACE_STEPS: &[&str] = &["erase.written", "erase.replaced"];
+const CONVERT_STEPS: &[&str] = &["convert.written", "convert.published"];
+const PRUNE_STEPS: &[&str] = &["prune.days_recorded"];
+pub(crate) const STEPS: [&[&str]; 7] = [
+    COMMIT_STEPS,
+    LOAD_STEPS,
+    MAINTAIN_STEPS,
+    ERASE_STEPS,
+    REPLACE_STEPS,
+    CONVERT_STEPS,
+    PRUNE_STEPS,
+];
+
+/// A lease that a killed command loses almost at once.
+const SHORT_LEASE: &str = "[engine]\nlease_timeout = '300ms'\n";
+/// A table whose runs may be merged at once.
+const TABLE: &str = "[iceberg]\nmin_age = '0s'\n";
+const KEEP_ONE_SNAPSHOT: [&str; 2] = ["--snapshot-age", "0s"];
+
+/// A topic with one partition, and a job that loads it.
+struct Fixture {
+    broker: OurBroker,
+    job: Job,
+    records: u64,
+    /// The catalog's address and the table's name, for pyiceberg.
+    table: [String; 2],
+}
+
+impl Fixture {
+    /// `more` is text for the job file.
+    fn new(more: &str) -> Self {
+        let broker = OurBroker::start();
+        broker.create_topic("t", 1, &[]);
+        let job = Job::new(&broker.address, "t", more);
+        Self {
+            table: [String::new(), format!("{}/_iceberg", job.dataset)],
+            broker,
+            job,
+            records: 0,
+        }
+    }
+
+    /// `more` continues `[iceberg]`.
+    fn in_catalog(address: &str, name: &str, more: &str) -> Self {
+        let mut fixture = Self::new(&format!(
+            "{SHORT_LEASE}{TABLE}catalog = '{address}'\ntable = '{name}'\n{more}"
+        ));
+        fixture.table = [address.to_owned(), name.to_owned()];
+        fixture
+    }
+
+    /// Produces six events. An hour has nine, so most runs share their hours with others.
+    fn add(&mut self) -> &Job {
+        self.broker.add(&events(self.records, self.records + 6, 9));
+        self.records += 6;
+        &self.job
+    }
+
+    fn load_runs(&mut self, runs: usize) {
+        for _ in 0..runs {
+            self.add().load().expect(0);
+        }
+    }
+
+    fn command(&self, name: &str, more: &[&str]) -> Command {
+        let mut command = self.job.command(name);
+        command.args(more).arg("--json");
+        command
+    }
+
+    fn run(&self, name: &str, more: &[&str]) -> Loaded {
+        self.command(name, more).output().unwrap().into()
+    }
+
+    /// Runs a command that a fail-point kills, and waits until its lease has expired.
+    #[track_caller]
+    fn kill_at(&self, step: &str, name: &str, more: &[&str]) {
+        let output = self
+            .command(name, more)
+            .env("FAILPOINTS", format!("{step}=return(kill)"))
+            .output()
+            .unwrap();
+        assert_eq!(
+            output.status.code(),
+            None,
+            "{step} was not passed: {output:?}"
+        );
+        pause(Duration::from_millis(350));
+    }
+
+    /// Runs a command of `table_client.py` on the table.
+    fn ask(&self, command: &Value) -> Value {
+        let question = self
+            .table
+            .iter()
+            .map(|part| json!(part))
+            .chain(command.as_array().unwrap().iter().cloned());
+        clients::pyiceberg(&question.collect())
+    }
+
+    /// The column `n` of the table, in the order of the offsets.
+    fn numbers(&self) -> Vec<u64> {
+        let rows = self.ask(&json!(["select", ["n"]]));
+        rows.as_array()
+            .unwrap()
+            .iter()
+            .filter_map(|row| row[0].as_u64())
+            .collect()
+    }
+
+    /// Asserts that pyiceberg and `verify` find each record once.
+    #[track_caller]
+    fn prove(&self, what: &str) {
+        assert_eq!(self.numbers(), Vec::from_iter(0..self.records), "{what}");
+        let table = &self.job.verify()["table"];
+        assert_eq!(
+            [&table["rows"], &table["pending_runs"]],
+            [self.records, 0],
+            "{what}"
+        );
+    }
+
+    /// The number of Parquet files in the dataset's directory.
+    fn stored_files(&self) -> usize {
+        let files = files_below(Path::new(&self.job.dataset));
+        files
+            .iter()
+            .filter(|file| file.extension().is_some_and(|end| end == "parquet"))
+            .count()
+    }
+
+    /// The rows of `logferry sql`, as JSON lines.
+    fn query(&self, options: &[&str], statement: &str) -> String {
+        let output = self.job.sql(options, statement).output().unwrap();
+        crate::harness::assert_success(&output);
+        String::from_utf8(output.stdout).unwrap()
+    }
+}

@@ -1,0 +1,110 @@
+"""Reads and changes Iceberg tables through pyiceberg. Each line of input is a JSON array, and gets one line of JSON."""
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+from pyiceberg.catalog import Catalog, load_catalog
+from pyiceberg.table import StaticTable, Table
+from pyiceberg.types import LongType
+
+
+def catalog_at(address: str) -> Catalog:
+    return load_catalog("test", uri=address)
+
+
+def open_table(address: str, name: str) -> Table:
+    return catalog_at(address).load_table(name) if address else StaticTable.from_metadata(name)
+
+
+def select(table: Table, columns: list[str], row_filter: str = "true") -> list[list[Any]]:
+    rows = table.scan(row_filter=row_filter).to_arrow().sort_by("_offset").to_pylist()
+    return [[row[name] for name in columns] for row in rows]
+
+
+def snapshots(table: Table) -> list[dict[str, Any]]:
+    """Returns the run and the sorted offsets of each snapshot."""
+    found = []
+    for snapshot in table.snapshots():
+        rows = table.scan(snapshot_id=snapshot.snapshot_id, selected_fields=("_offset",)).to_arrow()
+        found.append({"ends": snapshot.summary["logferry.offsets"], "offsets": sorted(rows["_offset"].to_pylist())})
+    return found
+
+
+def files(table: Table) -> list[dict[str, Any]]:
+    """Returns the partition of each file, and whether its event times are in order."""
+    found = []
+    for task in table.scan().plan_files():
+        times = pq.ParquetFile(task.file.file_path.removeprefix("file://")).read(["_event_time"])[0].drop_null()
+        found.append({"partition": str(task.file.partition), "sorted": times.equals(times.sort())})
+    return found
+
+
+def holding(directory: str, needle: str) -> list[str]:
+    """Returns the files with this text in their bytes, or in their rows once they are decompressed."""
+    from pyiceberg.avro.file import AvroFile
+    from pyiceberg.io.pyarrow import PyArrowFileIO
+
+    def text(path: Path) -> str:
+        content = path.read_bytes()
+        if content.startswith(b"PAR1") and content.endswith(b"PAR1"):
+            return repr(content) + repr(pq.ParquetFile(path).read().to_pylist())
+        if content.startswith(b"Obj\x01") and path.parent.name == "metadata":
+            with AvroFile(PyArrowFileIO().new_input(str(path))) as records:
+                return repr(list(records))
+        return repr(content)
+
+    return [str(path) for path in Path(directory).rglob("*") if path.is_file() and needle in text(path)]
+
+
+def change(table: Table, action: str, *values: Any) -> None:
+    if action == "rollback":
+        table.manage_snapshots().rollback_to_snapshot(table.snapshots()[values[0]].snapshot_id).commit()
+    elif action == "tag":
+        table.manage_snapshots().create_tag(table.snapshots()[-1].snapshot_id, values[0]).commit()
+    elif action == "delete":
+        table.delete(values[0])
+    elif action == "compact":
+        rows = table.scan().to_arrow()
+        table.overwrite(rows)
+    elif action == "append":
+        table.append(pa.Table.from_pylist([values[0]], table.schema().as_arrow()))
+    elif action == "expire":
+        older = [snapshot.snapshot_id for snapshot in table.snapshots()[:-1]]
+        table.maintenance.expire_snapshots().by_ids(older).commit()
+    elif action == "rename":
+        table.update_schema().rename_column(*values).commit()
+    elif action == "drop_column":
+        table.update_schema().delete_column(values[0]).commit()
+    elif action == "add_column":
+        table.update_schema(allow_incompatible_changes=True).add_column(
+            values[0], LongType(), required=values[1]
+        ).commit()
+    else:
+        raise ValueError(action)
+
+
+def answer(address: str, name: str, command: str, *values: Any) -> Any:
+    if command == "holding":
+        return holding(*values)
+    if command == "drop":
+        return catalog_at(address).drop_table(name)
+    if command == "create":
+        columns = pa.schema([(column, pa.type_for_alias(alias)) for column, alias in values[0].items()])
+        return catalog_at(address).create_table(name, columns).location()
+    table = open_table(address, name)
+    if command == "select":
+        return select(table, *values)
+    if command == "snapshots":
+        return snapshots(table)
+    if command == "files":
+        return files(table)
+    return change(table, command, *values)
+
+
+if __name__ == "__main__":
+    for line in sys.stdin:
+        print(json.dumps(answer(*json.loads(line)), default=str), flush=True)

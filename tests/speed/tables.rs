@@ -1,0 +1,47 @@
+//! Iceberg tables: a load beside a plain one and beside Iceberg's sink for Kafka Connect, and a year of hourly loads.
+
+mod sink;
+mod year;
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+use clap::{Args, ValueEnum};
+
+use crate::peers::logferry;
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Options {
+    /// The measurement to run; both by default.
+    only: Option<Measurement>,
+    /// Records in each round beside the sink.
+    #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+    records: u64,
+    /// Days of hourly loads.
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u64).range(2..))]
+    days: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Measurement {
+    Sink,
+    Year,
+}
+
+pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
+    if options.only != Some(Measurement::Year) {
+        sink::run(options.records, rounds)?;
+    }
+    if options.only != Some(Measurement::Sink) {
+        year::run(options.days, rounds)?;
+    }
+    Ok(())
+}
+
+/// Returns a command of logferry that runs in `directory`.
+fn command(directory: &Path, arguments: &[&str]) -> Command {
+    let mut command = logferry();
+    command.args(arguments).current_dir(directory);
+    command
+}
