@@ -105,3 +105,73 @@ impl ManifestFile {
         self.files[2] > 0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::metadata::TableMetadata;
+
+    /// Another writer may have partitioned a table by any type, and its manifests are rewritten too.
+    #[test]
+    fn a_partition_value_of_every_type_is_read_as_it_was_written() {
+        let (number, bytes) = (Datum::Integer, |bytes: &[u8]| Datum::Bytes(bytes.to_vec()));
+        let float = number(1.5_f64.to_bits().cast_signed());
+        let cases = [
+            ("boolean", number(1)),
+            ("int", number(-1)),
+            ("long", number(i64::MIN)),
+            ("float", float.clone()),
+            ("double", float),
+            ("decimal(4, 2)", bytes(&[255, 1])),
+            ("date", number(-5)),
+            ("time", number(7)),
+            ("timestamp", number(-7)),
+            ("timestamptz", number(8)),
+            ("string", bytes("ü".as_bytes())),
+            ("uuid", bytes(&[9; 16])),
+            ("fixed[2]", bytes(&[1, 2])),
+            ("binary", bytes(&[255])),
+        ];
+        let columns = cases.iter().zip(1..).map(|((kind, _), id)| json!({"id": id, "name": format!("c{id}"), "required": false, "type": kind}));
+        let fields = (1..=cases.len()).map(|id| json!({"source-id": id, "field-id": 999 + id, "name": format!("key-{id}"), "transform": "identity"}));
+        let json = json!({
+            "format-version": 2, "table-uuid": uuid::Uuid::nil(), "location": "", "last-sequence-number": 1,
+            "last-updated-ms": 0, "last-column-id": 0, "current-schema-id": 0, "default-spec-id": 0, "last-partition-id": 0,
+            "schemas": [{"fields": Value::from_iter(columns)}],
+            "partition-specs": [{"spec-id": 0, "fields": Value::from_iter(fields)}],
+            "snapshots": [{"snapshot-id": 1, "timestamp-ms": 0, "manifest-list": ""}],
+        });
+        let table = TableMetadata::parse(json.to_string().as_bytes(), "test").unwrap();
+        let partitions = [
+            cases.iter().map(|(_, value)| value.clone()).collect(),
+            vec![Datum::Null; cases.len()],
+        ];
+        let written = partitions.clone().map(|partition| Entry {
+            status: Status::Existing,
+            snapshot_id: 1,
+            sequence_number: 1,
+            file_sequence_number: Some(1),
+            file: DataFile {
+                content: 0,
+                uri: "f".to_owned(),
+                format: "PARQUET".to_owned(),
+                partition,
+                rows: 1,
+                bytes: 1,
+                metrics: Metrics::default(),
+            },
+        });
+        let (file, listed) = ManifestWriter::new(&table, 0)
+            .unwrap()
+            .encode(&table.snapshots[0], &written)
+            .unwrap();
+        let mut read = Vec::new();
+        entries(&listed, table.spec(0).unwrap(), &file, &mut |entry| {
+            read.push(entry.file.partition)
+        })
+        .unwrap();
+        assert_eq!(read, partitions);
+    }
+}

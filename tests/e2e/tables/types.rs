@@ -6,8 +6,10 @@ use test_support::jars;
 use super::{Fixture, KEEP_ONE_SNAPSHOT, TABLE, clients};
 use crate::harness::{Job, assert_success, now_ms};
 
-/// Each type with three values.
-fn columns(has_times_of_day: bool) -> Vec<(&'static str, Value)> {
+/// Each type with three values. Spark has no type for times of day.
+fn columns(has_spark: bool) -> Vec<(&'static str, Value)> {
+    // pyiceberg reads a null list of structs as an empty one.
+    let no_list = if has_spark { Value::Null } else { json!([]) };
     let mut columns = vec![
         ("boolean", json!([false, true, true])),
         ("int32", json!([i32::MIN, 0, i32::MAX])),
@@ -49,14 +51,14 @@ fn columns(has_times_of_day: bool) -> Vec<(&'static str, Value)> {
         ),
         (
             "struct<a: int64, b: list<struct<c: string>>>",
-            json!([{"a": 1}, {"b": [{"c": "x"}]}, {"a": 3, "b": []}]),
+            json!([{"a": 1, "b": no_list}, {"b": [{"c": "x"}]}, {"a": 3, "b": []}]),
         ),
         (
             "union<a: int64, b: string>",
             json!([{"a": 1}, {"b": "x"}, {"a": 2}]),
         ),
     ];
-    if has_times_of_day {
+    if !has_spark {
         columns.extend([
             ("time_ms", json!([0, 1, 86_399_999])),
             ("time_us", json!([0, 1, 86_399_999_999_i64])),
@@ -65,9 +67,9 @@ fn columns(has_times_of_day: bool) -> Vec<(&'static str, Value)> {
     columns
 }
 
-/// Returns the number of filters that were compared. Spark has no type for times of day.
+/// Returns the number of filters that were compared.
 fn compare(has_spark: bool) -> u64 {
-    let columns = columns(!has_spark);
+    let columns = columns(has_spark);
     let declared: Vec<_> = columns
         .iter()
         .enumerate()

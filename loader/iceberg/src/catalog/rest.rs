@@ -73,11 +73,18 @@ pub struct RestSettings {
 pub struct RestCatalog {
     client: Client,
     settings: RestSettings,
-    /// The start of the URLs of namespaces, which the server's configuration decides.
-    namespaces: OnceCell<String>,
+    namespaces: OnceCell<Namespaces>,
     /// The token that an OAuth client has fetched.
     fetched: Mutex<Option<Credentials>>,
     given_up: OnceLock<String>,
+}
+
+/// The parts of the URL of a namespace that the server's configuration decides.
+#[derive(Debug)]
+struct Namespaces {
+    url: String,
+    /// The encoded text between the levels of a name.
+    separator: String,
 }
 
 struct Response {
@@ -271,7 +278,7 @@ impl RestCatalog {
         }
     }
 
-    async fn namespaces(&self) -> Result<&str> {
+    async fn namespaces(&self) -> Result<&Namespaces> {
         #[derive(Deserialize)]
         struct Config {
             defaults: BTreeMap<String, Value>,
@@ -288,19 +295,20 @@ impl RestCatalog {
                 .get(&format!("{base}/v1/config{}", query.unwrap_or_default()))
                 .await?
                 .parsed()?;
-            let prefix = config
-                .overrides
-                .get("prefix")
-                .or_else(|| config.defaults.get("prefix"));
-            let prefix = prefix
-                .and_then(Value::as_str)
-                .map(|prefix| format!("{prefix}/"));
-            Ok::<_, Error>(format!(
-                "{base}/v1/{}namespaces",
-                prefix.unwrap_or_default()
-            ))
+            let setting = |key| {
+                config
+                    .overrides
+                    .get(key)
+                    .or_else(|| config.defaults.get(key))
+                    .and_then(Value::as_str)
+            };
+            let prefix = setting("prefix").map(|prefix| format!("{prefix}/"));
+            Ok::<_, Error>(Namespaces {
+                url: format!("{base}/v1/{}namespaces", prefix.unwrap_or_default()),
+                separator: setting("namespace-separator").unwrap_or("%1F").to_owned(),
+            })
         };
-        Ok(self.namespaces.get_or_try_init(|| fetch()).await?)
+        self.namespaces.get_or_try_init(|| fetch()).await
     }
 
     /// Sends a change. `proof` is a key that the JSON of a success has, which a proxy's page has not.
@@ -348,11 +356,9 @@ impl RestEntry {
     }
 
     async fn namespace_url(&self) -> Result<String> {
-        Ok(format!(
-            "{}/{}",
-            self.catalog.namespaces().await?,
-            escaped(&self.namespace.join("\u{1f}"))
-        ))
+        let Namespaces { url, separator } = self.catalog.namespaces().await?;
+        let levels: Vec<_> = self.namespace.iter().map(|level| escaped(level)).collect();
+        Ok(format!("{url}/{}", levels.join(separator)))
     }
 
     async fn table_url(&self) -> Result<String> {
@@ -395,7 +401,7 @@ impl CatalogEntry for RestEntry {
         let url = self.namespace_url().await?;
         if self.catalog.get(&url).await?.is_missing() {
             let (namespaces, body) = (
-                self.catalog.namespaces().await?,
+                &self.catalog.namespaces().await?.url,
                 json!({"namespace": self.namespace}),
             );
             if let unknown @ CommitOutcome::Unknown(_) =

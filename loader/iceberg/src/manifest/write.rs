@@ -372,6 +372,9 @@ fn partition_value(datum: &Datum, value_type: &Type) -> Option<Value> {
         (Datum::Bytes(bytes), Type::Uuid | Type::Fixed(_)) => {
             Value::Fixed(bytes.len(), bytes.clone())
         }
+        (Datum::Bytes(bytes), Type::String) => {
+            Value::String(String::from_utf8_lossy(bytes).into_owned())
+        }
         (Datum::Bytes(bytes), _) => Value::Bytes(bytes.clone()),
     })
 }
