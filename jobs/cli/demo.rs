@@ -456,7 +456,9 @@ fn files(dir: &Path) -> std::io::Result<Vec<(String, u64)>> {
     while let Some(at) = open.pop() {
         for entry in std::fs::read_dir(at)? {
             let entry = entry?;
-            if entry.file_name().to_string_lossy().starts_with('.') {
+            if entry.file_name().to_string_lossy().starts_with('.')
+                || entry.path().ends_with("_iceberg/metadata")
+            {
                 continue;
             }
             let metadata = entry.metadata()?;

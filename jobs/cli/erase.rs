@@ -35,7 +35,7 @@ pub(super) struct Erase {
     /// A file with one value on each line; - is standard input.
     #[arg(long, value_name = "FILE")]
     values: Option<PathBuf>,
-    /// Also remove the rejected records whose fields cannot be read.
+    /// Also remove the rejected records that cannot be judged: binary ones, and those with a value outside the field.
     #[arg(long)]
     unjudged: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ impl Erase {
         for (location, place) in &places {
             let bar = StepBar::new(self.json);
             let mut erasure = Erasure::new(&session, (&self.field, &values), &bar, load::now_ms());
-            (erasure.execute, erasure.takes_unjudged) = (self.confirmation.execute, self.unjudged);
+            (erasure.execute, erasure.erases_unjudged) = (self.confirmation.execute, self.unjudged);
             let done = self.one(erasure, (location, place), &bar, form).await;
             unknown.retain(|field| {
                 done.as_ref()
@@ -115,12 +115,12 @@ impl Erase {
                 dry_run: !erasure.execute,
                 report: &report,
             },
-            || self.print(dataset, &report),
+            || self.print(dataset, &report, erasure.values.len()),
         )?;
         Ok(report)
     }
 
-    fn print(&self, dataset: &str, report: &ErasureReport) -> std::io::Result<()> {
+    fn print(&self, dataset: &str, report: &ErasureReport, values: usize) -> std::io::Result<()> {
         let execute = self.confirmation.execute;
         out::line(&format!(
             "{dataset}: {} {} and {} in {}",
@@ -129,13 +129,20 @@ impl Erase {
             counted(report.rejected, "rejected record"),
             counted(report.files, "file")
         ))?;
+        if report.unmatched_values > 0 {
+            out::line(&format!(
+                "  found nowhere: {} of {}",
+                report.unmatched_values,
+                counted(values, "value")
+            ))?;
+        }
         if report.unjudged > 0 {
             let (records, samples) = (
                 counted(report.unjudged, "rejected record"),
                 report.unjudged_samples.join(", "),
             );
             out::line(&format!(
-                "  cannot read the fields of {records}, such as {samples}; --unjudged removes them too"
+                "  cannot judge {records}, such as {samples}; --unjudged removes them too"
             ))?;
         }
         let Some(RetainedFiles { until_ms, refs, .. }) = report.table.as_ref().filter(|_| execute)
@@ -144,7 +151,7 @@ impl Erase {
         };
         let job = shell_quoted(&self.job.to_string_lossy());
         out::line(&match until_ms {
-            Some(_) => format!("  older snapshots keep the bytes until the first maintenance after {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),
+            Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),
             None => "  older snapshots keep the bytes for as long as the table has 'gc.enabled' = 'false'".to_owned(),
         })?;
         match refs.is_empty() {

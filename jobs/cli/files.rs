@@ -88,13 +88,13 @@ impl Files {
             let manifest = read_manifest(place, run).await?;
             if manifest.table.is_some() && !self.rejected {
                 return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
-                    .try_this("read the table, or the snapshots that it has gained; `logferry docs tables` shows how"));
+                    .try_this("read the table, or the snapshots that it has gained (see `logferry docs tables`); --rejected still lists the rejected records"));
             }
             if self.since_run.is_some()
                 && manifest
                     .files
                     .iter()
-                    .any(|file| file.kind == kind && removals.has_taken(&manifest, file))
+                    .any(|file| file.kind == kind && removals.is_file_pruned(&manifest, file))
             {
                 return Err(gone(
                     location,

@@ -196,9 +196,10 @@ impl LoadCommand {
                 if maintenance.is_due(&place).await {
                     let report = maintenance.run(&place).await;
                     bar.clear();
-                    let line = super::maintain::line(dataset, &report?, false);
-                    if !self.json {
-                        out::line(&line)?;
+                    if let Some(steps) =
+                        super::maintain::steps(&report?, false).filter(|_| !self.json)
+                    {
+                        out::line(&format!("maintained {dataset}: {steps}"))?;
                     }
                 }
                 Ok::<_, Failure>(())

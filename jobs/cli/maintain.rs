@@ -79,12 +79,19 @@ async fn one(
             dry_run,
             report,
         },
-        || out::line(&line(dataset, report, dry_run)),
+        || {
+            let steps = steps(report, dry_run).unwrap_or_else(|| "nothing to do".to_owned());
+            out::line(&format!(
+                "{}: {steps}",
+                report.table.as_deref().unwrap_or(dataset)
+            ))
+        },
     )?;
     Ok(None)
 }
 
-pub(super) fn line(dataset: &str, report: &MaintenanceReport, dry_run: bool) -> String {
+/// Describes the steps that have changed something, if any has.
+pub(super) fn steps(report: &MaintenanceReport, dry_run: bool) -> Option<String> {
     let steps = [
         (
             report.expired_rows > 0,
@@ -128,10 +135,5 @@ pub(super) fn line(dataset: &str, report: &MaintenanceReport, dry_run: bool) -> 
         .filter(|(is_done, ..)| *is_done)
         .map(phrase)
         .collect();
-    let done = if done.is_empty() {
-        "nothing to do".to_owned()
-    } else {
-        done.join(", ")
-    };
-    format!("{}: {done}", report.table.as_deref().unwrap_or(dataset))
+    (!done.is_empty()).then(|| done.join(", "))
 }

@@ -66,6 +66,9 @@ pub(super) struct Produce {
     /// Unit of the numbers in that field. Default: `ms`, and numbers that look like another unit are refused.
     #[arg(long, value_name = "UNIT", requires = "timestamp")]
     timestamp_unit: Option<Unit>,
+    /// Zone of the times in that field that have no offset, such as UTC or Europe/Berlin.
+    #[arg(long, value_name = "ZONE", requires = "timestamp", value_parser = time::zone)]
+    timestamp_zone: Option<jiff::tz::TimeZone>,
     /// The timestamp of all records, such as 2026-11-30T12:00:00Z. It gives an old log's lines their year.
     #[arg(long, value_name = "TIME", conflicts_with = "timestamp")]
     time: Option<jiff::Timestamp>,
@@ -341,7 +344,12 @@ impl Produce {
             });
         }
         if let Some(name) = &self.timestamp {
-            record.timestamp_ms = Some(time_ms(name, field(name)?, self.timestamp_unit)?);
+            record.timestamp_ms = Some(time_ms(
+                name,
+                field(name)?,
+                self.timestamp_unit,
+                self.timestamp_zone.as_ref(),
+            )?);
         }
         Ok(record)
     }

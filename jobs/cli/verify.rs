@@ -165,14 +165,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     let exceptions = [
         (report.pruned_files as u64, "file", "pruned by date"),
         (table.expired_rows, "row", "that expired"),
-        (
-            report
-                .table
-                .as_ref()
-                .map_or(report.erased_rows, |table| table.erased_rows),
-            "record",
-            "erased",
-        ),
+        (report.erased_rows + table.erased_rows, "record", "erased"),
         (
             table.deleted_rows,
             "row",

@@ -42,6 +42,28 @@ fn a_time_in_another_unit_is_refused_until_the_unit_is_named() {
 }
 
 #[test]
+fn a_time_without_an_offset_is_refused_until_its_zone_is_named() {
+    let broker = Broker::with_topic(&["--config", "retention.ms=-1"]);
+    let line = r#"{"ts":"2023-09-30 04:13:20"}"#;
+    ends(
+        &broker.produce(line, TIMED),
+        65,
+        &["line 1", "--timestamp-zone UTC"],
+    );
+    for zone in ["UTC", "Europe/Berlin"] {
+        ends(
+            &broker.produce(line, &format!("{TIMED} --timestamp-zone {zone}")),
+            0,
+            &[],
+        );
+    }
+    assert_eq!(
+        each(&broker, "timestamp"),
+        json!([1_696_047_200_000_i64, 1_696_040_000_000_i64])
+    );
+}
+
+#[test]
 fn records_older_than_the_retention_get_a_warning() {
     let broker = Broker::with_topic(&[]);
     let old = "{\"ts\":\"2020-01-01T00:00:00Z\"}\n".repeat(3);

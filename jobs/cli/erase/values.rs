@@ -51,7 +51,7 @@ async fn bytes_of(file: &Path) -> std::io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Each line stands for itself, and also for its text without the spaces and the quotes that a spreadsheet adds.
+/// Returns the lines. Files that were joined have a byte order mark at the start of several.
 fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err("it is larger than 64 MiB".to_owned());
@@ -61,26 +61,16 @@ fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
         .filter(|text| !text.contains('\0'))
         .ok_or("it is not UTF-8 text")?;
     let mut values = Vec::new();
-    for line in without_bom(text)
+    for line in text
         .split(['\n', '\r'])
+        .map(without_bom)
         .filter(|line| !line.trim().is_empty())
     {
         if line.trim().contains('\t') {
             return Err("it has several columns".to_owned());
         }
-        let bare = line
-            .trim()
-            .strip_prefix('"')
-            .and_then(|rest| rest.strip_suffix('"'))
-            .map(|inner| inner.replace("\"\"", "\""));
-        values.extend(
-            [line.to_owned(), line.trim().to_owned()]
-                .into_iter()
-                .chain(bare)
-                .filter(|value| !value.is_empty()),
-        );
+        values.push(line.to_owned());
     }
-    values.dedup();
     if values.is_empty() {
         Err("it has no value".to_owned())
     } else {
@@ -95,8 +85,8 @@ mod tests {
     #[test]
     fn saved_lists_give_their_values_or_a_reason() {
         assert_eq!(
-            parse("\u{feff}a\r\n\r\n b \r\"c\"\"\"\n".as_bytes()).unwrap(),
-            ["a", " b ", "b", "\"c\"\"\"", "c\""]
+            parse("\u{feff}a\r\n\r\n b \r\u{feff}c\n".as_bytes()).unwrap(),
+            ["a", " b ", "c"]
         );
         assert_eq!(parse(b"\n \n").unwrap_err(), "it has no value");
         assert_eq!(parse(b"a\0\n\0").unwrap_err(), "it is not UTF-8 text");

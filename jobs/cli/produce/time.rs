@@ -1,6 +1,7 @@
 //! A record's timestamp from a field of its JSON.
 
 use clap::ValueEnum;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde_json::{Number, Value};
 
 use super::input::BadLine;
@@ -14,8 +15,22 @@ pub(super) enum Unit {
     Ns,
 }
 
+pub(super) fn zone(name: &str) -> Result<TimeZone, jiff::Error> {
+    TimeZoneDatabase::bundled().get(name)
+}
+
+/// Reads a time without an offset, such as `2026-11-30 12:00:00`.
+fn local_time(text: &str) -> Option<jiff::civil::DateTime> {
+    text.trim().parse().ok().filter(|_| text.contains('-'))
+}
+
 /// Reads the value of `field` as milliseconds since the epoch.
-pub(super) fn time_ms(field: &str, value: &Value, unit: Option<Unit>) -> Result<i64, BadLine> {
+pub(super) fn time_ms(
+    field: &str,
+    value: &Value,
+    unit: Option<Unit>,
+    zone: Option<&TimeZone>,
+) -> Result<i64, BadLine> {
     let no_time = || {
         let shown: String = value.to_string().chars().take(100).collect();
         BadLine::new(
@@ -27,6 +42,18 @@ pub(super) fn time_ms(field: &str, value: &Value, unit: Option<Unit>) -> Result<
         Value::Number(number) => number.clone(),
         Value::String(text) => match text.trim().parse::<jiff::Timestamp>() {
             Ok(time) => return Ok(time.as_millisecond()),
+            Err(_) if let Some(local) = local_time(text) => {
+                let zone = zone.ok_or_else(|| {
+                    BadLine::new(
+                        format!("has a time without a zone in the field `{field}`: {value}"),
+                        "name it, as in --timestamp-zone UTC or Europe/Berlin",
+                    )
+                })?;
+                return Ok(zone
+                    .to_timestamp(local)
+                    .map_err(|_| no_time())?
+                    .as_millisecond());
+            }
             // Digits such as "20261130" may be a date: only a named unit makes them a number.
             Err(_) if unit.is_some() => text.trim().parse().map_err(|_| no_time())?,
             Err(_) => return Err(no_time()),

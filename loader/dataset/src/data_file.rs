@@ -21,7 +21,7 @@ use loader_store::{Store, StorePath};
 use parquet::file::reader::ChunkReader as _;
 use tokio::runtime::Handle;
 
-pub use self::coordinates::Coordinates;
+pub use self::coordinates::{Coordinates, RowScope};
 pub use self::output::{FileEncoding, FileOutput, WrittenFile};
 pub use self::parquet_file::ParquetFile;
 use crate::cached_file::CachedFile;

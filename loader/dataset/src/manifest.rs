@@ -403,7 +403,7 @@ pub struct TablePin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
-pub struct Conversion {
+pub struct ConversionOrigin {
     /// The id of that dataset.
     pub dataset: Uuid,
     /// The last of its runs that this run or an earlier one holds.
@@ -416,7 +416,7 @@ pub struct Conversion {
     pub removed_rejected: u64,
 }
 
-impl Conversion {
+impl ConversionOrigin {
     /// Returns the origin of a run that lacks no row.
     #[must_use]
     pub const fn new(dataset: Uuid, through: RunRef, erasures: usize) -> Self {
@@ -490,7 +490,7 @@ pub struct Manifest {
     pub table: Option<TablePin>,
     /// Set if `logferry convert` made this run. Since version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub converted: Option<Conversion>,
+    pub converted: Option<ConversionOrigin>,
 }
 
 impl Document for Manifest {
@@ -558,6 +558,15 @@ impl Manifest {
         self.rewind
             .as_ref()
             .is_none_or(|rewind| rewind.to > RunNumber(0))
+    }
+
+    /// The format of the files of one kind.
+    #[must_use]
+    pub const fn format_of(&self, kind: FileKind) -> FileFormat {
+        match kind {
+            FileKind::Data => self.file_format,
+            FileKind::Rejected => FileFormat::Parquet,
+        }
     }
 
     /// The Arrow schema of the files of one kind.

@@ -16,7 +16,7 @@ use loader_store::{Error as StoreError, StorePath};
 use serde::{Deserialize, Serialize};
 
 use crate::commit::trash::trash;
-use crate::data_file::checksum_of;
+use crate::data_file::{RowScope, checksum_of};
 use crate::envelope::{self, Document};
 use crate::layout::RunNumber;
 use crate::manifest::{FileKind, Manifest, PublishedFile};
@@ -58,22 +58,11 @@ pub struct ErasedRows {
     pub partition: i32,
     /// Set for rows of a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub in_table: Option<TablePlace>,
+    pub in_table: Option<RowScope>,
     /// Their number.
     pub rows: u64,
     /// Their offsets, if they have coordinates.
     pub offsets: Vec<i64>,
-}
-
-/// The values that tell rows of a table with equal offsets apart.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TablePlace {
-    /// The column `_cluster`.
-    pub cluster: Option<String>,
-    /// The hour of the event time, in milliseconds since the epoch.
-    pub hour_ms: Option<i64>,
 }
 
 impl ErasedRows {
@@ -83,7 +72,7 @@ impl ErasedRows {
         run: RunNumber,
         topic: String,
         partition: i32,
-        in_table: Option<TablePlace>,
+        in_table: Option<RowScope>,
     ) -> Self {
         Self {
             run,
@@ -219,12 +208,6 @@ impl Removals {
         })
     }
 
-    /// Returns true if an erasure has replaced a file of the run.
-    #[must_use]
-    pub fn has_replaced(&self, run: RunNumber) -> bool {
-        self.versions.contains_key(&run)
-    }
-
     /// The files that erasures have written in place of one, newest last. A killed erasure may not have put it there.
     #[must_use]
     pub fn versions(&self, run: RunNumber, path: &str) -> &[PublishedFile] {
@@ -264,7 +247,11 @@ impl Removals {
         run: &Manifest,
     ) -> Result<Vec<PublishedFile>, Error> {
         let mut files = Vec::new();
-        for file in run.files.iter().filter(|file| !self.has_taken(run, file)) {
+        for file in run
+            .files
+            .iter()
+            .filter(|file| !self.is_file_pruned(run, file))
+        {
             files.push(
                 self.replacement(location, run.number, &file.path)
                     .await?
@@ -278,7 +265,7 @@ impl Removals {
     /// Returns true if a prune by date has taken a file. A table expires its own rows, so there a prune takes the rejected
     /// records instead, by the time of their run.
     #[must_use]
-    pub fn has_taken(&self, run: &Manifest, file: &PublishedFile) -> bool {
+    pub fn is_file_pruned(&self, run: &Manifest, file: &PublishedFile) -> bool {
         match (file.kind, &run.table) {
             (FileKind::Data, None) => self.is_pruned(run.number, file.max_event_time_ms),
             (FileKind::Rejected, Some(_)) => self.is_pruned(run.number, Some(run.planned_at_ms)),
@@ -287,7 +274,7 @@ impl Removals {
     }
 
     /// Deletes the files of a run that prunes by date have taken, each with the largest directory that has no other.
-    pub async fn delete_taken(
+    pub async fn delete_pruned(
         &self,
         location: &DatasetLocation,
         run: &Manifest,
@@ -297,8 +284,10 @@ impl Removals {
                 .filter_map(|(at, _)| path.get(..at))
                 .chain([path])
         }
-        let (taken, kept): (Vec<_>, Vec<_>) =
-            run.files.iter().partition(|file| self.has_taken(run, file));
+        let (taken, kept): (Vec<_>, Vec<_>) = run
+            .files
+            .iter()
+            .partition(|file| self.is_file_pruned(run, file));
         let needed: BTreeSet<_> = kept.iter().flat_map(|file| prefixes(&file.path)).collect();
         let tops = taken
             .iter()

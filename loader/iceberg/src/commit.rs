@@ -219,7 +219,7 @@ impl Update {
             }
             Self::RemoveSnapshotRef { ref_name } => drop(table.refs.remove(ref_name)),
             Self::RemoveSnapshots { snapshot_ids } => {
-                remove_snapshots(table, &snapshot_ids.iter().copied().collect())
+                remove_snapshots(table, &snapshot_ids.iter().copied().collect());
             }
             Self::SetProperties { updates } => table.properties.extend(updates.clone()),
         }

@@ -1,5 +1,7 @@
 //! The errors of tables and catalogs.
 
+use std::fmt::Display;
+
 /// The result of this crate's calls.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -37,7 +39,7 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn catalog(problem: impl ToString, remedy: &str) -> Self {
+    pub(crate) fn catalog(problem: impl Display, remedy: &str) -> Self {
         Self::Catalog {
             problem: problem.to_string(),
             remedy: remedy.to_owned(),
@@ -51,7 +53,7 @@ impl Error {
         }
     }
 
-    pub(crate) fn damaged(uri: &str, problem: impl ToString) -> Self {
+    pub(crate) fn damaged(uri: &str, problem: impl Display) -> Self {
         Self::Damaged {
             uri: uri.to_owned(),
             problem: problem.to_string(),

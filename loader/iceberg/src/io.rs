@@ -97,10 +97,10 @@ impl FileIo {
         }
     }
 
-    /// Deletes a file or a directory that nothing needs, if it exists.
-    pub async fn delete(&self, uri: &str) -> Result<()> {
+    /// Deletes a file or a directory that nothing needs, and returns false if there was none.
+    pub async fn delete(&self, uri: &str) -> Result<bool> {
         let (store, path) = self.locate(uri).await?;
-        Ok(loader_dataset::store_ops::delete(&*store, &path).await?)
+        Ok(with_retries(&*store, || store.delete(&path)).await?)
     }
 }
 

@@ -35,16 +35,26 @@ pub struct LiveFile {
     has_equality_deletes: bool,
 }
 
+impl LiveFile {
+    /// The [bounds](Self::bounds) of a column of microseconds, in milliseconds.
+    #[must_use]
+    pub fn bounds_ms(&self) -> Option<(i64, i64)> {
+        self.bounds
+            .map(|(least, greatest)| (least.div_euclid(1_000), greatest.div_euclid(1_000)))
+    }
+}
+
+/// The id of a partition spec, and the values of a partition.
+type PartitionKey = (i32, Vec<Datum>);
+
 /// The files of a snapshot. Each takes about 300 bytes.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct LiveFiles {
-    /// The manifests.
-    pub manifests: Vec<ManifestFile>,
     /// The data files, by URI.
     pub data: BTreeMap<String, Arc<LiveFile>>,
     /// The delete files, by spec and partition. Those without a partition apply everywhere, and have no key.
-    deletes: HashMap<Option<(i32, Vec<Datum>)>, Vec<Arc<LiveFile>>>,
+    deletes: HashMap<Option<PartitionKey>, Vec<Arc<LiveFile>>>,
 }
 
 impl LiveFiles {
@@ -141,7 +151,6 @@ impl FileLister {
                     return Err(Error::damaged(&twice.uri, "is in the table twice"));
                 }
             }
-            live.manifests.push(listed);
         }
         Ok(live)
     }

@@ -98,12 +98,6 @@ impl ManifestFile {
     pub const fn live_rows(&self) -> u64 {
         self.rows[0].saturating_add(self.rows[1]).unsigned_abs()
     }
-
-    /// Returns true if it also describes files that have left the table.
-    #[must_use]
-    pub const fn has_removed_files(&self) -> bool {
-        self.files[2] > 0
-    }
 }
 
 #[cfg(test)]
@@ -169,7 +163,7 @@ mod tests {
             .unwrap();
         let mut read = Vec::new();
         entries(&listed, table.spec(0).unwrap(), &file, &mut |entry| {
-            read.push(entry.file.partition)
+            read.push(entry.file.partition);
         })
         .unwrap();
         assert_eq!(read, partitions);

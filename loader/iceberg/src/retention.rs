@@ -38,14 +38,15 @@ impl TableMetadata {
             .unwrap_or(DEFAULT_MAX_AGE_MS)
     }
 
-    /// Applies the retention policy. `max_age_ms` overrides the table's property, but not a branch's own setting.
+    /// Applies the retention policy. `main_age_ms` overrides all of the table's settings for `main`, and the age of
+    /// snapshots that are on no branch.
     #[must_use]
-    pub fn expired(&self, now_ms: i64, max_age_ms: Option<i64>) -> Expired {
+    pub fn expired(&self, now_ms: i64, main_age_ms: Option<i64>) -> Expired {
         let mut expired = Expired::default();
         if !self.collects_garbage() {
             return expired;
         }
-        let max_age_ms = max_age_ms.unwrap_or_else(|| self.default_snapshot_age_ms());
+        let max_age_ms = main_age_ms.unwrap_or_else(|| self.default_snapshot_age_ms());
         let is_younger = |snapshot: &Snapshot, age_ms: i64| {
             now_ms.saturating_sub(snapshot.timestamp_ms) < age_ms
         };
@@ -70,7 +71,10 @@ impl TableMetadata {
             let least = target
                 .min_snapshots_to_keep
                 .or_else(|| self.property("history.expire.min-snapshots-to-keep"));
-            let age_ms = target.max_snapshot_age_ms.unwrap_or(max_age_ms);
+            let (least, age_ms) = match main_age_ms.filter(|_| name == MAIN) {
+                Some(age_ms) => (None, age_ms),
+                None => (least, target.max_snapshot_age_ms.unwrap_or(max_age_ms)),
+            };
             let young = history.iter().enumerate();
             let young = young
                 .take_while(|(at, one)| *at < least.unwrap_or(1).max(1) || is_younger(one, age_ms));
@@ -124,14 +128,9 @@ mod tests {
             expired(&none, &json!({"gc.enabled": "False"}), Some(0)),
             [0; 0]
         );
-        assert_eq!(
-            expired(
-                &none,
-                &json!({"history.expire.min-snapshots-to-keep": "3"}),
-                Some(0)
-            ),
-            [1, 2, 5]
-        );
+        let three = json!({"history.expire.min-snapshots-to-keep": "3", "history.expire.max-snapshot-age-ms": "0"});
+        assert_eq!(expired(&none, &three, None), [1, 2, 5]);
+        assert_eq!(expired(&none, &three, Some(0)), [1, 2, 3, 4, 5]);
         let refs = json!({
             "kept": {"type": "tag", "snapshot-id": 2},
             "old": {"type": "tag", "snapshot-id": 1, "max-ref-age-ms": 5},

@@ -196,7 +196,10 @@ impl Field {
             Type::Fixed(bytes) => DataType::FixedSizeBinary(*bytes),
             Type::Binary => DataType::Binary,
             Type::Struct(_) => DataType::Struct(children.collect()),
-            Type::List(element) => DataType::List(Arc::new(element[0].to_arrow())),
+            Type::List(_) => children
+                .into_iter()
+                .next()
+                .map_or(DataType::Null, |element| DataType::List(element.into())),
             Type::Map(_) => {
                 let entries =
                     ArrowField::new_struct("key_value", children.collect::<Vec<_>>(), false);

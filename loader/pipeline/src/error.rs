@@ -544,7 +544,7 @@ impl Error {
                  lost records"
             }
             Self::TooManyRejected { .. } => {
-                "correct the producer or the columns, or raise `limits.max_rejected_percent` (and \
+                "correct the producer or the columns (for old events: `grouping.max_past`), or raise `limits.max_rejected_percent` (and \
                  `limits.max_rejected`, if the job sets it); nothing was published"
             }
             Self::TooManyGroups { .. } => {
@@ -723,7 +723,7 @@ pub(crate) fn config(problem: String) -> Error {
     }
 }
 
-pub(crate) fn refused(problem: impl ToString, remedy: impl ToString) -> Error {
+pub(crate) fn refused(problem: impl std::fmt::Display, remedy: impl std::fmt::Display) -> Error {
     Error::Refused {
         problem: problem.to_string(),
         remedy: remedy.to_string(),

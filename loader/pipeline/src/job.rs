@@ -9,6 +9,7 @@ pub mod placeholders;
 mod privacy;
 mod records;
 mod services;
+mod time_grain;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -23,11 +24,11 @@ use loader_store::Login;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
-pub(crate) use self::iceberg::TimeGrain;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
+pub(crate) use self::time_grain::TimeGrain;
 use crate::columns::TableSchema;
 use crate::columns::iceberg::RESERVED;
 use crate::encode::avro::AvroSettings;

@@ -2,16 +2,19 @@
 //!
 //! A field may be in a column, inside a struct, a list, a map or `json`, and in the rest column. All are searched.
 
-use std::collections::{BTreeSet, HashSet};
+mod values;
+
+use std::collections::BTreeSet;
 
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_schema::{DataType, FieldRef, Fields};
 
-use crate::columns::{ColumnType, KEY, TableSchema};
+use self::values::WantedValues;
+use crate::columns::{ColumnType, KEY, KEY_FIELD, TableSchema};
 use crate::conform::position_of;
-use crate::decode::json::{checked, elements, members, string_of};
+use crate::decode::json::{checked, elements, members};
 use crate::privacy::MaskKey;
 
 /// The values to find, and the fields in which to look for them.
@@ -19,8 +22,7 @@ use crate::privacy::MaskKey;
 pub struct ErasureFilter {
     /// Column names, keys of records, and paths; [`KEY`] is the record's key.
     fields: BTreeSet<String>,
-    texts: HashSet<Vec<u8>>,
-    numbers: HashSet<i128>,
+    values: WantedValues,
 }
 
 /// A place in a file where one of the fields is stored.
@@ -49,7 +51,7 @@ pub enum Verdict {
     Matches,
     /// It has none of them.
     Differs,
-    /// Its fields cannot be read.
+    /// It is binary, or has one of the values somewhere else than in a readable field.
     Unknown,
 }
 
@@ -68,22 +70,16 @@ impl ErasureFilter {
         values: &[String],
         key: Option<&MaskKey>,
     ) -> Self {
-        let hashes = values
-            .iter()
-            .filter_map(|value| Some(key?.hash(value.as_bytes())));
         Self {
             fields: fields.into_iter().collect(),
-            texts: values
-                .iter()
-                .cloned()
-                .chain(hashes)
-                .map(String::into_bytes)
-                .collect(),
-            numbers: values
-                .iter()
-                .filter_map(|value| value.parse().ok())
-                .collect(),
+            values: WantedValues::new(values, key),
         }
+    }
+
+    /// Returns true if a row or a rejected record has had this value.
+    #[must_use]
+    pub fn has_found(&self, value: &str) -> bool {
+        self.values.was_found(value)
     }
 
     /// The fields, under all names that [`Self::learn_names`] has found.
@@ -178,27 +174,45 @@ impl ErasureFilter {
     /// Judges a rejected record.
     #[must_use]
     pub fn judge(&self, key: Option<&[u8]>, value: Option<&[u8]>) -> Verdict {
-        if self.fields.contains(KEY) && key.is_some_and(|key| self.texts.contains(key)) {
+        let is_whole_key = self.fields.contains(KEY) || self.fields.contains(KEY_FIELD);
+        if is_whole_key && key.is_some_and(|key| self.values.find_text(key)) {
             return Verdict::Matches;
         }
-        let mut paths = self.fields().filter(|path| *path != KEY).peekable();
-        let Some(value) = value.filter(|_| paths.peek().is_some()) else {
+        let in_key: Vec<_> = self
+            .fields()
+            .filter_map(|path| after(path, KEY_FIELD))
+            .collect();
+        let in_value: Vec<_> = self
+            .fields()
+            .filter(|path| *path != KEY && after(path, KEY_FIELD).is_none())
+            .collect();
+        match (
+            self.judge_part(key, &in_key),
+            self.judge_part(value, &in_value),
+        ) {
+            (Verdict::Matches, _) | (_, Verdict::Matches) => Verdict::Matches,
+            (Verdict::Differs, Verdict::Differs) => Verdict::Differs,
+            _ => Verdict::Unknown,
+        }
+    }
+
+    /// Judges a record's key or value by the paths that lead into it.
+    fn judge_part(&self, part: Option<&[u8]>, paths: &[&str]) -> Verdict {
+        let Some(part) = part.filter(|_| !paths.is_empty()) else {
             return Verdict::Differs;
         };
         let mut has_field = false;
-        if checked(value)
-            .is_ok_and(|json| paths.any(|path| self.is_in_json(json, path, &mut has_field)))
-        {
+        if checked(part).is_ok_and(|json| {
+            paths
+                .iter()
+                .any(|path| self.is_in_json(json, path, &mut has_field))
+        }) {
             return Verdict::Matches;
         }
-        let is_text = str::from_utf8(value)
-            .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
-        let is_mentioned = || {
-            self.texts
-                .iter()
-                .any(|text| memchr::memmem::find(value, text).is_some())
-        };
-        match has_field || (is_text && !is_mentioned()) {
+        let text = str::from_utf8(part)
+            .ok()
+            .filter(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
+        match has_field || text.is_some_and(|text| !self.values.is_mentioned(text)) {
             true => Verdict::Differs,
             false => Verdict::Unknown,
         }
@@ -211,14 +225,14 @@ impl ErasureFilter {
                 .any(|element| self.is_in_json(element, path, has_field));
         }
         if path.is_empty() {
-            *has_field = true;
-            let is_number = || {
-                json.parse()
-                    .is_ok_and(|number| self.numbers.contains(&number))
-            };
-            return match string_of(json) {
-                Some(text) => self.texts.contains(text.as_bytes()),
-                None => json != "null" && (self.texts.contains(json.as_bytes()) || is_number()),
+            return match members(json.as_bytes()).as_deref() {
+                // Avro's JSON wraps the value of a union in an object with one member.
+                Some([(_, inner)]) => self.is_in_json(inner, path, has_field),
+                Some(_) => false,
+                None => {
+                    *has_field = true;
+                    self.values.find_scalar(json)
+                }
             };
         }
         let members = members(json.as_bytes()).unwrap_or_default();
@@ -299,15 +313,11 @@ impl Search<'_> {
             .unwrap_or_default()
     }
 
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "only whole numbers are cast"
-    )]
     fn values(&mut self, values: &ArrayRef, steps: &[FieldRef]) -> Vec<bool> {
         let (filter, inside) = (self.filter, &*self.place.inside);
         let number =
-            |number: Option<i128>| number.is_some_and(|number| filter.numbers.contains(&number));
-        let text = |text: Option<&[u8]>| text.is_some_and(|text| filter.texts.contains(text));
+            |number: Option<i128>| number.is_some_and(|number| filter.values.find_number(number));
+        let text = |text: Option<&[u8]>| text.is_some_and(|text| filter.values.find_text(text));
         let any_of = |offsets: &[i32], marks: &[bool]| {
             let items = |[start, end]: &[i32; 2]| {
                 marks.get(start.unsigned_abs() as usize..end.unsigned_abs() as usize)
@@ -362,20 +372,46 @@ impl Search<'_> {
                 .iter()
                 .map(number)
                 .collect(),
-            DataType::Float64 => {
-                let whole = |value: Option<f64>| {
-                    value
-                        .filter(|value| value.fract() == 0.0)
-                        .map(|value| value as i128)
-                };
-                values
-                    .as_primitive::<Float64Type>()
-                    .iter()
-                    .map(whole)
-                    .map(number)
-                    .collect()
-            }
+            DataType::Float64 => values
+                .as_primitive::<Float64Type>()
+                .iter()
+                .map(|value| value.is_some_and(|float| filter.values.find_float(float)))
+                .collect(),
             _ => Vec::new(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ErasureFilter, Verdict};
+
+    #[test]
+    fn a_rejected_record_that_has_a_value_never_passes() {
+        let values = ["42,", "\"jos\u{e9}/x\"", "absent"].map(str::to_owned);
+        let filter = ErasureFilter::new(["id", "@key.id"].map(str::to_owned), &values, None);
+        let cases = [
+            ("", r#"{"id": 42.0}"#, Verdict::Matches),
+            ("", r#"{"id": 4.2e1}"#, Verdict::Matches),
+            ("", r#"{"id": " 42"}"#, Verdict::Matches),
+            ("", r#"{"id": {"string": "jos\u00e9/x"}}"#, Verdict::Matches),
+            (r#"{"id": 42}"#, "{}", Verdict::Matches),
+            ("", r#"{"id": {"a": 42, "b": 1}}"#, Verdict::Unknown),
+            ("", r#"{"id": "jos\u00E9\/x", "n":"#, Verdict::Unknown),
+            ("\0\0", r#"{"id": 1}"#, Verdict::Unknown),
+            ("", r#"{"id": 420, "n": 42}"#, Verdict::Differs),
+            ("k", "other text", Verdict::Differs),
+        ];
+        for (key, value, verdict) in cases {
+            assert_eq!(
+                filter.judge(Some(key.as_bytes()), Some(value.as_bytes())),
+                verdict,
+                "{key} {value}"
+            );
+        }
+        assert_eq!(
+            values.map(|value| filter.has_found(&value)),
+            [true, true, false]
+        );
     }
 }

@@ -215,7 +215,7 @@ fn the_next_window_has_the_rows_that_were_stored_before_the_start() {
 
 #[test]
 fn from_without_follow_names_the_way_that_works() {
-    super::fails(
+    fails(
         sql("127.0.0.1:1", &["--from", "-1h"], "select 1"),
         2,
         &["--follow"],

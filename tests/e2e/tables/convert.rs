@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{CONVERT_STEPS, Fixture, SHORT_LEASE, TABLE};
+use super::{CONVERT_STEPS, Fixture, KEEP_ONE_SNAPSHOT, SHORT_LEASE, TABLE};
 use crate::harness::{Job, now_ms};
 
 const REJECTING: &str = "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
@@ -33,6 +33,7 @@ fn a_conversion_survives_kills_takes_later_runs_and_loads_continue_it() {
         table.kill_at(step, "convert", &from);
     }
     table.run("convert", &from).expect(0);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
     table.prove("after the conversion");
     assert_eq!(
         (table.stored_files(), plain.prints("files", &[])),
@@ -103,6 +104,27 @@ fn the_mistakes_of_a_conversion_are_named() {
         table.add();
         plain.load().expect(0);
     }
+    let erasure = ["--field", "n", "--value", "1", "--execute"];
+    let mut killed = plain.command("erase");
+    killed
+        .args(erasure)
+        .env("FAILPOINTS", "erase.recorded=return(kill)")
+        .env("LOGFERRY__JOB__ENGINE__LEASE_TIMEOUT", "100ms")
+        .output()
+        .unwrap();
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["erasure has not finished"]);
+    plain.prints("erase", &erasure);
+    table
+        .job
+        .edit("[iceberg]", "[privacy]\nexclude = ['other']\n[iceberg]");
+    table
+        .run("convert", &from)
+        .expect(2)
+        .says(&["copies rows unchanged"]);
+    table.job.edit("[privacy]\nexclude = ['other']\n", "");
     table.run("convert", &from).expect(0);
     plain.prints("rewind", &["--to", "1"]);
     table

@@ -206,6 +206,45 @@ fn a_rewind_brings_erased_rows_back_only_if_it_is_told_to() {
             ),
             (18, "{\"n\":18}\n".to_owned())
         );
+        fixture.run("erase", &erasing("name", "event 7")).expect(0);
+        fixture.job.verify();
+    }
+}
+
+#[test]
+fn a_value_goes_from_a_renamed_column_and_from_the_tasks_of_a_killed_load() {
+    for kind in ["", TABLE] {
+        let fixture = Fixture::new(&format!("{SHORT_LEASE}{kind}"));
+        let add = || {
+            fixture.broker.add(&[
+                json!({"n": 1, "name": DOOMED}),
+                json!({"n": 2, "name": "kept"}),
+            ]);
+        };
+        add();
+        fixture.job.load().expect(0);
+        fixture
+            .job
+            .edit("name='name'", "name='renamed', field='name'");
+        add();
+        fixture.job.load().expect(0);
+        add();
+        fixture.kill_at("publish.before", "load", &[]);
+        let report = fixture
+            .run(
+                "erase",
+                &[&erasing("renamed", DOOMED)[..], &["--value", "absent"]].concat(),
+            )
+            .expect(0)
+            .json;
+        assert_eq!([&report["rows"], &report["unmatched_values"]], [2, 1]);
+        if kind == TABLE {
+            fixture.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+        }
+        assert_eq!(
+            fixture.ask(&json!(["holding", fixture.job.dataset, DOOMED])),
+            json!([])
+        );
     }
 }
 
@@ -287,13 +326,7 @@ fn damage_is_not_covered_up_by_a_new_checksum() {
     let mut plain = Fixture::new("");
     plain.load_runs(1);
     let file = plain.job.prints("files", &[]).trim().replace("file://", "");
-    let mut bytes = fs::read(&file).unwrap();
-    let writer = bytes
-        .windows(8)
-        .rposition(|part| part == b"logferry")
-        .unwrap();
-    bytes[writer] = b'L';
-    fs::write(&file, bytes).unwrap();
+    super::damage(file.as_ref());
     plain
         .run("erase", &erasing("n", "1"))
         .expect(1)

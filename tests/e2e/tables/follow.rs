@@ -112,7 +112,7 @@ fn any_value_of_a_grouping_column_has_its_partition() {
                 .len(),
             8
         );
-        let differing = "select count(*) n, count(dt) days from job where who is not distinct from name and dt is not distinct from cast(ts as date)";
+        let differing = "select count(*) n, count(dt) days from job where (who is not distinct from name) and (dt is not distinct from cast(ts as date))";
         assert_eq!(table.query(&[], differing), "{\"n\":16,\"days\":8}\n");
     };
     check();

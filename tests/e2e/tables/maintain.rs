@@ -232,6 +232,42 @@ fn a_full_disk_in_mid_merge_changes_nothing() {
 }
 
 #[test]
+fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
+    let mut table = Fixture::new(TABLE);
+    table.load_runs(2);
+    for directory in ["run=000001/_table", "_iceberg/data"] {
+        let files = files_below(&Path::new(&table.job.dataset).join(directory));
+        super::damage(&files[0]);
+        assert_has(
+            &table.job.verify_report().1["problems"].to_string(),
+            "checksum",
+        );
+        table
+            .run("erase", &["--field", "n", "--value", "1", "--execute"])
+            .expect(65)
+            .says(&["checksum", "delete it"]);
+        if directory.starts_with("run") {
+            table
+                .run("maintain", &KEEP_ONE_SNAPSHOT)
+                .expect(65)
+                .says(&["checksum"]);
+        }
+        fs::remove_file(&files[0]).unwrap();
+        table.run("rewind", &["--to", "0"]).expect(0);
+        table.job.load().expect(0);
+        table.prove(directory);
+        table.load_runs(1);
+        // A late row gives the first hour a second file.
+        table
+            .broker
+            .add(&[json!({"n": table.records, "ts": table.ask(&json!(["select", ["ts"]]))[0][0]})]);
+        table.records += 1;
+        table.job.load().expect(0);
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    }
+}
+
+#[test]
 fn a_plain_dataset_is_told_its_ways_out() {
     let mut plain = Fixture::new("");
     plain.load_runs(1);

@@ -171,3 +171,14 @@ impl Fixture {
         String::from_utf8(output.stdout).unwrap()
     }
 }
+
+/// Changes a byte of a Parquet file in a way that only its checksum shows.
+fn damage(file: &Path) {
+    let mut bytes = std::fs::read(file).unwrap();
+    let writer = bytes
+        .windows(8)
+        .rposition(|part| part == b"logferry")
+        .unwrap();
+    bytes[writer] = b'L';
+    std::fs::write(file, bytes).unwrap();
+}

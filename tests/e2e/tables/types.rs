@@ -1,4 +1,4 @@
-//! Readers of a table see the values that DuckDB sees in a plain dataset, also under filters and after changes of columns.
+//! Readers of a table see the values of a plain dataset, also under filters and after changes of columns.
 
 use serde_json::{Map, Value, json};
 use test_support::jars;
@@ -157,7 +157,6 @@ fn pyiceberg_reads_every_type() {
 
 #[test]
 #[ignore = "fetches Spark, 450 MB: tests/long table_spark"]
-#[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn long_table_spark_reads_every_type() {
     println!("{} filters gave equal rows in Spark", compare(true));
 }

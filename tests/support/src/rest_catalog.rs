@@ -1,4 +1,4 @@
-//! Iceberg's reference REST catalog on the loopback address, with an embedded SQLite database.
+//! Iceberg's reference REST catalog on the loopback address, with an embedded database.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;

@@ -381,6 +381,17 @@ impl Staging {
         Ok(())
     }
 
+    /// Removes the dead runs of all jobs, whose next loads then begin anew.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn remove_dead_runs(&self) -> Result<(), Error> {
+        for dead in self.still_dead(self.dead().await?).await? {
+            super::trash::trash(&self.location, &dead.path).await?;
+        }
+        Ok(())
+    }
+
     /// Removes temporary `dataset.json` files of loads that died while creating the dataset, and the MapReduce
     /// files of runs that no longer exist.
     async fn clear_leftovers(&self) {

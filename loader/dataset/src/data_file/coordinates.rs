@@ -11,11 +11,22 @@ use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 use loader_rows::columns::iceberg::{EVENT_TIME, KAFKA_PARTITION};
 use loader_rows::columns::{CLUSTER, OFFSET, PARTITION, TOPIC};
 use loader_rows::conform::{Matching, conform};
+use serde::{Deserialize, Serialize};
 
 use crate::manifest::{FileKind, Manifest};
-use crate::removals::TablePlace;
 
 const HOUR_MS: i64 = 3_600_000;
+
+/// The values that tell rows of a table with equal offsets apart.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RowScope {
+    /// The column `_cluster`.
+    pub cluster: Option<String>,
+    /// The hour of the event time, in milliseconds since the epoch.
+    pub hour_ms: Option<i64>,
+}
 
 /// The coordinates of a batch. A column that the rows lack is null.
 #[derive(Debug)]
@@ -101,8 +112,8 @@ impl Coordinates {
 
     /// The cluster and the hour of a table's row.
     #[must_use]
-    pub fn table_place(&self, row: usize) -> TablePlace {
-        TablePlace {
+    pub fn scope(&self, row: usize) -> RowScope {
+        RowScope {
             cluster: self
                 .clusters
                 .is_valid(row)

@@ -76,6 +76,7 @@ pub struct RestCatalog {
     namespaces: OnceCell<Namespaces>,
     /// The token that an OAuth client has fetched.
     fetched: Mutex<Option<Credentials>>,
+    /// The failure that used up the retries of a call. Later calls fail with it at once.
     given_up: OnceLock<String>,
 }
 
@@ -267,7 +268,7 @@ impl RestCatalog {
             };
             match pauses.next().filter(|_| self.given_up.get().is_none()) {
                 Some(pause) if started.elapsed() < self.settings.timeout => {
-                    tokio::time::sleep(pause).await
+                    tokio::time::sleep(pause).await;
                 }
                 Some(_) => {
                     self.given_up.get_or_init(|| error.to_string());
@@ -308,7 +309,7 @@ impl RestCatalog {
                 separator: setting("namespace-separator").unwrap_or("%1F").to_owned(),
             })
         };
-        self.namespaces.get_or_try_init(|| fetch()).await
+        self.namespaces.get_or_try_init(fetch).await
     }
 
     /// Sends a change. `proof` is a key that the JSON of a success has, which a proxy's page has not.

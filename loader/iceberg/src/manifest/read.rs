@@ -9,7 +9,7 @@ use crate::{Error, Result};
 
 /// The ids of a record's fields, in their order, each with the layout of the record inside it.
 #[derive(Default)]
-struct Layout(Vec<(i64, Layout)>);
+struct Layout(Vec<(i64, Self)>);
 
 impl Layout {
     fn of(schema: &Schema) -> Self {

@@ -66,12 +66,12 @@ fn named(value: &mut Value, schema: &Schema) {
             }
         }
         (Value::Array(items), Schema::Array(array)) => {
-            items.iter_mut().for_each(|item| named(item, &array.items))
+            items.iter_mut().for_each(|item| named(item, &array.items));
         }
         (Value::Union(1, value), Schema::Union(union))
             if let Some(present) = union.variants().get(1) =>
         {
-            named(value, present)
+            named(value, present);
         }
         _ => {}
     }
@@ -126,9 +126,12 @@ fn encode(
         }
         writer.into_inner()
     };
-    write()
-        .map(Bytes::from)
-        .map_err(|error| Error::damaged("a new manifest", error))
+    write().map(Bytes::from).map_err(|error| {
+        Error::unsupported(
+            format!("cannot encode a manifest: {error}"),
+            "this is a bug in logferry; please report it",
+        )
+    })
 }
 
 pub(crate) fn encode_manifest_list(

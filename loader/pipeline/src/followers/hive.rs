@@ -254,7 +254,7 @@ impl RegisteredRuns {
         {
             match state {
                 RunState::Published => {
-                    drop(due.insert(manifest.number, directories(&manifest, removals)))
+                    drop(due.insert(manifest.number, directories(&manifest, removals)));
                 }
                 RunState::Pruned | RunState::Rewound => removed.push(manifest.number),
             }
@@ -371,7 +371,7 @@ fn directories(manifest: &Manifest, removals: &Removals) -> Directories {
             || run.clone(),
             |(directory, _)| format!("{run}/{directory}"),
         );
-        *all.entry(name).or_default() |= !removals.has_taken(manifest, file);
+        *all.entry(name).or_default() |= !removals.is_file_pruned(manifest, file);
     }
     all
 }

@@ -7,12 +7,8 @@
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
 
-#![expect(
-    clippy::missing_errors_doc,
-    reason = "any call to the catalog or the store can fail"
-)]
-
 mod catch_up;
+pub(crate) mod checksums;
 mod columns;
 mod contents;
 mod context;

@@ -20,7 +20,7 @@ use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::StoredFile;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Conversion as Origin, FileFormat, FileKind, Manifest};
+use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest};
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_dataset::removals::Removals;
 use loader_dataset::report::AttemptReport;
@@ -32,6 +32,7 @@ use super::maintain::Maintenance;
 use super::steps::StepProgress;
 use crate::error::{Error, config, refused};
 use crate::followers::iceberg::{TablePlanning, follow};
+use crate::job::JobConfig;
 use crate::quantity::Period;
 use crate::run::load::lease_timeout;
 use crate::run::memory::TaskMemory;
@@ -40,7 +41,7 @@ use crate::run::task::files::{FileContext, TaskFiles};
 use crate::scan::ScanSink as _;
 use crate::transform::{Chunk, Regrouping};
 
-/// The new runs after which the table is maintained, so that its metadata stays small.
+/// The new runs after which the table is maintained, so that its files and manifests stay few.
 const RUNS_PER_MAINTENANCE: usize = 200;
 const START_OVER: &str = "drop the new table, delete the new dataset, and convert again";
 
@@ -79,6 +80,24 @@ struct OldDataset {
     dataset: Dataset,
     newest: Manifest,
     removals: Removals,
+}
+
+/// Refuses a job that masks or excludes a field which the old rows have.
+fn refuse_new_privacy(job: &JobConfig, old: &Manifest) -> Result<(), Error> {
+    let applied = old.schema.privacy.clone().unwrap_or_default();
+    let mut rules = job.privacy.iter().flat_map(|privacy| {
+        let masked = privacy.mask.iter().map(|path| (path, &applied.mask));
+        masked.chain(privacy.exclude.iter().map(|path| (path, &applied.exclude)))
+    });
+    match rules.find(|(path, applied)| !applied.iter().any(|old| old.ends_with(path.as_str()))) {
+        None => Ok(()),
+        Some((path, _)) => Err(refused(
+            format!(
+                "`[privacy]` names `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
+            ),
+            "convert with the old job's `[privacy]`; to apply new rules to old records, load them again into a new dataset",
+        )),
+    }
 }
 
 impl<'a> Conversion<'a> {
@@ -130,8 +149,7 @@ impl<'a> Conversion<'a> {
             };
             let mut maintenance =
                 Maintenance::new(self.session, &crate::scan::progress::Quiet, self.now_ms);
-            (maintenance.min_age, maintenance.snapshot_age) =
-                (Some(Period::from_ms(0)), Some(Period::from_ms(0)));
+            maintenance.min_age = Some(Period::from_ms(0));
             self.progress.begin("copying", bytes);
             let (mut left, mut published) = (left.into_iter().peekable(), 0);
             while let Some(span) = Span::read(self.from, &old.removals, &mut left).await? {
@@ -173,10 +191,11 @@ impl<'a> Conversion<'a> {
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
         }
-        if from == uri(self.to) {
+        let (old, new) = (format!("{from}/"), format!("{}/", uri(self.to)));
+        if old.starts_with(&new) || new.starts_with(&old) {
             return Err(refused(
                 "a dataset cannot be converted in place",
-                "set `output.dataset` to a new directory",
+                "set `output.dataset` to a new directory beside the old one",
             ));
         }
         let dataset = Dataset::read(self.from)
@@ -196,6 +215,7 @@ impl<'a> Conversion<'a> {
                 "name a plain dataset with --from",
             ));
         }
+        refuse_new_privacy(self.session.job(), &newest)?;
         Ok(OldDataset {
             dataset,
             newest,
@@ -232,18 +252,18 @@ impl<'a> Conversion<'a> {
         }
     }
 
-    /// Returns the old runs after the converted ones, oldest first, each with true if it is pruned; and their size.
+    /// Returns the old runs after the converted ones, oldest first, and their size.
     async fn runs_left(
         self,
         newest: Option<&Manifest>,
-    ) -> Result<(Vec<(RunNumber, bool)>, u64), Error> {
+    ) -> Result<(Vec<(RunNumber, RunState)>, u64), Error> {
         let through = newest
             .and_then(|run| run.converted.as_ref())
             .map(|origin| origin.through.number);
         let (mut runs, mut left, mut bytes) = (Runs::of(self.from).await?, Vec::new(), 0);
         while let Some((run, state)) = runs.next_after(through.unwrap_or(RunNumber(0))).await? {
             if state != RunState::Rewound && run.pins() {
-                left.push((run.number, state == RunState::Pruned));
+                left.push((run.number, state));
                 bytes += run
                     .files
                     .iter()
@@ -313,7 +333,7 @@ impl<'a> Conversion<'a> {
             .write_files(span, &plan, &mut regrouping, staging)
             .await?;
 
-        let mut origin = Origin::new(
+        let mut origin = ConversionOrigin::new(
             old.dataset.uuid,
             span.last().run_ref(),
             old.removals.erasures(),
@@ -392,13 +412,8 @@ impl<'a> Conversion<'a> {
                     });
                 }
                 let stored = StoredFile::new(Arc::clone(&self.from.store), path, file.bytes);
-                let format = if is_data {
-                    run.file_format
-                } else {
-                    FileFormat::Parquet
-                };
                 let mut batches = stored
-                    .rows(format, run.file_schema(file.kind), None)
+                    .rows(run.format_of(file.kind), run.file_schema(file.kind), None)
                     .await?;
                 while let Some(rows) = batches.try_next().await? {
                     let chunk = match is_data {

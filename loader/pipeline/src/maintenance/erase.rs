@@ -40,8 +40,8 @@ pub struct Erasure<'a> {
     pub fields: &'a [String],
     /// The values whose rows go.
     pub values: &'a [String],
-    /// Also removes the rejected records whose fields cannot be read.
-    pub takes_unjudged: bool,
+    /// Also removes the rejected records that cannot be judged.
+    pub erases_unjudged: bool,
     /// False to count only.
     pub execute: bool,
     /// The receiver of progress reports.
@@ -68,10 +68,12 @@ pub struct ErasureReport {
     pub rejected: u64,
     /// The files that held them.
     pub files: usize,
-    /// The rejected records that stay because their fields cannot be read.
+    /// The rejected records that stay because they cannot be judged.
     pub unjudged: u64,
     /// The first few of those, as `topic-partition@offset`.
     pub unjudged_samples: Vec<String>,
+    /// The number of values that no row and no rejected record has.
+    pub unmatched_values: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
     /// Set for a table, whose older snapshots keep the old files.
@@ -101,7 +103,7 @@ impl<'a> Erasure<'a> {
             session,
             fields,
             values,
-            takes_unjudged: false,
+            erases_unjudged: false,
             execute: false,
             progress,
             now_ms,
@@ -111,7 +113,7 @@ impl<'a> Erasure<'a> {
     /// Erases from one dataset. It can be killed at any point and repeated.
     ///
     /// # Errors
-    /// [`Error::Refused`] for a field that cannot be erased by; [`Error::Fenced`] while another erasure is at work.
+    /// [`Error::Refused`] for a field that cannot be erased by; [`Error::Table`] while another erasure is at work.
     #[must_use]
     pub fn run(self, place: &'a DatasetLocation) -> BoxFuture<'a, Result<ErasureReport, Error>> {
         Box::pin(async move {
@@ -128,7 +130,7 @@ impl<'a> Erasure<'a> {
             let mut search = Search::new(self, place, &newest).await?;
             if !self.execute {
                 self.steps(place, &newest, &mut search, None).await?;
-                return Ok(search.into_report());
+                return Ok(search.into_report(self.values));
             }
             let staging = exclude_others(place, lease_timeout(self.session.job())).await?;
             let erased = self
@@ -141,7 +143,7 @@ impl<'a> Erasure<'a> {
                 erased
             };
             staging.discard().await;
-            erased.map(|()| search.into_report())
+            erased.map(|()| search.into_report(self.values))
         })
     }
 
@@ -157,6 +159,10 @@ impl<'a> Erasure<'a> {
         } else {
             Access::Read
         };
+        if let Some(staging) = staging {
+            // The finished tasks of a killed load may have the values.
+            staging.remove_dead_runs().await?;
+        }
         let mut in_table = RunNumber(0);
         if let Some(follower) = self
             .session

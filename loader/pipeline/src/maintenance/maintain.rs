@@ -19,7 +19,7 @@ use loader_dataset::manifest::Manifest;
 use serde::Serialize;
 
 use super::steps::StepProgress;
-use crate::error::{Error, refused};
+use crate::error::{Error, Exit, refused};
 use crate::followers::iceberg::follower::{Access, Follower};
 use crate::quantity::Period;
 use crate::run::session::Session;
@@ -143,8 +143,11 @@ impl<'a> Maintenance<'a> {
         let mut rows = expiry::ExpireRows::new(follower, newest, self);
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
-        (report.merged_files, report.written_files) =
-            Box::pin(merge::merge_files(follower, self, rows.before_ms)).await?;
+        let merged = match Box::pin(merge::merge_files(follower, self, rows.before_ms)).await {
+            Err(error) if error.exit() != Exit::Data => return Err(error),
+            // A damaged file fails the command only after the other steps.
+            merged => merged,
+        };
         let mut manifests = merge::MergeManifests::new(self.dry_run);
         follower.apply(&mut manifests).await?;
         report.merged_manifests = manifests.merged;
@@ -160,6 +163,7 @@ impl<'a> Maintenance<'a> {
             )
             .await;
         }
+        (report.merged_files, report.written_files) = merged?;
         Ok(report)
     }
 }

@@ -74,10 +74,10 @@ pub fn prune_days<'a>(
             let taken = run
                 .files
                 .iter()
-                .filter(|file| state == RunState::Published && removals.has_taken(&run, file));
+                .filter(|file| state == RunState::Published && removals.is_file_pruned(&run, file));
             for file in taken {
                 affected.extend((affected.last() != Some(&run.number)).then_some(run.number));
-                if !earlier.has_taken(&run, file) {
+                if !earlier.is_file_pruned(&run, file) {
                     (report.files, report.rows, report.bytes) = (
                         report.files + 1,
                         report.rows + file.rows,
@@ -101,7 +101,7 @@ pub fn prune_days<'a>(
         }
         for number in affected {
             let run = loader_dataset::commit::latest::read_manifest(place, number).await?;
-            removals.delete_taken(place, &run).await?;
+            removals.delete_pruned(place, &run).await?;
         }
         Ok(report)
     })

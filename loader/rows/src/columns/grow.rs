@@ -124,7 +124,7 @@ fn widen(column_type: &mut ColumnType, later: &ColumnType) {
     use ColumnType::{List, Map, Struct, Union};
     match (column_type, later) {
         (List(item), List(wider)) | (Map(item), Map(wider)) => {
-            widen(&mut item.column_type, &wider.column_type)
+            widen(&mut item.column_type, &wider.column_type);
         }
         (Struct(fields), Struct(wider)) | (Union(fields), Union(wider)) => widen_all(fields, wider),
         (narrow, wider) if super::check::widens(narrow, wider) => *narrow = wider.clone(),

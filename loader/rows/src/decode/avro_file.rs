@@ -28,10 +28,6 @@ pub struct AvroFileDecoder<R> {
     schema: SchemaRef,
 }
 
-#[expect(
-    clippy::missing_errors_doc,
-    reason = "the file cannot be read, or has other columns"
-)]
 impl<R: BufRead> AvroFileDecoder<R> {
     /// Reads the header of a file that was written with these columns.
     pub fn open(file: R, schema: SchemaRef) -> Result<Self, Fault> {

@@ -91,7 +91,7 @@ impl Regrouping {
         for row in 0..rows.num_rows() {
             match (origin_of(row), origins.last_mut()) {
                 (origin, Some(last)) if origin == (&*last.topic, last.partition) => {
-                    last.rows.end += 1
+                    last.rows.end += 1;
                 }
                 ((topic, partition), _) => origins.push(RowOrigin {
                     topic: topic.into(),

@@ -44,6 +44,7 @@ fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
         policy,
         plan_time_ms: NOW,
         key_format: None,
+        field_ids: None,
     }
 }
 

@@ -30,7 +30,8 @@ def snapshots(table: Table) -> list[dict[str, Any]]:
     found = []
     for snapshot in table.snapshots():
         rows = table.scan(snapshot_id=snapshot.snapshot_id, selected_fields=("_offset",)).to_arrow()
-        found.append({"ends": snapshot.summary["logferry.offsets"], "offsets": sorted(rows["_offset"].to_pylist())})
+        offsets = sorted(rows["_offset"].drop_null().to_pylist())
+        found.append({"ends": snapshot.summary["logferry.offsets"], "offsets": offsets})
     return found
 
 

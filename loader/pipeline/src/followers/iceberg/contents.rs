@@ -59,9 +59,7 @@ pub fn contents<'a>(
                 file: TableFile::of(&follower.io, &live, file).await?,
                 directory: layout.directory(table.spec(file.spec_id)?, &file.partition),
                 rows: file.rows,
-                event_time_ms: file
-                    .bounds
-                    .map(|(least, greatest)| (least.div_euclid(1_000), greatest.div_euclid(1_000))),
+                event_time_ms: file.bounds_ms(),
             });
         }
         files.sort_by_key(|entry| entry.event_time_ms);

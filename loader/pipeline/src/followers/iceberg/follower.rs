@@ -105,7 +105,7 @@ impl Follower {
     pub(crate) async fn open(&self) -> Result<TableState, Error> {
         self.open_if_any()
             .await?
-            .ok_or_else(|| self.lost("does not exist"))
+            .ok_or_else(|| self.missing_table("does not exist"))
     }
 
     /// Reads and lists the table, and does so again if its snapshot expires meanwhile.
@@ -139,7 +139,7 @@ impl Follower {
         matches!(self.entry.load().await, Ok(Some(now)) if now.metadata_uri != state.table.metadata_uri)
     }
 
-    fn lost(&self, problem: &str) -> Error {
+    fn missing_table(&self, problem: &str) -> Error {
         refused(
             format!(
                 "the table {}, to which this dataset's files belong, {problem}",
@@ -156,7 +156,7 @@ impl Follower {
             self.place.layout.root().as_str(),
         );
         if self.pinned.is_some_and(|uuid| uuid != metadata.table_uuid) {
-            return Err(self.lost("was replaced by another of that name"));
+            return Err(self.missing_table("was replaced by another of that name"));
         }
         if format!("{root}/").starts_with(&format!("{}/", path_of(&metadata.location))) {
             let problem = format!(
@@ -190,7 +190,7 @@ impl Follower {
         let (mut position, mut has_position) = match positions.pop() {
             Some((_, position)) => (position, true),
             None if self.pinned.is_some() => {
-                return Err(self.lost(&format!(
+                return Err(self.missing_table(&format!(
                     "has lost its property `logferry.{}`",
                     self.dataset
                 )));
@@ -207,7 +207,7 @@ impl Follower {
                 "Iceberg stores absolute paths, so use the dataset under its first path",
             ));
         }
-        if !position.check_ancestry(metadata) {
+        if !position.follow_ancestry(metadata) {
             if self.access != Access::Accept {
                 let snapshot = position.snapshot_id.unwrap_or_default();
                 return Err(refused(

@@ -65,7 +65,7 @@ impl Position {
     }
 
     /// Returns false if `main` no longer descends from the last own snapshot. Notes the deletes of others since then.
-    pub(super) fn check_ancestry(&mut self, table: &TableMetadata) -> bool {
+    pub(super) fn follow_ancestry(&mut self, table: &TableMetadata) -> bool {
         let mut oldest = None;
         for snapshot in table.ancestors(table.main_id()) {
             if Some(snapshot.snapshot_id) == self.snapshot_id {

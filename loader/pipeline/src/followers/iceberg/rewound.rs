@@ -8,7 +8,7 @@ use arrow_schema::SchemaRef;
 use futures::TryStreamExt as _;
 use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
-use loader_dataset::history::Runs;
+use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, Rewound};
 use loader_iceberg::io::path_of;
@@ -116,10 +116,7 @@ impl RewoundRows {
         };
         let mut runs = Runs::of(&follower.place).await?;
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            if run.number <= self.target
-                && state == loader_dataset::history::RunState::Published
-                && shares_offsets(&run)
-            {
+            if run.number <= self.target && state == RunState::Published && shares_offsets(&run) {
                 return Ok(Some(format!(
                     "{} has rows with the same offsets, from another cluster or log",
                     run.number.directory()
@@ -154,16 +151,28 @@ impl RewoundRows {
         // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
         let is_near = |(least, greatest): (i64, i64)| {
-            self.times.iter().any(|(from, to)| {
-                *from <= greatest.div_euclid(1_000) && least.div_euclid(1_000) <= *to
-            })
+            self.times
+                .iter()
+                .any(|(from, to)| *from <= greatest && least <= *to)
         };
         for live in self.files.data.values() {
-            if self.whole.contains_key(&live.uri) || !live.bounds.is_none_or(is_near) {
+            if self.whole.contains_key(&live.uri) || !live.bounds_ms().is_none_or(is_near) {
                 continue;
             }
             let file = TableFile::of(&follower.io, &self.files, live).await?;
-            let positions = self.positions(&file, columns).await?;
+            if file.stored.store.stat(&file.stored.path).await?.is_none() {
+                tracing::warn!(
+                    uri = live.uri,
+                    "removing a lost file from the table; `logferry verify` tells whether the runs that stay lack rows"
+                );
+                change.removed.push(Arc::clone(live));
+                continue;
+            }
+            let positions = self.positions(&file, columns).await;
+            if positions.is_err() {
+                rewriter.require_intact(&file).await?;
+            }
+            let positions = positions?;
             if !positions.is_empty() {
                 rewriter
                     .copy_without(&self.files, &file, positions)

@@ -10,7 +10,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
 use loader_dataset::failpoint;
-use loader_dataset::store_ops::make_all_directories;
+use loader_dataset::store_ops::{make_all_directories, rename_idempotent};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::manifest::DataFile;
@@ -18,6 +18,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
+use super::checksums::{self, ChecksumCheck};
 use super::follower::{Follower, TableChange, TableState};
 use super::rows::TableFile;
 use crate::error::Error;
@@ -64,7 +65,7 @@ impl Replacement {
     }
 
     /// Returns true if these are enough for one commit.
-    pub(crate) fn fill_commit(all: &[Self]) -> bool {
+    pub(crate) fn is_full_batch(all: &[Self]) -> bool {
         let inputs = || all.iter().flat_map(|replacement| &replacement.inputs);
         inputs().count() >= BATCH_FILES
             || inputs().map(|(file, _)| file.bytes).sum::<u64>() >= BATCH_BYTES
@@ -99,6 +100,7 @@ pub(crate) struct Rewriter<'a> {
     pub(crate) schema: SchemaRef,
     /// The files that no commit has named yet.
     unsent: Vec<String>,
+    checksums: ChecksumCheck,
 }
 
 impl<'a> Rewriter<'a> {
@@ -112,12 +114,20 @@ impl<'a> Rewriter<'a> {
             directory: format!("{}/{writer}", follower.data_directory(state)),
             schema: state.metadata().schema()?.to_arrow(),
             unsent: Vec::new(),
+            checksums: ChecksumCheck::default(),
         })
+    }
+
+    /// Fails if a file that is about to be copied is damaged.
+    pub(crate) async fn require_intact(&mut self, input: &TableFile) -> Result<(), Error> {
+        self.checksums
+            .require_intact(&self.follower.place, input)
+            .await
     }
 
     /// Begins the next file.
     pub(crate) async fn create(&mut self) -> Result<FileOutput, Error> {
-        let name = format!("{}.parquet", Uuid::new_v4());
+        let name = format!("{}.part", Uuid::new_v4());
         let (store, directory) = self.follower.io.locate(&self.directory).await?;
         make_all_directories(&*store, &directory).await?;
         self.unsent.push(format!("{}/{name}", self.directory));
@@ -137,17 +147,29 @@ impl<'a> Rewriter<'a> {
 
     /// Ends the last file, which must have `rows` rows of the partition of `input`.
     pub(crate) async fn close(
-        &self,
+        &mut self,
         output: FileOutput,
         input: &LiveFile,
         rows: u64,
     ) -> Result<(i32, DataFile), Error> {
+        let written = output.close().await?;
+        let (store, part) = self
+            .follower
+            .io
+            .locate(self.unsent.last().map_or("", String::as_str))
+            .await?;
         let (bytes, uri) = (
-            output.close().await?.bytes,
-            self.unsent.last().cloned().unwrap_or_default(),
+            written.bytes,
+            format!(
+                "{}/{}",
+                self.directory,
+                checksums::file_name(&written.checksum)
+            ),
         );
+        let (_, path) = self.follower.io.locate(&uri).await?;
+        self.unsent.push(uri.clone());
+        rename_idempotent(&*store, &part, &path).await?;
         failpoint!("rewrite.written");
-        let (store, path) = self.follower.io.locate(&uri).await?;
         let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
         let file = DataFile::of_parquet(uri, bytes, input.partition.clone(), opened.footer());
         if file.rows != rows {
@@ -167,6 +189,7 @@ impl<'a> Rewriter<'a> {
         input: &TableFile,
         positions: RoaringTreemap,
     ) -> Result<Replacement, Error> {
+        self.require_intact(input).await?;
         let hidden = positions | input.deleted().await?;
         let left = input.live.rows.saturating_sub(hidden.len());
         if left == 0 {

@@ -10,7 +10,7 @@ use arrow_select::filter::filter_record_batch;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use loader_dataset::Error as DatasetError;
-use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile};
+use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile, checksum_of};
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_rows::conform::{Matching, conform, position_of};
@@ -82,6 +82,16 @@ impl TableFile {
     #[must_use]
     pub fn uri(&self) -> &str {
         &self.live.uri
+    }
+
+    /// Returns true if the file's checksum is known, and its bytes have another.
+    pub(crate) async fn is_damaged(&self, checksum: Option<String>) -> Result<bool, Error> {
+        Ok(match checksum {
+            Some(checksum) => {
+                checksum_of(&*self.stored.store, &self.stored.path).await? != checksum
+            }
+            None => false,
+        })
     }
 
     /// Reads the rows that readers see, with the `wanted` columns, which it finds by their ids.

@@ -5,13 +5,14 @@ use std::iter::Peekable;
 
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest};
 use loader_dataset::removals::Removals;
 use uuid::Uuid;
 
 use crate::encode::parquet::Compatibility;
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::untaken::Untaken;
 
 /// The sizes at which a span ends.
@@ -28,26 +29,39 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Takes the next span from runs that are given with true if they are pruned.
+    /// Takes the next span from the runs that are left.
     pub(super) async fn read(
         place: &DatasetLocation,
         removals: &Removals,
-        left: &mut Peekable<std::vec::IntoIter<(RunNumber, bool)>>,
+        left: &mut Peekable<std::vec::IntoIter<(RunNumber, RunState)>>,
     ) -> Result<Option<Self>, Error> {
         let (mut runs, mut directories, mut bytes) = (Vec::<Manifest>::new(), BTreeSet::new(), 0);
-        while let Some(&(number, is_pruned)) = left.peek().filter(|_| {
+        while let Some(&(number, state)) = left.peek().filter(|_| {
             bytes < MAX_BYTES && directories.len() < MAX_DIRECTORIES && runs.len() < MAX_RUNS
         }) {
             let mut run = read_manifest(place, number).await?;
             if runs.last().is_some_and(|before| !continues(&run, before)) {
                 break;
             }
-            run.files = if is_pruned {
+            run.files = if state == RunState::Pruned {
                 Vec::new()
             } else {
                 removals.files(place, &run).await?
             };
             for file in &run.files {
+                if removals
+                    .versions(number, &file.path)
+                    .last()
+                    .is_some_and(|last| last.checksum != file.checksum)
+                {
+                    return Err(refused(
+                        format!(
+                            "an erasure has not finished with {} of the old dataset",
+                            number.directory()
+                        ),
+                        "run `logferry erase` on the old dataset again",
+                    ));
+                }
                 bytes += file.bytes;
                 directories.insert(
                     file.path

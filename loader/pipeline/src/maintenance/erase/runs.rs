@@ -13,7 +13,7 @@ use loader_dataset::commit::{rewind_cleanup, run_removal};
 use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileFormat, FileKind, Manifest, PublishedFile};
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
 use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_rows::conform::position_of;
@@ -42,7 +42,7 @@ pub(super) async fn erase(
     if let Some(newest) = latest_manifest(place).await?.filter(|_| staging.is_some()) {
         rewind_cleanup::finish(place, &newest).await?;
     }
-    search.learn(place).await?;
+    search.read_new_columns(place).await?;
     let is_searched = |run: &Manifest, file: &PublishedFile| {
         file.kind == FileKind::Rejected
             || run.table.is_none()
@@ -75,7 +75,7 @@ pub(super) async fn erase(
     for number in published.into_iter().rev() {
         let run = read_manifest(place, number).await?;
         if staging.is_some() {
-            eraser.removals.delete_taken(place, &run).await?;
+            eraser.removals.delete_pruned(place, &run).await?;
         }
         for kind in [FileKind::Data, FileKind::Rejected] {
             let searched = eraser.search.files_of_run(&run, kind)?;
@@ -84,7 +84,7 @@ pub(super) async fn erase(
                 .iter()
                 .filter(|file| file.kind == kind && is_searched(&run, file))
             {
-                if !eraser.removals.has_taken(&run, file)
+                if !eraser.removals.is_file_pruned(&run, file)
                     && let Err(error) = eraser.erase_from(&run, file, &searched).await
                     && !is_removed(place, &run, file).await?
                 {
@@ -110,7 +110,7 @@ async fn is_removed(
     file: &PublishedFile,
 ) -> Result<bool, Error> {
     Ok(run_removal::is_removed(place, run.number).await?
-        || Removals::read(place).await?.has_taken(run, file))
+        || Removals::read(place).await?.is_file_pruned(run, file))
 }
 
 struct RunEraser<'a> {
@@ -147,7 +147,7 @@ impl RunEraser<'_> {
             .await?
             .unwrap_or(published);
         let file = StoredFile::new(Arc::clone(&place.store), path, current.bytes);
-        let (format, columns) = (format_of(run, published), searched.columns());
+        let (format, columns) = (run.format_of(published.kind), searched.columns());
         let projection = |stored: &Fields| {
             columns
                 .iter()
@@ -208,7 +208,7 @@ impl RunEraser<'_> {
         let (job, schema, format) = (
             self.erasure.session.job(),
             run.file_schema(published.kind),
-            format_of(run, published),
+            run.format_of(published.kind),
         );
         let mut parquet = job.output.parquet.clone();
         parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
@@ -259,13 +259,5 @@ impl RunEraser<'_> {
             failpoint!("erase.replaced");
         }
         Ok(())
-    }
-}
-
-fn format_of(run: &Manifest, file: &PublishedFile) -> FileFormat {
-    if file.kind == FileKind::Data {
-        run.file_format
-    } else {
-        FileFormat::Parquet
     }
 }

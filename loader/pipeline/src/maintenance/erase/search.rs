@@ -67,30 +67,48 @@ pub(super) struct Search {
     filter: ErasureFilter,
     /// The fields as the user has named them, each with its places in any run.
     named: Vec<(String, Vec<FieldPlace>)>,
+    /// The different columns of the runs.
+    columns: Vec<RunColumns>,
     /// The paths that some JSON has had.
     seen: BTreeSet<String>,
     /// The last run whose columns are known.
     known: RunNumber,
     has_rows: bool,
-    takes_unjudged: bool,
+    erases_unjudged: bool,
     pub(super) report: ErasureReport,
 }
 
-fn places(filter: &ErasureFilter, run: &Manifest) -> Result<Vec<FieldPlace>, Error> {
-    filter
-        .places(&run.schema, run.file_schema(FileKind::Data).fields())
-        .map_err(|problem| {
-            refused(
-                format!("cannot erase by this field: {problem}"),
-                "name a field of text, bytes or whole numbers, such as `user.id` instead of `user`",
-            )
-        })
+/// The columns of a run, and those of its data files.
+type RunColumns = (TableSchema, SchemaRef);
+
+fn columns_of(run: &Manifest) -> RunColumns {
+    (run.schema.clone(), run.file_schema(FileKind::Data))
 }
 
-fn places_of_field(field: &str, run: &Manifest) -> Result<Vec<FieldPlace>, Error> {
+fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<FieldPlace>, Error> {
+    filter.places(schema, stored.fields()).map_err(|problem| {
+        refused(
+            format!("cannot erase by this field: {problem}"),
+            "name a field of text, bytes or numbers, such as `user.id` instead of `user`",
+        )
+    })
+}
+
+/// Returns the places of a field in any of the runs, under all names that it has in any of them.
+fn places_of_field(field: &str, runs: &[RunColumns]) -> Result<Vec<FieldPlace>, Error> {
     let mut filter = ErasureFilter::new([field.to_owned()], &[], None);
-    filter.learn_names(&run.schema);
-    places(&filter, run)
+    for (schema, _) in runs {
+        filter.learn_names(schema);
+    }
+    let mut all = Vec::new();
+    for run in runs {
+        for place in places(&filter, run)? {
+            if !all.contains(&place) {
+                all.push(place);
+            }
+        }
+    }
+    Ok(all)
 }
 
 impl Search {
@@ -118,13 +136,14 @@ impl Search {
                 .iter()
                 .map(|field| (field.clone(), Vec::new()))
                 .collect(),
+            columns: Vec::new(),
             seen: BTreeSet::new(),
             known: RunNumber(0),
             has_rows: false,
-            takes_unjudged: erasure.takes_unjudged,
+            erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
         };
-        let secrets = search.learn(place).await?;
+        let secrets = search.read_new_columns(place).await?;
         if secrets
             .iter()
             .any(|secret| Some(secret) != fingerprint.as_ref())
@@ -139,7 +158,7 @@ impl Search {
             .iter()
             .filter_map(|key| key.column.as_ref())
         {
-            let in_paths = places_of_field(column, newest).unwrap_or_default();
+            let in_paths = places_of_field(column, &[columns_of(newest)]).unwrap_or_default();
             if let Some((field, _)) = search
                 .named
                 .iter()
@@ -149,7 +168,12 @@ impl Search {
                     format!(
                         "cannot erase by `{field}`: its values are in the names of directories, and in the manifests"
                     ),
-                    "erase by another field, or `logferry convert` the dataset into one with another grouping first",
+                    match newest.table {
+                        Some(_) => "erase by another field that these rows have",
+                        None => {
+                            "erase by another field, or `logferry convert` the dataset into one with another grouping first"
+                        }
+                    },
                 ));
             }
         }
@@ -157,18 +181,19 @@ impl Search {
     }
 
     /// Reads the columns of the runs that are new. Returns the checks of the secrets that masked them.
-    pub(super) async fn learn(
+    pub(super) async fn read_new_columns(
         &mut self,
         place: &DatasetLocation,
     ) -> Result<BTreeSet<String>, Error> {
         let (mut runs, mut secrets) = (Runs::of(place).await?, BTreeSet::new());
-        let (after, mut last): (_, Option<TableSchema>) = (self.known, None);
+        let after = self.known;
         while !runs.are_all_pruned()
             && let Some((run, state)) = runs.next_after(after).await?
         {
             self.known = self.known.max(run.number);
             self.has_rows |= state == RunState::Published && run.counts().rows > 0;
-            if state != RunState::Published || last.as_ref() == Some(&run.schema) {
+            let columns = columns_of(&run);
+            if state != RunState::Published || self.columns.contains(&columns) {
                 continue;
             }
             self.filter.learn_names(&run.schema);
@@ -178,14 +203,10 @@ impl Search {
                     .as_ref()
                     .and_then(|privacy| privacy.secret_check.clone()),
             );
-            for (field, known) in &mut self.named {
-                let new: Vec<_> = places_of_field(field, &run)?
-                    .into_iter()
-                    .filter(|place| !known.contains(place))
-                    .collect();
-                known.extend(new);
-            }
-            last = Some(run.schema);
+            self.columns.push(columns);
+        }
+        for (field, places) in &mut self.named {
+            *places = places_of_field(field, &self.columns)?;
         }
         Ok(secrets)
     }
@@ -199,7 +220,7 @@ impl Search {
         Ok(SearchedFiles {
             kind,
             places: if kind == FileKind::Data {
-                places(&self.filter, run)?
+                places(&self.filter, &columns_of(run))?
             } else {
                 Vec::new()
             },
@@ -251,7 +272,7 @@ impl Search {
                 matches.positions.insert(start + row as u64);
                 let (found, in_table) = (
                     coordinates.get(row),
-                    files.is_table.then(|| coordinates.table_place(row)),
+                    files.is_table.then(|| coordinates.scope(row)),
                 );
                 let (topic, partition) =
                     found.map_or(("", 0), |(topic, partition, _)| (topic, partition));
@@ -277,7 +298,7 @@ impl Search {
         let records = column("key")?.iter().zip(column("value")?).enumerate();
         let marks = records.map(|(row, (key, value))| match self.filter.judge(key, value) {
             Verdict::Differs => false,
-            Verdict::Unknown if !self.takes_unjudged => {
+            Verdict::Unknown if !self.erases_unjudged => {
                 self.report.unjudged += 1;
                 let sample = coordinates
                     .get(row)
@@ -293,7 +314,11 @@ impl Search {
         Some(marks.collect())
     }
 
-    pub(super) fn into_report(mut self) -> ErasureReport {
+    pub(super) fn into_report(mut self, values: &[String]) -> ErasureReport {
+        self.report.unmatched_values = values
+            .iter()
+            .filter(|value| !self.filter.has_found(value))
+            .count();
         let is_unknown = |places: &[FieldPlace]| {
             self.has_rows && !places.iter().any(|place| place.exists(&self.seen))
         };

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use loader_dataset::commit::staging::Staging;
+use loader_dataset::data_file::RowScope;
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::removals::Removal;
@@ -41,7 +42,7 @@ pub(super) async fn erase(
             follower.catch_up().await?;
         }
         let (state, files) = follower.open_listed().await?;
-        eraser.search.learn(&follower.place).await?;
+        eraser.search.read_new_columns(&follower.place).await?;
         let left: Vec<_> = files
             .data
             .values()
@@ -100,10 +101,7 @@ struct TableEraser<'a> {
     /// The URIs of the files that have none of the values.
     clean: BTreeSet<String>,
     /// The offsets that were found, by their entries. A row is found again if another writer has moved it meanwhile.
-    counted: BTreeMap<
-        (String, i32, Option<loader_dataset::removals::TablePlace>),
-        roaring::RoaringTreemap,
-    >,
+    counted: BTreeMap<(String, i32, Option<RowScope>), roaring::RoaringTreemap>,
     rows_without_offsets: u64,
 }
 
@@ -136,7 +134,7 @@ impl TableEraser<'_> {
             }
             self.erasure.progress.advance(file.bytes);
             let is_due =
-                !pending.is_empty() && (done == left.len() || Replacement::fill_commit(&pending));
+                !pending.is_empty() && (done == left.len() || Replacement::is_full_batch(&pending));
             if let Some(staging) = self.staging.filter(|_| is_due) {
                 removal.at_ms = self.erasure.now_ms;
                 std::mem::take(&mut removal)

@@ -54,8 +54,8 @@ impl TableChange for ExpireRows {
         let files = follower.list(state).await?.data.into_values();
         change.removed = files
             .filter(|file| {
-                file.bounds
-                    .is_some_and(|(_, greatest)| greatest.div_euclid(1_000) < before_ms)
+                file.bounds_ms()
+                    .is_some_and(|(_, greatest)| greatest < before_ms)
             })
             .collect();
         if change.removed.is_empty() {

@@ -13,8 +13,9 @@ use loader_iceberg::snapshot::{MANIFEST_FILES, SnapshotChange};
 
 use super::Maintenance;
 use super::sort::RowSorter;
-use crate::error::Error;
+use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
+use crate::followers::iceberg::checksums::run_of;
 use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 
@@ -22,7 +23,7 @@ type FileGroup = Vec<Arc<LiveFile>>;
 
 /// The most that one merged file holds.
 #[derive(Debug, Clone, Copy)]
-struct FileLimits {
+struct FileSize {
     bytes: u64,
     rows: u64,
 }
@@ -35,33 +36,30 @@ pub(super) async fn merge_files(
 ) -> Result<(usize, usize), Error> {
     let (state, files) = follower.open_listed().await?;
     let sorter = RowSorter::new(&follower.engine, follower.event_time_id);
-    let limits = FileLimits {
+    let limits = FileSize {
         bytes: follower.config.file_bytes.0,
         rows: sorter.max_rows(),
     };
     let min_age = maintenance.min_age.unwrap_or(follower.config.min_age);
-    let settled = last_settled(
+    let last_run = last_mergeable_run(
         follower,
         &state,
         maintenance.now_ms.saturating_sub(min_age.as_ms()),
     )
     .await?;
-    let (runs, rewritten) = (
-        format!("{}/", follower.place.layout.root()),
-        path_of(&follower.data_directory(&state)),
-    );
+    let rewritten = path_of(&follower.data_directory(&state));
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
     for file in files.data.values() {
-        let path = path_of(&file.uri);
-        let run = path
-            .strip_prefix(&runs)
-            .and_then(|inner| RunNumber::from_directory(inner.split('/').next()?));
-        let is_own = run.map_or_else(|| path.starts_with(&rewritten), |run| run <= settled);
+        let run = run_of(&follower.place, &file.uri);
+        let may_merge = run.map_or_else(
+            || path_of(&file.uri).starts_with(&rewritten),
+            |run| run <= last_run,
+        );
         let has_expired = file
-            .bounds
+            .bounds_ms()
             .zip(expired_before_ms)
-            .is_some_and(|((_, greatest), ms)| greatest.div_euclid(1_000) < ms);
-        if is_own && !has_expired && files.deletes_for(file).next().is_none() {
+            .is_some_and(|((_, greatest), ms)| greatest < ms);
+        if may_merge && !has_expired && files.deletes_for(file).next().is_none() {
             partitions
                 .entry((file.spec_id, &file.partition))
                 .or_default()
@@ -95,7 +93,7 @@ pub(super) async fn merge_files(
 }
 
 /// Returns the last run that was planned by this time.
-async fn last_settled(
+async fn last_mergeable_run(
     follower: &Follower,
     state: &TableState,
     planned_by_ms: i64,
@@ -109,16 +107,16 @@ async fn last_settled(
 }
 
 /// Divides the small files of one partition into those that become one file.
-fn groups(mut files: FileGroup, limits: FileLimits) -> Vec<FileGroup> {
+fn groups(mut files: FileGroup, limits: FileSize) -> Vec<FileGroup> {
     files.retain(|file| file.bytes < limits.bytes / 4 * 3 && file.rows < limits.rows / 4 * 3);
     files.sort_by_key(|file| file.bytes);
     let total: u64 = files.iter().map(|file| file.bytes).sum();
     // A few late rows are not worth rewriting a large file.
     files.pop_if(|largest| largest.bytes > (4 * (total - largest.bytes)).max(limits.bytes / 16));
     files.sort_by_key(|file| file.bounds);
-    let mut groups: Vec<(FileLimits, FileGroup)> = Vec::new();
+    let mut groups: Vec<(FileSize, FileGroup)> = Vec::new();
     for file in files {
-        let fits = |(sum, _): &&mut (FileLimits, _)| {
+        let fits = |(sum, _): &&mut (FileSize, _)| {
             sum.bytes < limits.bytes / 4 * 3 && sum.rows + file.rows <= limits.rows
         };
         match groups.last_mut().filter(fits) {
@@ -127,7 +125,7 @@ fn groups(mut files: FileGroup, limits: FileLimits) -> Vec<FileGroup> {
                 group.push(file);
             }
             None => groups.push((
-                FileLimits {
+                FileSize {
                     bytes: file.bytes,
                     rows: file.rows,
                 },
@@ -157,17 +155,19 @@ impl Merger<'_> {
         maintenance: Maintenance<'_>,
     ) -> Result<(usize, usize), Error> {
         let (mut pending, mut inputs, mut outputs) = (Vec::new(), 0, 0);
+        let mut damage = None;
         for (done, group) in (1..).zip(groups) {
             match self.merge(group).await {
                 Ok(replacement) => pending.extend(replacement),
                 // Another writer has replaced the files, and they have expired since.
                 Err(_) if self.follower.has_dropped(group).await => {}
+                Err(error) if error.exit() == Exit::Data => damage = damage.or(Some(error)),
                 Err(error) => return Err(error),
             }
             maintenance
                 .progress
                 .advance(group.iter().map(|file| file.bytes).sum());
-            if done == groups.len() || Replacement::fill_commit(&pending) {
+            if done == groups.len() || Replacement::is_full_batch(&pending) {
                 let committed = self
                     .rewriter
                     .commit(staging, std::mem::take(&mut pending), true)
@@ -179,7 +179,7 @@ impl Merger<'_> {
                 outputs += committed.len();
             }
         }
-        Ok((inputs, outputs))
+        damage.map_or(Ok((inputs, outputs)), Err)
     }
 
     async fn merge(&mut self, group: &FileGroup) -> Result<Option<Replacement>, Error> {
@@ -188,7 +188,9 @@ impl Merger<'_> {
         };
         let mut inputs = Vec::new();
         for file in group {
-            inputs.push(TableFile::of(&self.follower.io, self.files, file).await?);
+            let input = TableFile::of(&self.follower.io, self.files, file).await?;
+            self.rewriter.require_intact(&input).await?;
+            inputs.push(input);
         }
         let mut output = self.rewriter.create().await?;
         self.sorter

@@ -40,7 +40,8 @@ struct Candidates {
     groups: Vec<(Option<String>, Vec<String>)>,
     /// The paths of the files that a snapshot has had, so that no commit adds them again.
     expired: BTreeSet<String>,
-    records: Vec<StorePath>,
+    /// The records of expiries, with their files.
+    records: Vec<(StorePath, Vec<String>)>,
     /// The runs that have rejected records.
     with_rejected: Vec<RunNumber>,
 }
@@ -68,49 +69,46 @@ pub(super) async fn sweep(
     };
     follower.apply(&mut fence).await?;
     failpoint!("sweep.fenced");
-    let mut deleted = BTreeSet::new();
+    let is_reachable = |uri: &String| fence.reachable.contains_key(&path_of(uri));
+    let mut deleted = 0;
     for (directory, files) in &candidates.groups {
-        let unreachable: Vec<_> = files
-            .iter()
-            .filter(|uri| !fence.reachable.contains_key(&path_of(uri)))
-            .collect();
-        let whole = directory
+        for uri in files.iter().filter(|uri| !is_reachable(uri)) {
+            deleted += usize::from(follower.io.delete(uri).await?);
+            failpoint!("sweep.deleted");
+        }
+        if let Some(directory) = directory
             .as_ref()
-            .filter(|_| unreachable.len() == files.len());
-        if let Some(directory) = whole {
+            .filter(|_| !files.iter().any(is_reachable))
+        {
             follower.io.delete(directory).await?;
         }
-        for uri in unreachable {
-            let is_new = deleted.insert(path_of(uri));
-            if is_new && whole.is_none() {
-                follower.io.delete(uri).await?;
-                failpoint!("sweep.deleted");
-            }
-        }
     }
-    for record in &candidates.records {
-        delete(&*follower.place.store, record).await?;
+    for (record, group) in &candidates.records {
+        // A record with a reachable file may belong to an expiry that is not committed yet.
+        if !group.iter().any(is_reachable) {
+            delete(&*follower.place.store, record).await?;
+        }
     }
     if let Some(before_ms) = expired_before_ms {
         expire_rejected(&follower.place, &candidates.with_rejected, before_ms).await?;
     }
-    Ok(deleted.len())
+    Ok(deleted)
 }
 
 impl Candidates {
     async fn add_recorded(&mut self, place: &DatasetLocation) -> Result<(), Error> {
         for Entry { path, .. } in list_if_any(&*place.store, &place.layout.expired()).await? {
-            // A record that is not whole, or is gone, belongs to a commit that was not sent yet or to a finished sweep.
-            let uris = place
-                .store
-                .read(&path)
-                .await
-                .ok()
-                .and_then(|json| serde_json::from_slice::<Vec<String>>(&json).ok());
-            self.expired
-                .extend(uris.iter().flatten().map(|uri| path_of(uri)));
-            self.groups.extend(uris.map(|uris| (None, uris)));
-            self.records.push(path);
+            let json = match place.store.read(&path).await {
+                // Another sweep has finished it.
+                Err(loader_store::Error::NotFound { .. }) => continue,
+                read => read?,
+            };
+            // A record that is not whole belongs to a commit that was not sent yet.
+            if let Ok(uris) = serde_json::from_slice::<Vec<String>>(&json) {
+                self.expired.extend(uris.iter().map(|uri| path_of(uri)));
+                self.groups.push((None, uris.clone()));
+                self.records.push((path, uris));
+            }
         }
         Ok(())
     }
@@ -233,7 +231,7 @@ async fn expire_rejected(
     let removals = Removals::read(place).await?;
     for number in old {
         removals
-            .delete_taken(place, &read_manifest(place, number).await?)
+            .delete_pruned(place, &read_manifest(place, number).await?)
             .await?;
     }
     Ok(())

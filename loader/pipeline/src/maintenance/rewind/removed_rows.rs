@@ -39,7 +39,7 @@ pub(super) async fn refuse_erased(
             .is_some_and(|origin| origin.erasures > 0)
     });
     Removals::read_visiting(place, &mut |rows| {
-        found = found.or_else(|| runs.iter().find(|run| holds(run, &rows)))
+        found = found.or_else(|| runs.iter().find(|run| holds(run, &rows)));
     })
     .await?;
     found.map_or(Ok(()), |run| {

@@ -78,7 +78,9 @@ pub(super) async fn small_files(
         };
         sampled += 1;
         for file in run.files.iter().filter(|file| {
-            file.kind == FileKind::Data && run.table.is_none() && !removals.has_taken(&run, file)
+            file.kind == FileKind::Data
+                && run.table.is_none()
+                && !removals.is_file_pruned(&run, file)
         }) {
             (files, bytes) = (files + 1, bytes + file.bytes);
         }

@@ -183,7 +183,7 @@ impl Verifier<'_> {
                 continue;
             };
             let (length, removals) = (tree.files.get(&file.path), &self.removals.files);
-            if removals.has_taken(manifest, file) {
+            if removals.is_file_pruned(manifest, file) {
                 self.report.pruned_files += 1;
                 if length.is_some() {
                     self.add(

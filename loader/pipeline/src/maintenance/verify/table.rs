@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use futures::TryStreamExt as _;
 use loader_dataset::commit::latest::read_manifest;
-use loader_dataset::data_file::Coordinates;
+use loader_dataset::data_file::{Coordinates, RowScope};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
-use loader_dataset::removals::{ErasedRows, Removals, TablePlace};
+use loader_dataset::removals::{ErasedRows, Removals};
 use loader_iceberg::listing::LiveFiles;
 use roaring::RoaringTreemap;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use super::offsets::NOT_ERASED;
 use super::{Problem, Verifier};
 use crate::error::{Error, Exit, chain};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
-use crate::followers::iceberg::{IcebergContext, TableFile};
+use crate::followers::iceberg::{IcebergContext, TableFile, checksums};
 
 /// The maximum checks of a table whose snapshots keep expiring.
 const MAX_CHECKS: u32 = 5;
@@ -81,9 +81,9 @@ fn offsets_of(range: Range<i64>) -> RoaringTreemap {
 struct PartitionRows {
     loaded: OffsetCounts,
     seen: OffsetCounts,
-    /// The ranges of the rewound runs, whose erased rows may have been loaded again.
-    rewound: Vec<(RunNumber, Range<i64>)>,
-    erased: BTreeMap<TablePlace, RoaringTreemap>,
+    /// The ranges of the rewound runs, whose erased rows may have been loaded again. Each has the run, up to its rewind.
+    rewound: Vec<(Range<RunNumber>, Range<i64>)>,
+    erased: BTreeMap<RowScope, RoaringTreemap>,
     /// All of `erased` in one set.
     any_erased: RoaringTreemap,
     /// The erased rows that the table still has.
@@ -180,7 +180,7 @@ impl Verifier<'_> {
         }
         let reads_rows = !self.options.without_data;
         if reads_rows {
-            rows.expect(follower, state.position.run).await?;
+            rows.read_expected(follower, state.position.run).await?;
         }
         let columns = Coordinates::columns(newest, FileKind::Data);
         for live in files.data.values() {
@@ -199,6 +199,12 @@ impl Verifier<'_> {
                     "{} has {length} bytes, the table says {}",
                     live.uri, live.bytes
                 )),
+                Some(_) if reads_rows && file.is_damaged(checksums::in_name(&live.uri)).await? => {
+                    rows.problems.push(format!(
+                        "{} does not have the checksum in its name",
+                        live.uri
+                    ));
+                }
                 Some(_) if reads_rows => {
                     let mut batches = file.rows(&columns).await?;
                     while let Some(batch) = batches.try_next().await? {
@@ -257,27 +263,27 @@ impl TableRows {
     }
 
     /// Reads the manifests up to the table's position, and the records of erasures.
-    async fn expect(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
-        let mut rewound_to = last;
+    async fn read_expected(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
+        let mut rewinds = HashMap::new();
         self.has_coordinates = true;
         for number in (1..=last.0).rev().map(RunNumber) {
             let run = read_manifest(&follower.place, number).await?;
-            let is_rewound = number > rewound_to;
-            rewound_to = run
-                .rewind
-                .as_ref()
-                .map_or(rewound_to, |rewind| rewind.to.min(rewound_to));
+            let rewind = rewinds.remove(&number.0);
+            let taken_back = run.rewind.iter().flat_map(|rewind| &rewind.taken_back);
+            rewinds.extend(taken_back.map(|run| (run.number.0, number)));
             for range in &run.ranges {
                 let partition = self.partition(range.topic.as_str(), range.partition);
-                match is_rewound {
-                    true => partition.rewound.push((number, range.start..range.end)),
-                    false => partition.loaded.add(offsets_of(range.start..range.end)),
+                match rewind {
+                    Some(rewind) => partition
+                        .rewound
+                        .push((number..rewind, range.start..range.end)),
+                    None => partition.loaded.add(offsets_of(range.start..range.end)),
                 }
             }
             for file in run
                 .files
                 .iter()
-                .filter(|file| file.kind == FileKind::Data && !is_rewound)
+                .filter(|file| file.kind == FileKind::Data && rewind.is_none())
             {
                 self.has_coordinates &= run.schema.coordinates;
                 let has_expired = file.max_event_time_ms.is_some_and(|ms| ms < self.since_ms);
@@ -310,7 +316,7 @@ impl TableRows {
                 partition
                     .rewound
                     .iter()
-                    .any(|(run, range)| *run <= rows.run && range.contains(offset))
+                    .any(|(runs, range)| runs.contains(&rows.run) && range.contains(offset))
             };
             let offsets: RoaringTreemap = rows
                 .offsets
@@ -336,7 +342,7 @@ impl TableRows {
                 let erased = partition
                     .any_erased
                     .contains(offset)
-                    .then(|| partition.erased.get(&coordinates.table_place(row)));
+                    .then(|| partition.erased.get(&coordinates.scope(row)));
                 partition.left += u64::from(
                     erased
                         .flatten()
