@@ -136,6 +136,12 @@ impl Erase {
                 counted(values, "value")
             ))?;
         }
+        if report.unfinished_loads > 0 {
+            let loads = counted(report.unfinished_loads, "unfinished load");
+            out::line(&format!(
+                "  not searched: the files of {loads}; erase again after the next load, or after engine.lease_timeout"
+            ))?;
+        }
         if report.unjudged > 0 {
             let (records, samples) = (
                 counted(report.unjudged, "rejected record"),

@@ -165,6 +165,11 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     let exceptions = [
         (report.pruned_files as u64, "file", "pruned by date"),
         (table.expired_rows, "row", "that expired"),
+        (
+            report.removed_before_conversion,
+            "record",
+            "erased or pruned before the conversion",
+        ),
         (report.erased_rows + table.erased_rows, "record", "erased"),
         (
             table.deleted_rows,

@@ -190,9 +190,10 @@ fn others_compact_delete_alter_and_expire(catalog: &str) {
         table.ask(&json!(["select", ["n"], "name is not null"])),
         json!([])
     );
+    // The tag's, the current one, and the empty one with which the sweep has fenced the lost commit above.
     assert_eq!(
         table.ask(&json!(["snapshots"])).as_array().unwrap().len(),
-        2
+        3
     );
     let report = &table.job.verify()["table"];
     assert_eq!(

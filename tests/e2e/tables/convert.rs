@@ -75,6 +75,7 @@ fn avro_files_gaps_rejects_and_removed_rows_are_carried_over_under_another_group
     let from = ["--from", plain.dataset.as_str()];
     table.run("convert", &from).expect(0);
     assert_eq!(table.numbers(), [6, 8, 9, 10, 11, 13, 14, 15, 16, 17]);
+    assert_eq!(table.job.verify()["removed_before_conversion"], 8);
     assert_eq!(table.job.verify()["counts"], plain.verify()["counts"]);
     assert_eq!(
         table.run("files", &["--rejected"]).expect(0).json["rows"],

@@ -249,6 +249,24 @@ fn a_value_goes_from_a_renamed_column_and_from_the_tasks_of_a_killed_load() {
 }
 
 #[test]
+fn the_files_of_a_killed_first_load_are_named_until_its_lease_expires() {
+    let fixture = Fixture::new("[engine]\nlease_timeout = '4s'\n");
+    fixture.broker.add(&[json!({"n": 1, "name": DOOMED})]);
+    fixture.kill_at("publish.before", "load", &["--create"]);
+    let unfinished = || {
+        fixture
+            .run("erase", &erasing("name", DOOMED))
+            .expect(0)
+            .json["unfinished_loads"]
+            .clone()
+    };
+    let stayed = unfinished();
+    assert_eq!(stayed, fixture.stored_files());
+    pause(Duration::from_secs(4));
+    assert_eq!((unfinished(), fixture.stored_files()), (json!(0), 0));
+}
+
+#[test]
 fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
     let more = "[grouping]\nevent_time = ['ts']\nkeys = [{name='number', column='n'}]\n\
         [records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";

@@ -148,8 +148,17 @@ fn rows_and_rejected_records_expire_by_keep_when_a_load_maintains() {
         record(2, None),
         json!({"n": "bad"}),
     ]);
-    assert_has(&table.job.prints("load", &["--create"]), "nothing to do");
-    assert!(!table.job.prints("load", &[]).contains("_iceberg: "));
+    assert!(
+        !table
+            .job
+            .prints("load", &["--create"])
+            .contains("maintained")
+    );
+    assert!(
+        Path::new(&table.job.dataset)
+            .join(".logferry/maintained")
+            .exists()
+    );
     let in_days = |days: u8| {
         String::from_utf8(
             at_time(&format!("{days} days"), &table.job.command("load"))

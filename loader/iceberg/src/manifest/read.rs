@@ -127,6 +127,7 @@ fn datum(value: Value) -> Datum {
     }
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "callers own the value")]
 fn number<N: TryFrom<i64>>(datum: Datum) -> Option<N> {
     match datum {
         Datum::Integer(number) => number.try_into().ok(),

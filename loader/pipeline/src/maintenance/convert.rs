@@ -43,7 +43,7 @@ use crate::transform::{Chunk, Regrouping};
 
 /// The new runs after which the table is maintained, so that its files and manifests stay few.
 const RUNS_PER_MAINTENANCE: usize = 200;
-const START_OVER: &str = "drop the new table, delete the new dataset, and convert again";
+const START_OVER: &str = "delete the new dataset and any table of it in a catalog, which still have those rows, and convert again";
 
 /// The conversion of one dataset.
 #[derive(Debug, Clone, Copy)]
@@ -315,7 +315,7 @@ impl<'a> Conversion<'a> {
         }) {
             return Err(refused(
                 "`grouping` has changed since the conversion began",
-                START_OVER,
+                "restore the `grouping` that it began with",
             ));
         }
         let planning = TablePlanning {

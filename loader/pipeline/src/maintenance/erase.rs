@@ -15,8 +15,7 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::{DatasetLocation, failpoint, store_ops};
 use serde::Serialize;
 
@@ -74,6 +73,8 @@ pub struct ErasureReport {
     pub unjudged_samples: Vec<String>,
     /// The number of values that no row and no rejected record has.
     pub unmatched_values: usize,
+    /// The loads that were at work, or had just been killed. Their files were not searched.
+    pub unfinished_loads: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
     /// Set for a table, whose older snapshots keep the old files.
@@ -124,18 +125,11 @@ impl<'a> Erasure<'a> {
                 ));
             }
             Dataset::require(place).await?;
-            let Some(newest) = latest_manifest(place).await? else {
-                return Ok(ErasureReport::default());
-            };
-            let mut search = Search::new(self, place, &newest).await?;
             if !self.execute {
-                self.steps(place, &newest, &mut search, None).await?;
-                return Ok(search.into_report(self.values));
+                return self.steps(place, None).await;
             }
             let staging = exclude_others(place, lease_timeout(self.session.job())).await?;
-            let erased = self
-                .steps(place, &newest, &mut search, Some(&staging))
-                .await;
+            let erased = self.steps(place, Some(&staging)).await;
             let is_fenced = erased.is_err() && matches!(staging.exists().await, Ok(false));
             let erased = if is_fenced {
                 Err(staging.gone().into())
@@ -143,37 +137,63 @@ impl<'a> Erasure<'a> {
                 erased
             };
             staging.discard().await;
-            erased.map(|()| search.into_report(self.values))
+            erased
         })
     }
 
+    /// Without `staging` it only counts.
     async fn steps(
         self,
         place: &DatasetLocation,
-        newest: &Manifest,
-        search: &mut Search,
         staging: Option<&Staging>,
-    ) -> Result<(), Error> {
+    ) -> Result<ErasureReport, Error> {
+        // The finished tasks of a load may have the values.
+        let unfinished_loads = match staging {
+            Some(staging) => remove_dead_loads(place, staging).await?,
+            None => 0,
+        };
+        let Some(newest) = latest_manifest(place).await? else {
+            return Ok(ErasureReport {
+                unfinished_loads,
+                unmatched_values: self.values.len(),
+                ..ErasureReport::default()
+            });
+        };
+        let mut search = Search::new(self, place, &newest).await?;
+        search.report.unfinished_loads = unfinished_loads;
         let access = if self.execute {
             Access::Write
         } else {
             Access::Read
         };
-        if let Some(staging) = staging {
-            // The finished tasks of a killed load may have the values.
-            staging.remove_dead_runs().await?;
-        }
         let mut in_table = RunNumber(0);
         if let Some(follower) = self
             .session
             .iceberg()
-            .follower(place, Some(newest), access)
+            .follower(place, Some(&newest), access)
             .await?
         {
-            in_table = Box::pin(table::erase(self, &follower, search, staging)).await?;
+            in_table = Box::pin(table::erase(self, &follower, &mut search, staging)).await?;
         }
-        Box::pin(runs::erase(self, (place, in_table), search, staging)).await
+        Box::pin(runs::erase(self, (place, in_table), &mut search, staging)).await?;
+        Ok(search.into_report(self.values))
     }
+}
+
+/// Returns the number of loads that remain, because their leases have not expired.
+async fn remove_dead_loads(place: &DatasetLocation, staging: &Staging) -> Result<usize, Error> {
+    staging.remove_dead_runs().await?;
+    let mut loads = 0;
+    for other in staging.others().await? {
+        loads += usize::from(
+            place
+                .store
+                .stat(&StagingLayout::at(other).plan())
+                .await?
+                .is_some(),
+        );
+    }
+    Ok(loads)
 }
 
 /// Returns a staging directory beside which no other erasure has one. It waits until the lease of a dead one has expired.

@@ -83,6 +83,8 @@ pub struct VerifyReport {
     pub offsets_proved: bool,
     /// The rows and rejected records that erasures have taken out of the checked files.
     pub erased_rows: u64,
+    /// The rows and rejected records that were erased or pruned in the dataset that this one was converted from.
+    pub removed_before_conversion: u64,
     /// The files that prunes by date have deleted. Only the counts of their runs can be verified.
     pub pruned_files: usize,
     /// Set if the dataset's files belong to an Iceberg table.

@@ -39,10 +39,10 @@ def by_spark(location: str, jars: str) -> tuple[pa.Table, Filter]:
 
     spark = start(jars, ["type=hadoop", "warehouse=unused"])
     spark.read.format("iceberg").load(location).createTempView("t")
-    types = dict(spark.table("t").dtypes)
 
     def matching(column: str, symbol: str, value: Any) -> list[int]:
-        literal = f"x'{value.hex()}'" if isinstance(value, bytes) else f"cast('{value}' as {types.get(column, 'long')})"
+        kind = spark.table("t").select(column).dtypes[0][1]
+        literal = f"x'{value.hex()}'" if isinstance(value, bytes) else f"cast('{value}' as {kind})"
         condition = f"{column} is null" if value is None else f"{column} {symbol} {literal}"
         return sorted(row[0] for row in spark.sql(f"select _offset from t where {condition}").collect())
 

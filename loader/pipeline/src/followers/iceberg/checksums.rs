@@ -40,7 +40,7 @@ pub(super) struct ChecksumCheck {
 }
 
 impl ChecksumCheck {
-    /// Fails with [`Exit::Data`] for a damaged file. The files of other writers have no checksum, and pass.
+    /// Fails with [`Exit::Data`] for a lost or damaged file. The files of other writers have no checksum, and pass.
     pub(super) async fn require_intact(
         &mut self,
         place: &DatasetLocation,
@@ -54,12 +54,16 @@ impl ChecksumCheck {
                 .cloned(),
             None => in_name(file.uri()),
         };
-        if !file.is_damaged(expected).await? {
+        let fault = if file.is_missing().await? {
+            "is missing"
+        } else if file.is_damaged(expected).await? {
+            "does not have the checksum that it was written with"
+        } else {
             return Ok(());
-        }
+        };
         Err(Error::Table {
             exit: Exit::Data,
-            problem: format!("{} does not have the checksum that it was written with, so it was not rewritten", file.uri()),
+            problem: format!("the table's file {} {fault}", file.uri()),
             remedy: "restore it from a backup; or delete it, run `logferry rewind JOB` to a run before its rows, and load again".to_owned(),
         })
     }

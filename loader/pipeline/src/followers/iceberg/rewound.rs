@@ -160,7 +160,7 @@ impl RewoundRows {
                 continue;
             }
             let file = TableFile::of(&follower.io, &self.files, live).await?;
-            if file.stored.store.stat(&file.stored.path).await?.is_none() {
+            if file.is_missing().await? {
                 tracing::warn!(
                     uri = live.uri,
                     "removing a lost file from the table; `logferry verify` tells whether the runs that stay lack rows"

@@ -84,6 +84,10 @@ impl TableFile {
         &self.live.uri
     }
 
+    pub(crate) async fn is_missing(&self) -> Result<bool, Error> {
+        Ok(self.stored.store.stat(&self.stored.path).await?.is_none())
+    }
+
     /// Returns true if the file's checksum is known, and its bytes have another.
     pub(crate) async fn is_damaged(&self, checksum: Option<String>) -> Result<bool, Error> {
         Ok(match checksum {

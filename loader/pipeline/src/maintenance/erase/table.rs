@@ -175,8 +175,11 @@ impl TableEraser<'_> {
         rewriter: &mut Rewriter<'_>,
     ) -> Result<Option<(Matches, Option<Replacement>)>, Error> {
         let file = TableFile::of(&self.follower.io, files, file).await?;
-        let batches = file.all_rows(&searched.columns()).await?;
-        let matches = self.search.find(searched, &file.stored, batches).await?;
+        let batches = file.all_rows(&searched.columns()).await;
+        if batches.is_err() {
+            rewriter.require_intact(&file).await?;
+        }
+        let matches = self.search.find(searched, &file.stored, batches?).await?;
         if matches.positions.is_empty() {
             return Ok(None);
         }

@@ -229,11 +229,12 @@ impl Verifier<'_> {
         if self.options.without_data {
             return Ok(());
         }
-        let lacks_rows = manifest
+        let removed = manifest
             .converted
             .as_ref()
-            .is_some_and(|origin| origin.removed_rows + origin.removed_rejected > 0);
-        let all_there = present.len() == manifest.files.len() && !lacks_rows;
+            .map_or(0, |origin| origin.removed_rows + origin.removed_rejected);
+        self.report.removed_before_conversion += removed;
+        let all_there = present.len() == manifest.files.len() && removed == 0;
         self.check_contents(manifest, directory, present, all_there)
             .await
     }
