@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use test_support::{Metastore, MetastoreOptions, RestCatalog, jars, probe, wait_until};
+use test_support::{RestCatalog, jars, probe, wait_until};
 
-use super::catalogs::WITHOUT_LOCKS;
 use super::clients::{LineClient, program};
 use super::{COMMIT_STEPS, ERASE_STEPS, Fixture, LOAD_STEPS, MAINTAIN_STEPS, SHORT_LEASE, TABLE};
 use crate::harness::{Job, Loaded, pause, seeds, spawn, wait};
@@ -238,14 +237,10 @@ fn run(catalog: &[String], fixture: impl Fn(&str) -> (Fixture, String)) {
     }
 }
 
-fn in_catalog<'a>(
-    address: &'a str,
-    namespace: &'a str,
-    more: &'a str,
-) -> impl Fn(&str) -> (Fixture, String) + 'a {
+fn in_catalog<'a>(address: &'a str, namespace: &'a str) -> impl Fn(&str) -> (Fixture, String) + 'a {
     move |table| {
         let name = format!("{namespace}.{table}");
-        (Fixture::in_catalog(address, &name, more), name)
+        (Fixture::in_catalog(address, &name, ""), name)
     }
 }
 
@@ -280,10 +275,11 @@ fn long_table_campaign_in_rest_catalog() {
     let catalog = RestCatalog::start().unwrap();
     run(
         &["type=rest".to_owned(), format!("uri={}", catalog.url())],
-        in_catalog(&catalog.url(), "db", ""),
+        in_catalog(&catalog.url(), "db"),
     );
 }
 
+/// Hive 4 has no such campaign, because Spark's client fails to read a table from its Metastore.
 #[test]
 #[ignore = "fetches Spark, 450 MB: tests/long table_campaign"]
 fn long_table_campaign_in_hive_3() {
@@ -291,17 +287,7 @@ fn long_table_campaign_in_hive_3() {
     if let Some(metastore) = crate::hive::isolated_metastore_3("long_table_campaign_in_hive_3") {
         run(
             &["type=hive".to_owned(), format!("uri={}", metastore.uri())],
-            in_catalog(&metastore.uri(), "default", ""),
+            in_catalog(&metastore.uri(), "default"),
         );
     }
-}
-
-#[test]
-#[ignore = "fetches Spark, 450 MB: tests/long table_campaign"]
-fn long_table_campaign_in_hive_4() {
-    let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
-    run(
-        &["type=hive".to_owned(), format!("uri={}", metastore.uri())],
-        in_catalog(&metastore.uri(), "default", WITHOUT_LOCKS),
-    );
 }

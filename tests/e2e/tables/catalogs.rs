@@ -13,7 +13,7 @@ use super::{Fixture, KEEP_ONE_SNAPSHOT};
 use crate::harness::{asleep_at, assert_has, wake};
 
 /// Hive 4 compares the metadata's location itself, and the tests' Metastore has no tables for locks.
-pub(super) const WITHOUT_LOCKS: &str = "properties = { 'engine.hive.lock-enabled' = 'false' }\n";
+const WITHOUT_LOCKS: &str = "properties = { 'engine.hive.lock-enabled' = 'false' }\n";
 
 /// One test, because a catalog takes seconds to start.
 #[test]
