@@ -7,9 +7,11 @@ from typing import Any
 
 import pyarrow as pa
 import pyarrow.parquet as pq
+from hive_metastore.ttypes import GetTableRequest
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.table import StaticTable, Table
 from pyiceberg.types import LongType
+from thrift.Thrift import TApplicationException
 
 
 def catalog_at(address: str) -> Catalog:
@@ -17,7 +19,16 @@ def catalog_at(address: str) -> Catalog:
 
 
 def open_table(address: str, name: str) -> Table:
-    return catalog_at(address).load_table(name) if address else StaticTable.from_metadata(name)
+    if not address:
+        return StaticTable.from_metadata(name)
+    catalog = catalog_at(address)
+    try:
+        return catalog.load_table(name)
+    except TApplicationException:
+        # Hive 4.0.1 has dropped the call `get_table`, which pyiceberg uses.
+        with catalog._client as client:
+            stored = client.get_table_req(GetTableRequest(*name.split("."))).table
+        return StaticTable.from_metadata(stored.parameters["metadata_location"])
 
 
 def select(table: Table, columns: list[str], row_filter: str = "true") -> list[list[Any]]:
