@@ -156,7 +156,8 @@ fn start_sink(directory: &Path, brokers: &str, catalog: &RestCatalog) -> Result<
     });
     request(catalog, "tables", Some(&table))?;
     let port = free_ports(1)?.pop().context("no free port")?;
-    // The sink is paused during the other loads, which must not cost it its group.
+    // The sink is paused during the other loads, which must not cost it its group. An idle task reads the control topic
+    // only once in each flush interval.
     let worker = format!(
         "bootstrap.servers={brokers}
         listeners=http://127.0.0.1:{port}
@@ -164,6 +165,7 @@ fn start_sink(directory: &Path, brokers: &str, catalog: &RestCatalog) -> Result<
         value.converter=org.apache.kafka.connect.json.JsonConverter
         value.converter.schemas.enable=false
         offset.storage.file.filename=offsets
+        offset.flush.interval.ms=500
         plugin.discovery=service_load
         consumer.enable.metrics.push=false
         consumer.session.timeout.ms=120000"

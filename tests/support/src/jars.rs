@@ -186,7 +186,7 @@ pub const ICEBERG_CONNECT: Jars = Jars {
         "org.apache.iceberg:iceberg-kafka-connect:$",
         "org.apache.iceberg:iceberg-parquet:$",
         "org.apache.iceberg:iceberg-orc:$",
-        "org.slf4j:slf4j-simple:2.0.17",
+        "org.slf4j:slf4j-simple:1.7.36",
         "org.apache.hadoop:hadoop-client-api:3.4.2",
         "org.apache.hadoop:hadoop-client-runtime:3.4.2",
     ],
