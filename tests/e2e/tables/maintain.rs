@@ -157,7 +157,8 @@ fn rows_and_rejected_records_expire_by_keep_when_a_load_maintains() {
     assert!(
         Path::new(&table.job.dataset)
             .join(".logferry/maintained")
-            .exists()
+            .try_exists()
+            .unwrap()
     );
     let in_days = |days: u8| {
         String::from_utf8(

@@ -9,6 +9,7 @@ mod bounds;
 mod chunk;
 mod dictionary;
 mod hybrid;
+mod page_cache;
 mod values;
 
 use std::io::Write;
@@ -24,6 +25,7 @@ use parquet::schema::types::ColumnDescPtr;
 use self::bounds::{Bounds, PageSummary};
 use self::chunk::ChunkWriter;
 use self::dictionary::Dictionary;
+pub(super) use self::page_cache::PageCache;
 use self::values::{ByteArray, Double, FlatType, Float, Int32, Int64};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut};
 
@@ -72,9 +74,10 @@ impl<'a> FlatColumn<'a> {
         &self,
         rows: &mut dyn LeafSource,
         pages: Box<dyn PageStore>,
+        cache: &mut PageCache,
         group: &mut SerializedRowGroupWriter<'_, W>,
     ) -> Result<(), EncodeError> {
-        let (reader, result) = self.encode(rows, pages)?;
+        let (reader, result) = self.encode(rows, pages, cache)?;
         Ok(group.append_column(&reader, result)?)
     }
 
@@ -82,6 +85,7 @@ impl<'a> FlatColumn<'a> {
         &self,
         rows: &mut dyn LeafSource,
         pages: Box<dyn PageStore>,
+        cache: &mut PageCache,
     ) -> Result<chunk::EncodedChunk, EncodeError> {
         let (properties, path) = (self.properties, self.column.path());
         let write_page = match self.column.physical_type() {
@@ -94,8 +98,9 @@ impl<'a> FlatColumn<'a> {
             | PhysicalType::INT96
             | PhysicalType::FIXED_LEN_BYTE_ARRAY => PageEncoder::write::<ByteArray>,
         };
+        let cache = matches!(self.leaf.field.data_type(), DataType::Timestamp(..)).then_some(cache);
         let mut encoder = PageEncoder {
-            chunk: ChunkWriter::new(self.column, properties.compression(path), pages),
+            chunk: ChunkWriter::new(self.column, properties.compression(path), pages, cache),
             is_optional: self.column.max_def_level() > 0,
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
             uses_dictionary: properties.dictionary_enabled(path),
@@ -113,8 +118,8 @@ impl<'a> FlatColumn<'a> {
 }
 
 /// Turns the parts of each page into its bytes.
-struct PageEncoder {
-    chunk: ChunkWriter,
+struct PageEncoder<'a> {
+    chunk: ChunkWriter<'a>,
     is_optional: bool,
     dictionary: Dictionary,
     /// False once the dictionary is full.
@@ -124,7 +129,7 @@ struct PageEncoder {
     page: Vec<u8>,
 }
 
-impl PageEncoder {
+impl PageEncoder<'_> {
     fn write<T: FlatType>(&mut self, parts: &[ArrayRef]) -> Result<(), EncodeError> {
         let mut summary = PageSummary {
             rows: parts.iter().map(|part| part.len()).sum(),

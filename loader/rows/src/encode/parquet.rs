@@ -30,7 +30,7 @@ use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::dictionary::ColumnSample;
-use super::flat::FlatColumn;
+use super::flat::{FlatColumn, PageCache};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
 
@@ -285,12 +285,12 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .to_vec()
             .into_iter()
             .peekable();
-        let mut group = file.next_row_group()?;
+        let (mut group, mut cache) = (file.next_row_group()?, PageCache::default());
         for leaf in &leaves {
             let column = descriptors.peek();
             if let Some(flat) = column.and_then(|column| FlatColumn::new(leaf, column, &properties))
             {
-                flat.write(rows, new_page_store(pages)?, &mut group)?;
+                flat.write(rows, new_page_store(pages)?, &mut cache, &mut group)?;
                 descriptors.next();
                 continue;
             }

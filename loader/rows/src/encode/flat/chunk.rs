@@ -17,15 +17,17 @@ use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 
 use super::bounds::{Bounds, ChunkStatistics, PageSummary, signed};
+use super::page_cache::PageCache;
 use super::values::FlatType;
 use crate::encode::EncodeError;
 
 /// The bytes of a chunk, and its description.
 pub(super) type EncodedChunk = (ChunkBytes, ColumnCloseResult);
 
-pub(super) struct ChunkWriter {
+pub(super) struct ChunkWriter<'a> {
     column: ColumnDescPtr,
     compression: Compression,
+    cache: Option<&'a mut PageCache>,
     pages: StoredPages,
     statistics: ChunkStatistics,
     offsets: OffsetIndexBuilder,
@@ -34,15 +36,17 @@ pub(super) struct ChunkWriter {
     uncompressed_bytes: usize,
 }
 
-impl ChunkWriter {
+impl<'a> ChunkWriter<'a> {
     pub(super) fn new(
         column: &ColumnDescPtr,
         compression: Compression,
         store: Box<dyn PageStore>,
+        cache: Option<&'a mut PageCache>,
     ) -> Self {
         Self {
             column: Arc::clone(column),
             compression,
+            cache,
             pages: StoredPages {
                 current: Bytes::new(),
                 later: VecDeque::new(),
@@ -89,7 +93,12 @@ impl ChunkWriter {
 
     /// Compresses a page and puts its header before it.
     fn serialize(&mut self, body: &[u8], page: impl FnOnce(Bytes) -> Page) -> Result<Bytes> {
-        let page = page(compress(self.compression, body)?.into());
+        let codec = self.compression;
+        let compressed = || Ok(compress(codec, body)?.into());
+        let page = page(match &mut self.cache {
+            Some(cache) => cache.compressed(body, compressed)?,
+            None => compressed()?,
+        });
         self.count(page.page_type(), page.encoding());
         let mut bytes = TrackedWrite::new(Vec::with_capacity(page.buffer().len() + 32));
         let written = SerializedPageWriter::new(&mut bytes)
