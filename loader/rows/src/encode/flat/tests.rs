@@ -105,7 +105,7 @@ fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) 
     .write(
         &mut &pieces[..],
         Box::new(InMemoryPageStore::default()),
-        &mut super::PageCache::default(),
+        &mut PageCache::default(),
         &mut group,
     )
     .unwrap();
