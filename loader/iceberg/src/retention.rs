@@ -73,7 +73,12 @@ impl TableMetadata {
                 .or_else(|| self.property("history.expire.min-snapshots-to-keep"));
             let (least, age_ms) = match main_age_ms.filter(|_| name == MAIN) {
                 Some(age_ms) => (None, age_ms),
-                None => (least, target.max_snapshot_age_ms.unwrap_or(max_age_ms)),
+                None => (
+                    least,
+                    target
+                        .max_snapshot_age_ms
+                        .unwrap_or_else(|| self.default_snapshot_age_ms()),
+                ),
             };
             let young = history.iter().enumerate();
             let young = young
@@ -136,7 +141,9 @@ mod tests {
             "old": {"type": "tag", "snapshot-id": 1, "max-ref-age-ms": 5},
             "side": {"type": "branch", "snapshot-id": 5, "min-snapshots-to-keep": 2},
         });
-        let found = table(&refs, &none).expired(70, Some(0));
+        assert_eq!(expired(&refs, &none, Some(0)), [0; 0]);
+        let found =
+            table(&refs, &json!({"history.expire.max-snapshot-age-ms": "0"})).expired(70, None);
         assert_eq!(
             (found.refs, found.snapshots),
             (vec!["old".to_owned()], vec![1, 3])

@@ -17,6 +17,8 @@ use crate::conform::position_of;
 use crate::decode::json::{checked, elements, members};
 use crate::privacy::MaskKey;
 
+const AVRO_BRANCHES: [&str; 5] = ["string", "bytes", "int", "long", "double"];
+
 /// The values to find, and the fields in which to look for them.
 #[derive(Debug)]
 pub struct ErasureFilter {
@@ -226,8 +228,10 @@ impl ErasureFilter {
         }
         if path.is_empty() {
             return match members(json.as_bytes()).as_deref() {
-                // Avro's JSON wraps the value of a union in an object with one member.
-                Some([(_, inner)]) => self.is_in_json(inner, path, has_field),
+                // Avro's JSON wraps the value of a union in an object with the name of its type.
+                Some([(name, inner)]) if AVRO_BRANCHES.contains(&&**name) => {
+                    self.is_in_json(inner, path, has_field)
+                }
                 Some(_) => false,
                 None => {
                     *has_field = true;
@@ -400,6 +404,7 @@ mod tests {
             ("", r#"{"id": "jos\u00E9\/x", "n":"#, Verdict::Unknown),
             ("\0\0", r#"{"id": 1}"#, Verdict::Unknown),
             ("", r#"{"id": 420, "n": 42}"#, Verdict::Differs),
+            ("", r#"{"id": {"age": 42}}"#, Verdict::Unknown),
             ("k", "other text", Verdict::Differs),
         ];
         for (key, value, verdict) in cases {

@@ -242,6 +242,20 @@ fn a_full_disk_in_mid_merge_changes_nothing() {
 }
 
 #[test]
+fn a_file_that_gets_its_name_after_the_sweeps_listing_stays() {
+    let mut table = Fixture::new(TABLE);
+    table.load_runs(2);
+    table.run("maintain", &[]).expect(0);
+    let merged = files_below(&Path::new(&table.job.dataset).join("_iceberg/data")).remove(0);
+    let unfinished = merged.with_extension("part");
+    fs::rename(&merged, &unfinished).unwrap();
+    let sweep = asleep_at(table.command("maintain", &[]), "sweep.listed");
+    fs::rename(&unfinished, &merged).unwrap();
+    wake(sweep).expect(0);
+    table.prove("after the sweep");
+}
+
+#[test]
 fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
     let mut table = Fixture::new(TABLE);
     table.load_runs(2);

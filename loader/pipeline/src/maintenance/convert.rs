@@ -84,16 +84,32 @@ struct OldDataset {
 
 /// Refuses a job that masks or excludes a field which the old rows have.
 fn refuse_new_privacy(job: &JobConfig, old: &Manifest) -> Result<(), Error> {
-    let applied = old.schema.privacy.clone().unwrap_or_default();
-    let mut rules = job.privacy.iter().flat_map(|privacy| {
-        let masked = privacy.mask.iter().map(|path| (path, &applied.mask));
-        masked.chain(privacy.exclude.iter().map(|path| (path, &applied.exclude)))
-    });
-    match rules.find(|(path, applied)| !applied.iter().any(|old| old.ends_with(path.as_str()))) {
+    let Some(wanted) = &job.privacy else {
+        return Ok(());
+    };
+    let applied = old.schema.privacy.as_ref();
+    let is_applied = |path: &str| {
+        applied.is_some_and(|rules| {
+            rules.covers(path)
+                || rules
+                    .mask
+                    .iter()
+                    .chain(&rules.exclude)
+                    .any(|rule| rule == path)
+        })
+    };
+    let has_plain_keys = old.schema.stores_key() && applied.is_none_or(|rules| rules.keeps_key);
+    let paths = wanted
+        .mask
+        .iter()
+        .chain(&wanted.exclude)
+        .map(String::as_str);
+    let key = (has_plain_keys && !wanted.keep_key).then_some("_key");
+    match paths.filter(|path| !is_applied(path)).chain(key).next() {
         None => Ok(()),
-        Some((path, _)) => Err(refused(
+        Some(path) => Err(refused(
             format!(
-                "`[privacy]` names `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
+                "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
             ),
             "convert with the old job's `[privacy]`; to apply new rules to old records, load them again into a new dataset",
         )),

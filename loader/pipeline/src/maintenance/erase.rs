@@ -73,7 +73,7 @@ pub struct ErasureReport {
     pub unjudged_samples: Vec<String>,
     /// The number of values that no row and no rejected record has.
     pub unmatched_values: usize,
-    /// The loads that were at work, or had just been killed. Their files were not searched.
+    /// The loads that are at work, or were killed and are not removed. Their files were not searched.
     pub unfinished_loads: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
@@ -148,10 +148,10 @@ impl<'a> Erasure<'a> {
         staging: Option<&Staging>,
     ) -> Result<ErasureReport, Error> {
         // The finished tasks of a load may have the values.
-        let unfinished_loads = match staging {
-            Some(staging) => remove_dead_loads(place, staging).await?,
-            None => 0,
-        };
+        if let Some(staging) = staging {
+            staging.remove_dead_runs().await?;
+        }
+        let unfinished_loads = count_unfinished_loads(place).await?;
         let Some(newest) = latest_manifest(place).await? else {
             return Ok(ErasureReport {
                 unfinished_loads,
@@ -180,15 +180,13 @@ impl<'a> Erasure<'a> {
     }
 }
 
-/// Returns the number of loads that remain, because their leases have not expired.
-async fn remove_dead_loads(place: &DatasetLocation, staging: &Staging) -> Result<usize, Error> {
-    staging.remove_dead_runs().await?;
+async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error> {
     let mut loads = 0;
-    for other in staging.others().await? {
+    for other in store_ops::list_if_any(&*place.store, &place.layout.all_staging()).await? {
         loads += usize::from(
             place
                 .store
-                .stat(&StagingLayout::at(other).plan())
+                .stat(&StagingLayout::at(other.path).plan())
                 .await?
                 .is_some(),
         );

@@ -64,6 +64,7 @@ fn float_bits(text: &str) -> Option<u64> {
         .map(f64::to_bits)
 }
 
+/// Every lookup that succeeds marks its value as found.
 #[derive(Debug)]
 pub(super) struct WantedValues {
     texts: MarkedSet<Vec<u8>>,

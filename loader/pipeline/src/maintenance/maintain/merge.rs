@@ -21,7 +21,7 @@ use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 
 type FileGroup = Vec<Arc<LiveFile>>;
 
-/// The most that one merged file holds.
+/// The size of a merged file, or its limit.
 #[derive(Debug, Clone, Copy)]
 struct FileSize {
     bytes: u64,

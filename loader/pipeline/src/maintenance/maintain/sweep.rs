@@ -70,16 +70,21 @@ pub(super) async fn sweep(
     follower.apply(&mut fence).await?;
     failpoint!("sweep.fenced");
     let is_reachable = |uri: &String| fence.reachable.contains_key(&path_of(uri));
+    // A file may have entered a directory, or got its final name, since the listing.
+    let in_use: BTreeSet<_> = fence
+        .reachable
+        .keys()
+        .filter_map(|path| Some(path.rsplit_once('/')?.0))
+        .collect();
     let mut deleted = 0;
     for (directory, files) in &candidates.groups {
         for uri in files.iter().filter(|uri| !is_reachable(uri)) {
             deleted += usize::from(follower.io.delete(uri).await?);
             failpoint!("sweep.deleted");
         }
-        if let Some(directory) = directory
-            .as_ref()
-            .filter(|_| !files.iter().any(is_reachable))
-        {
+        if let Some(directory) = directory.as_ref().filter(|uri| {
+            !files.iter().any(is_reachable) && !in_use.contains(path_of(uri).as_str())
+        }) {
             follower.io.delete(directory).await?;
         }
     }

@@ -81,7 +81,8 @@ fn offsets_of(range: Range<i64>) -> RoaringTreemap {
 struct PartitionRows {
     loaded: OffsetCounts,
     seen: OffsetCounts,
-    /// The ranges of the rewound runs, whose erased rows may have been loaded again. Each has the run, up to its rewind.
+    /// The ranges of the rewound runs, whose erased rows may have been loaded again. Each has the run numbers from
+    /// its own to that of its rewind.
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
     erased: BTreeMap<RowScope, RoaringTreemap>,
     /// All of `erased` in one set.
