@@ -14,6 +14,8 @@ use super::values::{FlatType, fixed};
 
 /// The most bytes of a string that a bound keeps.
 const MAX_BOUND_BYTES: usize = 64;
+/// The most bytes of a string that are copied to compare pages.
+const MAX_COMPARED_BYTES: usize = 4 << 10;
 
 /// The least and the greatest value of a page.
 pub(super) struct Bounds<'a, T> {
@@ -93,6 +95,13 @@ impl ChunkStatistics {
             .map(|bytes| bytes + self.total.string_bytes.unwrap_or(0));
         match bounds.extremes {
             Some((min, max)) => {
+                let start = |value: &[u8]| value.len().min(MAX_COMPARED_BYTES);
+                let min = min.get(..start(min)).unwrap_or(min);
+                // A maximum that cannot be shortened is stored whole.
+                let short = max.get(..start(max));
+                let max = short
+                    .filter(|short| self.upper_bound(short).len() <= MAX_BOUND_BYTES)
+                    .unwrap_or(max);
                 let (min, max) = (T::stored_bound(min, false), T::stored_bound(max, true));
                 let (lower, upper) = (self.lower_bound(&min), self.upper_bound(&max));
                 self.index.append(false, lower, upper, signed(page.nulls));
