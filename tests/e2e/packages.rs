@@ -134,7 +134,7 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
     );
     run(root, "echo '# edited' >>/etc/logferry/broker.toml");
     run(root, install);
-    assert_eq!(enabled(), 3, "an upgrade must keep units enabled");
+    assert_eq!(enabled(), 4, "an upgrade must keep units enabled");
     assert_has(&run(root, "cat /etc/logferry/broker.toml"), "# edited");
 
     let own_files = "find /var/lib/logferry /srv /etc/logferry -type f | sort | xargs md5sum";
