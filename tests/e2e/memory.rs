@@ -15,6 +15,8 @@ mod kinds;
 const MIB: u64 = 1 << 20;
 /// The memory limit of a load with `memory = "256MiB"`.
 const BOUND: u64 = 356 * MIB;
+/// The code of an unoptimised build takes some 50 MiB more than that of a release.
+const DEBUG_CODE: u64 = 32 * MIB;
 
 /// Runs a load and returns its result and peak memory. Samples every few milliseconds, so only growth just
 /// before the exit can be missed.
@@ -51,7 +53,12 @@ fn assert_bounded(job: &Job, rows: u64) {
     let loaded = loaded.expect(0);
     assert_eq!(loaded.rows(), rows);
     assert!(peak > 10 * MIB, "nothing was measured: {peak}");
-    assert!(peak < BOUND, "{} MiB resident", peak / MIB);
+    let is_debug = std::env::var_os("LOGFERRY_TEST_BINARY").is_none();
+    assert!(
+        peak < BOUND + u64::from(is_debug) * DEBUG_CODE,
+        "{} MiB resident",
+        peak / MIB
+    );
     println!("{rows} rows: {} MiB resident at most", peak / MIB);
     job.verify();
 }

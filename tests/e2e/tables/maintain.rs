@@ -266,8 +266,12 @@ fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
             &table.job.verify_report().1["problems"].to_string(),
             "checksum",
         );
+        // Each hour has one of the values.
         table
-            .run("erase", &["--field", "n", "--value", "1", "--execute"])
+            .run(
+                "erase",
+                &["--field=n", "--value=1", "--value=10", "--execute"],
+            )
             .expect(65)
             .says(&["checksum", "delete it"]);
         if directory.starts_with("run") {
