@@ -29,7 +29,7 @@ use crate::{DatasetLocation, Error, store_ops};
 pub struct Removal {
     /// Its time in milliseconds since the epoch.
     pub at_ms: i64,
-    /// The files that replace those of the same paths, with their runs.
+    /// The new files, each with its run. Each replaces the file at its path.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced: Vec<(RunNumber, PublishedFile)>,
     /// The rows that it erases.

@@ -24,7 +24,8 @@ pub struct Table {
     pub metadata_uri: String,
 }
 
-/// The result of a change that the catalog has not refused for good.
+/// The result of a change that the catalog has not refused for good. It is exhaustive, so that no caller overlooks an
+/// outcome.
 #[derive(Debug)]
 pub enum CommitOutcome {
     /// The table has the change.

@@ -149,7 +149,7 @@ impl Commit {
         }
     }
 
-    /// Sets those of the properties that differ.
+    /// Sets the properties whose values differ from the table's.
     pub fn set_properties(&mut self, base: &TableMetadata, mut updates: BTreeMap<String, String>) {
         updates.retain(|key, value| base.properties.get(key) != Some(value));
         if !updates.is_empty() {

@@ -9,7 +9,7 @@
 //! - [`listing`] reads the files of a snapshot, and [`retention`] finds the snapshots that may go;
 //! - [`evolution`] fits a writer's columns into a table.
 //!
-//! Nothing here rebases a commit: the caller reads the table again and decides anew.
+//! Nothing here rebases a commit: the caller rereads the table and builds a new commit.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

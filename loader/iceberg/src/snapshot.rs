@@ -30,7 +30,7 @@ pub struct SnapshotChange {
     pub removed: Vec<Arc<LiveFile>>,
     /// True if the rows stay the same.
     pub keeps_rows: bool,
-    /// The URIs of further data manifests to write anew.
+    /// The URIs of further data manifests to rewrite.
     pub rewritten: BTreeSet<String>,
     /// Further entries of the summary.
     pub summary: BTreeMap<String, String>,

@@ -45,15 +45,19 @@ pub fn position_of(fields: &Fields, wanted: &Field) -> Option<usize> {
     }) {
         return fields.iter().position(|field| field_id(field) == Some(id));
     }
-    fields
-        .iter()
-        .position(|field| field.name() == wanted.name())
-        .or_else(|| {
-            let name = wanted.name().to_lowercase();
-            fields
-                .iter()
-                .position(|field| field.name().to_lowercase() == name)
-        })
+    position_by_name(fields, wanted.name())
+}
+
+/// Finds a field by its exact name, and else by its name in any case.
+#[must_use]
+pub fn position_by_name(fields: &Fields, name: &str) -> Option<usize> {
+    let exact = fields.iter().position(|field| field.name() == name);
+    exact.or_else(|| {
+        let name = name.to_lowercase();
+        fields
+            .iter()
+            .position(|field| field.name().to_lowercase() == name)
+    })
 }
 
 /// Returns `rows` with exactly the columns of `wanted`. A field that they lack is null.

@@ -276,11 +276,8 @@ impl Staging {
         let mut counted = Vec::new();
         for entry in dead {
             let paths = StagingLayout::at(entry.path.clone());
-            let tasks = match store.list(&paths.tasks()).await {
-                // Another driver was faster.
-                Err(loader_store::Error::NotFound { .. }) => Vec::new(),
-                listed => listed?,
-            };
+            // The directory is gone if another driver was faster.
+            let tasks = store_ops::list_if_any(store, &paths.tasks()).await?;
             let mut done = 0_usize;
             for task in tasks {
                 let is_done = store.stat(&task.path.join(DONE)).await?.is_some();
@@ -333,11 +330,7 @@ impl Staging {
     /// Deletes unfinished attempts. They cannot be resumed and may be filling the quota or disk.
     async fn clear_attempts(&self) -> Result<(), Error> {
         let store = &*self.location.store;
-        let tasks = match store.list(&self.paths.tasks()).await {
-            Err(loader_store::Error::NotFound { .. }) => return Ok(()),
-            listed => listed?,
-        };
-        for task in tasks {
+        for task in store_ops::list_if_any(store, &self.paths.tasks()).await? {
             for entry in store.list(&task.path).await? {
                 if entry.path.name() != DONE {
                     store_ops::delete(store, &entry.path).await?;
@@ -381,7 +374,7 @@ impl Staging {
         Ok(())
     }
 
-    /// Removes the dead runs of all jobs, whose next loads then begin anew.
+    /// Removes the dead runs of all jobs, so that no load resumes them.
     ///
     /// # Errors
     /// Any store error.

@@ -28,6 +28,7 @@ const CHECK_ADDRESS: &str = "check `iceberg.catalog`, and that the catalog is ru
 
 /// The way in which a client proves who it is.
 #[derive(Clone)]
+#[non_exhaustive]
 pub enum Credentials {
     /// None is needed.
     None,

@@ -12,6 +12,7 @@ use datafusion::arrow::array::{
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{DataType, Field, Fields, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
+use loader_rows::conform::position_by_name;
 
 use super::keys::DirectoryKeys;
 
@@ -25,17 +26,6 @@ pub(super) fn union(schemas: impl Iterator<Item = SchemaRef>, keys: &DirectoryKe
     }
     fields.extend(keys.fields.iter().cloned());
     Arc::new(Schema::new(fields))
-}
-
-/// Returns the position of a column among `fields`.
-pub(super) fn position(fields: &Fields, name: &str) -> Option<usize> {
-    let exact = fields.iter().position(|field| field.name() == name);
-    exact.or_else(|| {
-        let name = name.to_lowercase();
-        fields
-            .iter()
-            .position(|field| field.name().to_lowercase() == name)
-    })
 }
 
 /// Returns `rows` with exactly the columns of `wanted`. `key` supplies the directory keys; other missing columns are
@@ -66,7 +56,7 @@ fn child(
     wanted: &Field,
     rows: usize,
 ) -> Result<ArrayRef, ArrowError> {
-    match position(fields, wanted.name()).and_then(|at| columns.get(at)) {
+    match position_by_name(fields, wanted.name()).and_then(|at| columns.get(at)) {
         Some(values) => widen(values, wanted.data_type()),
         None => Ok(new_null_array(wanted.data_type(), rows)),
     }

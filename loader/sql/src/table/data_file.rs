@@ -12,9 +12,10 @@ use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, Error as DatasetError};
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_pipeline::followers::iceberg::TableFile;
+use loader_rows::conform::position_by_name;
 
+use super::parquet_file;
 use super::pruning::Pruner;
-use super::{columns, parquet_file};
 use crate::error::{Error, Retry};
 
 #[derive(Debug, Clone)]
@@ -108,7 +109,7 @@ impl DataFile {
                 let found = wanted
                     .fields()
                     .iter()
-                    .filter_map(|field| own.get(columns::position(own, field.name())?).cloned());
+                    .filter_map(|field| own.get(position_by_name(own, field.name())?).cloned());
                 return file
                     .rows(&Arc::new(Schema::new(found.collect::<Vec<_>>())))
                     .await;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{Field, Fields, SchemaRef};
 use loader_dataset::Error;
 use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile};
+use loader_rows::conform::position_by_name;
 use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 
-use super::columns;
 use super::pruning::{Bounds, Pruner};
 
 /// Reads the footer of a file with the columns `schema`, and returns its own versions of the `wanted` ones.
@@ -46,7 +46,7 @@ pub(super) async fn open(
         wanted
             .fields()
             .iter()
-            .filter_map(|field| columns::position(stored, field.name()))
+            .filter_map(|field| position_by_name(stored, field.name()))
             .collect()
     };
     opened.rows(Some(Arc::clone(schema)), Some(&projection), Some(matching))

@@ -230,7 +230,7 @@ impl Follower {
     }
 
     /// Commits until the change needs no more, and returns the table as it then was. A failed commit is never sent again:
-    /// the change decides anew.
+    /// the change builds a new commit.
     pub(crate) async fn apply(&self, change: &mut impl TableChange) -> Result<TableState, Error> {
         let schedule = ExponentialBuilder::default()
             .with_min_delay(Duration::from_millis(20))

@@ -204,7 +204,7 @@ impl Merger<'_> {
     }
 }
 
-/// Writes the manifests that are not full anew, if that leaves fewer.
+/// Rewrites the manifests that are not full, if that leaves fewer.
 #[derive(Debug)]
 pub(super) struct MergeManifests {
     dry_run: bool,
