@@ -119,6 +119,11 @@ impl Yarn {
             ("yarn.nodemanager.resource.memory.enforced", "false"),
             ("yarn.nodemanager.container-monitor.interval-ms", "300"),
             ("yarn.nodemanager.disk-health-checker.enable", "false"),
+            // Even without the checker, a NodeManager refuses a disk that is 90 % full when it starts.
+            (
+                "yarn.nodemanager.disk-health-checker.max-disk-utilization-per-disk-percentage",
+                "100",
+            ),
             (
                 "yarn.nodemanager.env-whitelist",
                 "JAVA_HOME,HADOOP_CONF_DIR,PATH",
