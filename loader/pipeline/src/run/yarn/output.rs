@@ -55,6 +55,11 @@ impl ClientLog {
             self.failed_attempt = Some(attempt.to_owned());
         } else if let Some(state) = after(line, " failed with state ") {
             (self.has_ended, self.reason) = (true, Some(state.to_owned()));
+        } else if let Some(diagnostics) = after(line, "Failing this attempt.Diagnostics:") {
+            // YARN explains the failure of the application master in the line after the job's state.
+            if let Some(reason) = &mut self.reason {
+                *reason = format!("{reason}; {diagnostics}");
+            }
         } else if line.ends_with(" completed successfully") {
             (self.has_ended, self.has_succeeded) = (true, true);
         } else if let Some(directory) = after(line, "Disabling Erasure Coding for path:") {
@@ -146,5 +151,29 @@ impl ClientLog {
             problem,
             remedy,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ClientLog;
+
+    #[test]
+    fn the_reason_that_an_application_master_did_not_start_is_reported() {
+        let mut log = ClientLog::default();
+        for line in [
+            "INFO mapreduce.Job: Running job: job_1798541203799_0001",
+            "INFO mapreduce.Job: Job job_1798541203799_0001 failed with state FAILED due to: Application \
+             application_1798541203799_0001 failed 2 times due to AM Container for \
+             appattempt_1798541203799_0001_000002 exited with  exitCode: -1000",
+            "Failing this attempt.Diagnostics: [2026-12-29 10:46:55.986]No space available in any of the local \
+             directories on localhost/127.0.0.1",
+            ". Failing the application.",
+            "Streaming Command Failed!",
+        ] {
+            log.read(line);
+        }
+        let message = log.failure().to_string();
+        assert!(message.contains("No space available"), "{message}");
     }
 }
