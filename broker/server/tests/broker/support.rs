@@ -102,6 +102,8 @@ impl TestBroker {
         disk: Arc<dyn Disk>,
     ) -> Self {
         let config = config(folder.path(), edit);
+        // In a kill, a second worker could see the ZooKeeper client dropped, and close the session.
+        let workers = if config.cluster.is_some() { 1 } else { 2 };
         // A process that another test starts shares the last broker's lock on the directory until it has executed.
         let broker = eventually("the data directory", async || {
             let (config, clock, disk) = (config.clone(), Arc::clone(&clock), Arc::clone(&disk));
@@ -119,7 +121,7 @@ impl TestBroker {
         })
         .await;
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
+            .worker_threads(workers)
             .enable_all()
             .build()
             .unwrap();

@@ -217,6 +217,13 @@ async fn a_mirror_learns_no_position_that_is_not_committed() {
     cluster.stop(2).await;
     cluster.stop(3).await;
     cluster.settles(1, &[1]).await;
+    // A broker shows a change before its partitions have it. Once it serves a later topic, they do.
+    assert_eq!(cluster.create("later", &[1], &[]).await.0, "NONE");
+    eventually("the later topic", async || {
+        let listed = cluster.wire(1).await.list_offset("later", 0, -2).await;
+        (listed.error_code == 0).then_some(())
+    })
+    .await;
     let refusal = writer
         .try_append(2, &[at(2, 7, &batch(&["c"]))])
         .await
