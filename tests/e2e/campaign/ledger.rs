@@ -28,13 +28,15 @@ for f in glob.glob(sys.argv[1] + '/run=*/**/part-*.parquet', recursive=True):
         values = [v.decode() for v in t['value'].to_pylist()]
         rejected += list(zip(t['partition'].to_pylist(), t['offset'].to_pylist(), values))
         continue
+    if '/_table/' in f:
+        continue
     ts = t['ts'].cast(pa.int64()).to_pylist()
     columns = [t[c].to_pylist() for c in ('_partition', '_offset', 'n', 'name')] + [ts, t['g'].to_pylist()]
     rows += list(zip(*columns))
 print(json.dumps({'rows': rows, 'rejected': rejected}))
 ";
 
-type Coordinates = (i32, i64);
+pub(super) type Coordinates = (i32, i64);
 
 /// The expected contents of one topic.
 #[derive(Debug)]
@@ -183,6 +185,26 @@ impl Ledger {
             .collect()
     }
 
+    /// Returns the field `n` of every record that becomes a row.
+    pub(super) fn numbers(&self) -> BTreeMap<Coordinates, u64> {
+        let number = |(place, value)| {
+            Some((
+                place,
+                serde_json::from_str::<Value>(value).ok()?["n"].as_u64()?,
+            ))
+        };
+        self.expected().into_iter().filter_map(number).collect()
+    }
+
+    /// Stops expecting the rows with these numbers.
+    pub(super) fn erase(&mut self, erased: &BTreeSet<u64>) {
+        for (place, number) in self.numbers() {
+            if erased.contains(&number) {
+                self.acknowledged.remove(&place);
+            }
+        }
+    }
+
     /// Asserts that the counts from `verify` match the produced records. Everything must have been loaded.
     pub(super) fn check_counts(&self, counts: &Value) {
         let count = |name: &str| counts[name].as_u64().unwrap();
@@ -197,8 +219,8 @@ impl Ledger {
 
     /// Asserts that a copy of the dataset holds every acknowledged record outside the accepted gaps exactly
     /// once and unchanged, and nothing else, and that the manifests list the gaps. Returns the number of
-    /// records.
-    pub(super) fn prove(&self, dataset: &Path) -> u64 {
+    /// records. `in_table` has the rows of the dataset's table, with the columns of [`READ`].
+    pub(super) fn prove(&self, dataset: &Path, in_table: &[Value]) -> u64 {
         let mut given_up: BTreeMap<i32, Vec<Range<i64>>> = BTreeMap::new();
         for run in list(dataset).iter().filter(|name| name.starts_with("run=")) {
             let text = fs::read(dataset.join(run).join("_manifest.json")).unwrap();
@@ -214,7 +236,7 @@ impl Ledger {
             .run(READ, &[dataset.to_str().unwrap()])
             .unwrap();
         let read: Value = serde_json::from_str(&printed).unwrap();
-        for row in read["rows"].as_array().unwrap() {
+        for row in read["rows"].as_array().unwrap().iter().chain(in_table) {
             let value = json!({ "n": row[2], "name": row[3], "ts": row[4], "g": row[5] });
             insert(&mut found, row, value.to_string());
         }

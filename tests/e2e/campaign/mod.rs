@@ -12,12 +12,14 @@
 //! define the expected data ([`ledger`]). The producer and the reader ([`watch`]) bypass the proxies.
 //! Every fourth seed has Avro records, with a new schema for each batch and a [`registry`] that keeps dying.
 //! [`changed_logs`] has the faults that change the log under a position, on three kinds of source.
+//! [`table`] repeats the campaign on Iceberg tables.
 
 mod changed_logs;
 mod ledger;
 mod plan;
 mod registry;
 mod step;
+mod table;
 mod watch;
 mod world;
 
@@ -28,6 +30,7 @@ use std::time::{Duration, Instant};
 
 use plan::{KINDS, Kind, Moment, Plan, STEPS_PER_SEED, Step};
 use step::{Outcome, Run};
+use table::Catalog;
 use world::World;
 
 use crate::harness::{Job, Loaded, OurBroker, catching, now_ms};
@@ -44,7 +47,7 @@ const REGRESSIONS: &[u64] = &[];
 #[test]
 fn twenty_seeds_of_faults_lose_and_double_nothing() {
     let whole = REGRESSIONS.iter().map(|seed| Plan::of(*seed));
-    campaign(usual().chain(whole));
+    campaign(usual().chain(whole), World::start(), None);
 }
 
 fn usual() -> impl Iterator<Item = Plan> {
@@ -86,7 +89,11 @@ fn a_load_with_a_wrong_clock_plans_by_it() {
 #[test]
 #[ignore = "a campaign; run: tests/long campaign [--seeds A..B]"]
 fn long_campaign() {
-    campaign(crate::harness::seeds(0..50).map(Plan::of));
+    campaign(
+        crate::harness::seeds(0..50).map(Plan::of),
+        World::start(),
+        None,
+    );
 }
 
 #[test]
@@ -96,32 +103,35 @@ fn long_avro() {
         is_avro: true,
         ..Plan::of(seed)
     };
-    campaign(crate::harness::seeds(0..17).map(with_avro));
+    campaign(
+        crate::harness::seeds(0..17).map(with_avro),
+        World::start(),
+        None,
+    );
 }
 
-/// Runs the seeds, continuing after a failure.
-fn campaign(plans: impl Iterator<Item = Plan>) {
+/// Runs the seeds, continuing after a failure. With a catalog, each dataset has a table there.
+fn campaign(
+    plans: impl Iterator<Item = Plan>,
+    mut world: World,
+    mut catalog: Option<&mut Catalog>,
+) {
     let begin = Instant::now();
-    let mut world = World::start();
-    eprintln!(
-        "services are ready after {:.1} s",
-        begin.elapsed().as_secs_f64()
-    );
-    let mut table = Table::default();
+    let mut totals = Totals::default();
     let mut failed = Vec::new();
     for plan in plans {
         let seed = plan.seed;
         let proved = catching(|| {
-            Run::new(&mut world, &plan).all(|number, step, outcome| {
+            Run::new(&mut world, &plan, catalog.as_deref_mut()).all(|number, step, outcome| {
                 eprintln!("{}", line(&plan, number, step, outcome));
-                table.add(step, outcome);
+                totals.add(step, outcome);
             })
         });
         match proved {
-            Ok(records) => table.records += records,
+            Ok(records) => totals.records += records,
             Err(panic) => {
                 eprintln!(
-                    "seed {seed} FAILED: {panic}\n{plan:?}\nagain: tests/long campaign --seeds {seed}..{}",
+                    "seed {seed} FAILED: {panic}\n{plan:?}\nagain: --seeds {seed}..{}",
                     seed + 1,
                 );
                 failed.push(seed);
@@ -129,7 +139,7 @@ fn campaign(plans: impl Iterator<Item = Plan>) {
             }
         }
     }
-    table.print(begin.elapsed());
+    totals.print(begin.elapsed());
     assert!(failed.is_empty(), "seeds that failed: {failed:?}");
 }
 
@@ -158,7 +168,7 @@ fn line(plan: &Plan, number: usize, step: &Step, outcome: &Outcome) -> String {
 
 /// Totals over all steps.
 #[derive(Debug, Default)]
-struct Table {
+struct Totals {
     kinds: BTreeMap<Kind, Row>,
     steps: u64,
     loads: u64,
@@ -172,7 +182,7 @@ struct Row {
     exits: BTreeMap<i32, u64>,
 }
 
-impl Table {
+impl Totals {
     fn add(&mut self, step: &Step, outcome: &Outcome) {
         self.steps += 1;
         self.loads += outcome.exits.len() as u64;

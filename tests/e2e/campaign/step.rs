@@ -12,12 +12,13 @@ use tempfile::TempDir;
 use super::ledger::Ledger;
 use super::plan::{Kind, Moment, Plan, Step};
 use super::registry::ShakyRegistry;
+use super::table::{Catalog, Table};
 use super::watch::{HdfsReader, Watch};
 use super::world::{Target, World, fake_clock};
 use crate::harness::{Job, Loaded, Reader, pause, spawn, wait};
 
 /// The timeout for a load under faults. The load's own timeouts are shorter.
-const PATIENCE: Duration = Duration::from_secs(300);
+pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The maximum number of loads to catch up. Limits and leader changes can require several.
 const MOST_LOADS: usize = 60;
@@ -44,10 +45,15 @@ pub(super) struct Run<'a> {
     clock: PathBuf,
     /// Runs seen published so far.
     runs: u64,
+    table: Option<Table<'a>>,
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(world: &'a mut World, plan: &'a Plan) -> Self {
+    pub(super) fn new(
+        world: &'a mut World,
+        plan: &'a Plan,
+        catalog: Option<&'a mut Catalog>,
+    ) -> Self {
         let topic = test_support::random_topic(&format!("campaign-{}", plan.seed));
         let partitions = i32::try_from(plan.partitions).unwrap();
         world
@@ -69,6 +75,7 @@ impl<'a> Run<'a> {
             world,
             plan,
             job,
+            table: catalog.map(|catalog| Table::new(catalog, &topic, plan.seed)),
             ledger: Ledger::new(
                 topic,
                 plan.partitions,
@@ -83,14 +90,14 @@ impl<'a> Run<'a> {
     /// Runs all steps, calling `done` after each, then verifies the dataset. Returns the number of records.
     pub(super) fn all(&mut self, mut done: impl FnMut(usize, &Step, &Outcome)) -> u64 {
         let plan = self.plan;
-        let watch = if plan.on_hdfs {
-            Watch::Hdfs(HdfsReader::start(
+        // The files of a table leave their runs, so its snapshots are checked instead.
+        let watch = self.table.is_none().then(|| match plan.on_hdfs {
+            true => Watch::Hdfs(HdfsReader::start(
                 self.world.web(),
                 format!("{}/dataset", self.folder),
-            ))
-        } else {
-            Watch::Local(Reader::start(&self.job.dataset))
-        };
+            )),
+            false => Watch::Local(Reader::start(&self.job.dataset)),
+        });
         for (number, step) in plan.steps.iter().enumerate() {
             let begin = Instant::now();
             self.write_job(step, false);
@@ -104,10 +111,13 @@ impl<'a> Run<'a> {
             } else {
                 self.verify();
             }
+            if let Some(table) = self.table.as_mut().filter(|_| self.runs > 0) {
+                table.check_snapshots(&self.ledger);
+            }
             outcome.took = begin.elapsed();
             done(number, step, &outcome);
         }
-        watch.finish();
+        watch.into_iter().for_each(Watch::finish);
         self.prove()
     }
 
@@ -130,7 +140,7 @@ impl<'a> Run<'a> {
         let text = format!(
             "name = 'campaign'\n[source]\nbrokers = [{}]\ntopics = ['{}']\n{}{}[output]\ndataset = '{}'\n\
              [output.parquet]\n{}{COLUMNS}[grouping]\n{}[records]\nbad_records = 'reject'\n{avro}\
-             [limits]\nmax_rejected_percent = 100.0\n{}{}[engine]\n{}{}",
+             [limits]\nmax_rejected_percent = 100.0\n{}{}[engine]\n{}{}{}",
             self.world.brokers(),
             self.ledger.topic,
             tuning.source,
@@ -142,6 +152,7 @@ impl<'a> Run<'a> {
             only_if(!is_calm, &tuning.budget),
             tuning.engine,
             only_if(store_fails, &tuning.store_timeout),
+            self.table.as_ref().map(Table::section).unwrap_or_default(),
         );
         fs::write(&self.job.file, text).unwrap();
     }
@@ -153,7 +164,19 @@ impl<'a> Run<'a> {
         }
         let mut loads = vec![spawn(self.victim(step))];
         loads.extend((1..step.loads).map(|_| spawn(self.job.load_command(&[]))));
+        let has_run = self.runs > 0;
+        if let Some(table) = self.table.as_mut().filter(|_| has_run) {
+            table.start_commands(&self.job, &self.ledger);
+        }
         let struck = self.strike(step, &mut loads);
+        // Spark's own commits are not safe against the lost responses of HDFS.
+        if let Some(table) = self
+            .table
+            .as_mut()
+            .filter(|_| has_run && !step.any(Kind::needs_hdfs))
+        {
+            table.compact_and_expire();
+        }
         self.last(step, &mut loads);
         let exits = self.end(step, loads);
         let struck = if step.any(Kind::kills_loads) {
@@ -270,7 +293,12 @@ impl<'a> Run<'a> {
         let kafka = &self.world.kafka;
         self.ledger.finish_open(kafka, step.open_ends);
         for (number, load) in ended.iter().enumerate() {
-            let allowed = allowed(step, number == 0, ended.len());
+            let mut allowed = allowed(step, number == 0, ended.len());
+            if self.table.is_some() {
+                // Maintenance may remove a load whose lease has expired, and a load may not reach its table.
+                allowed.extend([75, 76]);
+                allowed.extend(step.any(Kind::needs_hdfs).then_some(69));
+            }
             assert!(
                 allowed.contains(&load.code),
                 "load {number} ended with {}, allowed are {allowed:?}:\n{}{:#}",
@@ -281,6 +309,9 @@ impl<'a> Run<'a> {
         }
         // The short timeouts were for the loads; verification may take longer.
         self.write_job(step, true);
+        if let Some(table) = &mut self.table {
+            table.finish_commands(&self.job, step);
+        }
         self.check_runs(&ended);
         ended.iter().map(|load| load.code).collect()
     }
@@ -392,14 +423,21 @@ impl<'a> Run<'a> {
         self.ledger.lose(gaps);
     }
 
-    fn prove(&self) -> u64 {
+    fn prove(&mut self) -> u64 {
+        let in_table = self
+            .table
+            .as_mut()
+            .map(|table| table.final_rows(&self.job, &mut self.ledger))
+            .unwrap_or_default();
         if !self.plan.on_hdfs {
-            return self.ledger.prove(std::path::Path::new(&self.job.dataset));
+            return self
+                .ledger
+                .prove(std::path::Path::new(&self.job.dataset), &in_table);
         }
         let copy = TempDir::new().unwrap();
         let dataset = format!("{}/dataset", self.folder);
         self.world.copy_out(&dataset, copy.path());
-        let proved = self.ledger.prove(&copy.path().join("dataset"));
+        let proved = self.ledger.prove(&copy.path().join("dataset"), &in_table);
         self.world.remove_folder(&self.folder);
         proved
     }

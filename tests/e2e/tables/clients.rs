@@ -15,7 +15,7 @@ const READERS: [&str; 3] = [
 ];
 
 /// Returns the command that runs a program with pyiceberg, and with Spark if `has_spark`.
-pub(super) fn program(name: &str, has_spark: bool) -> Command {
+pub(crate) fn program(name: &str, has_spark: bool) -> Command {
     let python = match has_spark {
         true => Python::with_packages(
             "python-iceberg-spark",
@@ -34,7 +34,7 @@ pub(super) fn program(name: &str, has_spark: bool) -> Command {
 }
 
 /// A program that ends when its input does.
-pub(super) struct LineClient {
+pub(crate) struct LineClient {
     child: Child,
     answers: BufReader<ChildStdout>,
 }
@@ -53,7 +53,7 @@ impl LineClient {
     }
 
     /// Starts Spark with these settings of its catalog `c`.
-    pub(super) fn spark(catalog: &[String]) -> Self {
+    pub(crate) fn spark(catalog: &[String]) -> Self {
         let mut command = program("spark_client.py", true);
         Self::start(
             command
@@ -71,7 +71,7 @@ impl LineClient {
     }
 
     /// Runs a statement in Spark, and returns its rows or its error.
-    pub(super) fn sql(&mut self, statement: &str) -> Result<Value, String> {
+    pub(crate) fn sql(&mut self, statement: &str) -> Result<Value, String> {
         let mut answer = self.ask(&json!([statement]));
         answer
             .get_mut("rows")

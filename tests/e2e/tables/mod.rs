@@ -2,7 +2,7 @@
 
 mod campaign;
 pub(crate) mod catalogs;
-mod clients;
+pub(crate) mod clients;
 mod convert;
 mod erase;
 mod follow;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::harness::{Job, Loaded, OurBroker, events, files_below, pause};
 
 /// The fail-points of a commit to a table without a catalog, in their order.
-const COMMIT_STEPS: &[&str] = &[
+pub(crate) const COMMIT_STEPS: &[&str] = &[
     "table.before_commit",
     "table.metadata_written",
     "table.metadata_renamed",
