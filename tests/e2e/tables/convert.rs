@@ -101,6 +101,12 @@ fn the_mistakes_of_a_conversion_are_named() {
         .run("convert", &["--from", &table.job.dataset])
         .expect(2)
         .says(&["in place"]);
+    let link = table.job.dir.path().join("link");
+    std::os::unix::fs::symlink(table.job.dir.path(), &link).unwrap();
+    table
+        .run("convert", &["--from", link.to_str().unwrap()])
+        .expect(2)
+        .says(&["in place"]);
     for _ in 0..2 {
         table.add();
         plain.load().expect(0);

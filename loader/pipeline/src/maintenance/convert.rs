@@ -8,6 +8,7 @@
 
 mod span;
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::TryStreamExt as _;
@@ -80,6 +81,22 @@ struct OldDataset {
     dataset: Dataset,
     newest: Manifest,
     removals: Removals,
+}
+
+/// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
+fn without_links(place: &DatasetLocation) -> PathBuf {
+    let uri = place.store.uri(place.layout.root());
+    let path = Path::new(place.layout.root().as_str());
+    let mut ancestors = path.ancestors().filter(|_| uri.starts_with("file:"));
+    let resolved = ancestors.find_map(|existing| {
+        Some(
+            existing
+                .canonicalize()
+                .ok()?
+                .join(path.strip_prefix(existing).ok()?),
+        )
+    });
+    resolved.unwrap_or_else(|| uri.into())
 }
 
 /// Refuses a job that masks or excludes a field which the old rows have.
@@ -200,14 +217,13 @@ impl<'a> Conversion<'a> {
     }
 
     async fn read_old(self) -> Result<OldDataset, Error> {
-        let uri = |place: &DatasetLocation| place.store.uri(place.layout.root());
-        let from = uri(self.from);
+        let from = self.from.store.uri(self.from.layout.root());
         if self.session.job().iceberg.is_none() {
             return Err(config(
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
         }
-        let (old, new) = (format!("{from}/"), format!("{}/", uri(self.to)));
+        let (old, new) = (without_links(self.from), without_links(self.to));
         if old.starts_with(&new) || new.starts_with(&old) {
             return Err(refused(
                 "a dataset cannot be converted in place",
