@@ -1,6 +1,6 @@
 //! Takes the rows of rewound runs out of a table: whole files if the table still has them, or else rows by their offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,13 +10,14 @@ use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, Rewound};
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
+use super::checksums::run_of;
 use super::follower::{Follower, TableState};
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
@@ -35,6 +36,18 @@ pub(crate) struct RewoundRows {
     /// The columns with the offsets of those rows; `None` if some have none.
     coordinates: Option<SchemaRef>,
     target: RunNumber,
+}
+
+/// Returns the least and the greatest event time that a file may have.
+fn times_of(file: &PublishedFile) -> (i64, i64) {
+    let known = file.min_event_time_ms.zip(file.max_event_time_ms);
+    known.unwrap_or((i64::MIN, i64::MAX))
+}
+
+/// Returns true if a live file may have rows with event times in this range.
+fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
+    live.bounds_ms()
+        .is_none_or(|(least, greatest)| from <= greatest && least <= to)
 }
 
 impl RewoundRows {
@@ -68,11 +81,7 @@ impl RewoundRows {
             for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
                 match by_path.get(&format!("{directory}/{}", file.path)) {
                     Some(live) => drop(rows.whole.insert(live.uri.clone(), Arc::clone(live))),
-                    None => rows.times.extend(
-                        file.min_event_time_ms
-                            .zip(file.max_event_time_ms)
-                            .or(Some((i64::MIN, i64::MAX))),
-                    ),
+                    None => rows.times.push(times_of(file)),
                 }
             }
             if rows.times.len() > known {
@@ -95,6 +104,45 @@ impl RewoundRows {
         ranges.any(|(number, moved)| {
             *number == partition && moved.start < offsets.end && offsets.start < moved.end
         })
+    }
+
+    /// Returns the merged and rewritten files that may have some of the rows.
+    fn searched(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+        self.files.data.values().filter(move |live| {
+            run_of(&follower.place, &live.uri).is_none()
+                && self.times.iter().any(|times| may_hold(live, *times))
+        })
+    }
+
+    /// Returns the oldest run that stays and may have rows in a lost file that the rewind would remove, and that file.
+    pub(crate) async fn shared_loss(
+        &self,
+        follower: &Follower,
+    ) -> Result<Option<(RunNumber, String)>, Error> {
+        let mut lost = Vec::new();
+        for live in self.searched(follower) {
+            let file = TableFile::of(&follower.io, &self.files, live).await?;
+            lost.extend(file.is_missing().await?.then_some(live));
+        }
+        let unmerged: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
+        let (mut runs, mut oldest) = (Runs::of(&follower.place).await?, None);
+        while !lost.is_empty()
+            && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
+        {
+            let directory = follower.place.layout.run(run.number);
+            let mut merged = run.files.iter().filter(|file| {
+                file.kind == FileKind::Data
+                    && !unmerged.contains(&format!("{directory}/{}", file.path))
+            });
+            if run.number <= self.target
+                && state == RunState::Published
+                && let Some(live) =
+                    merged.find_map(|file| lost.iter().find(|live| may_hold(live, times_of(file))))
+            {
+                oldest = Some((run.number, live.uri.clone()));
+            }
+        }
+        Ok(oldest)
     }
 
     /// Returns the reason that the rows in other files cannot be found, if there is one.
@@ -150,15 +198,7 @@ impl RewoundRows {
         };
         // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
-        let is_near = |(least, greatest): (i64, i64)| {
-            self.times
-                .iter()
-                .any(|(from, to)| *from <= greatest && least <= *to)
-        };
-        for live in self.files.data.values() {
-            if self.whole.contains_key(&live.uri) || !live.bounds_ms().is_none_or(is_near) {
-                continue;
-            }
+        for live in self.searched(follower) {
             let file = TableFile::of(&follower.io, &self.files, live).await?;
             if file.is_missing().await? {
                 tracing::warn!(
