@@ -53,6 +53,21 @@ struct EraseOutput<'a> {
     report: &'a ErasureReport,
 }
 
+/// An erasure succeeds only if it has searched and judged everything.
+fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
+    if let Some(first) = report.damaged_files.first() {
+        let files = counted(report.damaged_files.len(), "file");
+        let error = anyhow::anyhow!(
+            "cannot search {files} with a wrong checksum or missing, such as {first}"
+        );
+        return Err(Failure::new(Exit::Data, error).try_this(
+            "restore the files that `logferry verify` names, or delete them and `logferry rewind` to a run before their rows; then erase again",
+        ));
+    }
+    let is_partial = report.unjudged > 0 || report.unfinished_loads > 0;
+    Ok((execute && is_partial).then_some(Exit::Partial))
+}
+
 impl Erase {
     pub(super) async fn run(self) -> Outcome {
         let values = values::read(&self.value, self.values.as_deref()).await?;
@@ -72,8 +87,7 @@ impl Erase {
                 done.as_ref()
                     .is_ok_and(|report| report.unknown_fields.contains(field))
             });
-            let exit = done
-                .map(|report| (report.unjudged > 0 && erasure.execute).then_some(Exit::Partial));
+            let exit = done.and_then(|report| exit_of(&report, erasure.execute));
             worst.add(
                 exit.map_err(|failure| {
                     dataset::naming(failure, "erase from", location, places.len())

@@ -4,7 +4,7 @@ use clap::Args;
 use loader_dataset::DatasetLocation;
 use loader_pipeline::error::Exit;
 use loader_pipeline::maintenance::verify::{
-    TableReport, VerifyOptions, VerifyReport, verify, verify_with,
+    Problem, TableReport, VerifyOptions, VerifyReport, verify, verify_with,
 };
 use loader_pipeline::run::session::Session;
 use serde::Serialize;
@@ -78,9 +78,14 @@ impl Verify {
         }
         let found = counted(report.problems.len(), "problem");
         let error = anyhow::anyhow!("{found} found in {location}");
-        Err(Failure::new(Exit::Data, error).try_this(
-            "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem",
-        ))
+        // A backup would bring back the rows that an unfinished command has already removed.
+        let remedy = match report.problems.iter().all(Problem::is_unfinished_command) {
+            true => "repeat the commands that the problems name; nothing is damaged",
+            false => {
+                "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem"
+            }
+        };
+        Err(Failure::new(Exit::Data, error).try_this(remedy))
     }
 }
 

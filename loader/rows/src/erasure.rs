@@ -64,6 +64,11 @@ fn after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
         .or_else(|| rest.is_empty().then_some(rest))
 }
 
+/// Like [`Iterator::any`], but it tests every item, so that each value among them is marked as found.
+fn any_of_all<T>(items: &[T], mut test: impl FnMut(&T) -> bool) -> bool {
+    items.iter().fold(false, |found, item| test(item) | found)
+}
+
 impl ErasureFilter {
     /// With the secret of `[privacy]`, it also finds the hashes of the values.
     #[must_use]
@@ -204,11 +209,9 @@ impl ErasureFilter {
             return Verdict::Differs;
         };
         let mut has_field = false;
-        if checked(part).is_ok_and(|json| {
-            paths
-                .iter()
-                .any(|path| self.is_in_json(json, path, &mut has_field))
-        }) {
+        if checked(part)
+            .is_ok_and(|json| any_of_all(paths, |path| self.is_in_json(json, path, &mut has_field)))
+        {
             return Verdict::Matches;
         }
         let text = str::from_utf8(part)
@@ -222,9 +225,9 @@ impl ErasureFilter {
 
     fn is_in_json(&self, json: &str, path: &str, has_field: &mut bool) -> bool {
         if let Some(elements) = elements(json) {
-            return elements
-                .iter()
-                .any(|element| self.is_in_json(element, path, has_field));
+            return any_of_all(&elements, |element| {
+                self.is_in_json(element, path, has_field)
+            });
         }
         if path.is_empty() {
             return match members(json.as_bytes()).as_deref() {
@@ -240,7 +243,7 @@ impl ErasureFilter {
             };
         }
         let members = members(json.as_bytes()).unwrap_or_default();
-        members.iter().any(|(key, value)| {
+        any_of_all(&members, |(key, value)| {
             after(path, key).is_some_and(|inner| self.is_in_json(value, inner, has_field))
         })
     }
@@ -414,6 +417,19 @@ mod tests {
                 "{key} {value}"
             );
         }
+        assert_eq!(
+            values.map(|value| filter.has_found(&value)),
+            [true, true, false]
+        );
+    }
+
+    #[test]
+    fn every_value_of_a_list_is_found_and_no_part_of_a_text() {
+        let values = ["a", "b", "ext"].map(str::to_owned);
+        let filter = ErasureFilter::new(["id".to_owned()], &values, None);
+        let verdicts = [r#"{"id": ["a", "b"]}"#, "text"]
+            .map(|value| filter.judge(None, Some(value.as_bytes())));
+        assert_eq!(verdicts, [Verdict::Matches, Verdict::Unknown]);
         assert_eq!(
             values.map(|value| filter.has_found(&value)),
             [true, true, false]

@@ -114,7 +114,7 @@ impl Campaign<'_> {
         let ended = Loaded::from(wait(running, PATIENCE));
         self.faults += u64::from(ended.code == -1);
         let is_expected =
-            matches!(ended.code, -1 | 0 | 75) || ended.stderr.contains("cannot rewind to");
+            matches!(ended.code, -1 | 0 | 75 | 76) || ended.stderr.contains("cannot rewind to");
         assert!(is_expected, "{ended:?}");
     }
 

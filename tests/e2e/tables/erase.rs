@@ -1,6 +1,7 @@
 //! `logferry erase` and `prune --before` remove exactly their rows, and `verify` still proves the others.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use super::{
     COMMIT_STEPS, ERASE_STEPS, Fixture, KEEP_ONE_SNAPSHOT, PRUNE_STEPS, REPLACE_STEPS, SHORT_LEASE,
     TABLE,
 };
-use crate::harness::{asleep_at, assert_has, now_ms, pause, wake};
+use crate::harness::{asleep_at, assert_has, files_below, now_ms, pause, wake};
 
 const USERS: &str = "[schema]\nrest_column = '_rest'\ncolumns = [{name='n', type='int64'}, {name='ts', type='timestamp_ms'}]\n\
     [records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
@@ -94,8 +95,10 @@ fn erase_with_kills(kind: &str, count: usize, stride: usize) {
         .unwrap();
         fixture.kill_at(step, "erase", &arguments);
         if *step == "erase.recorded" {
+            let verified = fixture.run("verify", &[]).expect(65);
+            verified.says(&["repeat the commands"]);
             assert_has(
-                &fixture.job.verify_report().1["problems"].to_string(),
+                &verified.json["problems"].to_string(),
                 "run `logferry erase` again",
             );
         }
@@ -253,17 +256,13 @@ fn the_files_of_a_killed_first_load_are_named_until_its_lease_expires() {
     let fixture = Fixture::new("[engine]\nlease_timeout = '4s'\n");
     fixture.broker.add(&[json!({"n": 1, "name": DOOMED})]);
     fixture.kill_at("publish.before", "load", &["--create"]);
-    let unfinished = || {
-        fixture
-            .run("erase", &erasing("name", DOOMED))
-            .expect(0)
-            .json["unfinished_loads"]
-            .clone()
-    };
-    let stayed = unfinished();
-    assert_eq!(stayed, fixture.stored_files());
+    let erase = || fixture.run("erase", &erasing("name", DOOMED));
+    let (early, stayed) = (erase(), fixture.stored_files());
+    let early = early.expect(if stayed > 0 { 76 } else { 0 });
+    assert_eq!(early.json["unfinished_loads"], stayed);
     pause(Duration::from_secs(4));
-    assert_eq!((unfinished(), fixture.stored_files()), (json!(0), 0));
+    assert_eq!(erase().expect(0).json["unfinished_loads"], 0);
+    assert_eq!(fixture.stored_files(), 0);
 }
 
 #[test]
@@ -340,15 +339,22 @@ fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
 }
 
 #[test]
-fn damage_is_not_covered_up_by_a_new_checksum() {
-    let mut plain = Fixture::new("");
-    plain.load_runs(1);
-    let file = plain.job.prints("files", &[]).trim().replace("file://", "");
-    super::damage(file.as_ref());
-    plain
-        .run("erase", &erasing("n", "1"))
-        .expect(1)
-        .says(&["does not have the checksum"]);
+fn a_damaged_file_is_named_and_the_others_are_erased_from() {
+    for kind in ["", TABLE] {
+        let mut fixture = Fixture::new(kind);
+        fixture.load_runs(3);
+        let mut files = files_below(&Path::new(&fixture.job.dataset).join("run=000003"));
+        files.retain(|file| file.extension().is_some_and(|end| end == "parquet"));
+        let intact = fs::read(&files[0]).unwrap();
+        super::damage(&files[0]);
+        let arguments = [&erasing("n", "1")[..], &["--value", "absent"]].concat();
+        let erased = fixture.run("erase", &arguments).expect(65);
+        erased.says(&["cannot search 1 file", "run=000003", "restore"]);
+        assert_eq!(erased.json["rows"], 1);
+        fs::write(&files[0], intact).unwrap();
+        fixture.run("erase", &arguments).expect(0);
+        fixture.job.verify();
+    }
 }
 
 #[test]

@@ -266,14 +266,10 @@ fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
             &table.job.verify_report().1["problems"].to_string(),
             "checksum",
         );
-        // Each hour has one of the values.
         table
-            .run(
-                "erase",
-                &["--field=n", "--value=1", "--value=10", "--execute"],
-            )
+            .run("erase", &["--field=n", "--value=-1", "--execute"])
             .expect(65)
-            .says(&["checksum", "delete it"]);
+            .says(&["checksum", "delete them"]);
         if directory.starts_with("run") {
             table
                 .run("maintain", &KEEP_ONE_SNAPSHOT)
@@ -292,6 +288,27 @@ fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
         table.records += 1;
         table.job.load().expect(0);
         table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    }
+}
+
+#[test]
+fn a_rewind_gives_up_no_row_of_the_runs_that_stay_unless_it_is_told_to() {
+    for advice in [&["--to", "0"][..], &["--to", "1", "--allow-lost"]] {
+        let mut table = Fixture::new(TABLE);
+        table.load_runs(2);
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+        let merged = files_below(&Path::new(&table.job.dataset).join("_iceberg/data"));
+        fs::remove_file(&merged[0]).unwrap();
+        table.run("rewind", &["--to", "1"]).expect(2).says(&[
+            "is missing",
+            "rows of run=000001",
+            "`--to 0`",
+            "--allow-lost",
+        ]);
+        table.run("rewind", advice).expect(0);
+        table.job.load().expect(0);
+        let first = if advice.len() == 2 { 0 } else { 6 };
+        assert_eq!(table.numbers(), Vec::from_iter(first..12));
     }
 }
 

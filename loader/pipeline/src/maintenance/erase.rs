@@ -75,6 +75,8 @@ pub struct ErasureReport {
     pub unmatched_values: usize,
     /// The loads that are at work, or were killed and are not removed. Their files were not searched.
     pub unfinished_loads: usize,
+    /// The URIs of the files that were not searched, because they are damaged or missing.
+    pub damaged_files: Vec<String>,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
     /// Set for a table, whose older snapshots keep the old files.

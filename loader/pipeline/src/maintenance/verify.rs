@@ -58,6 +58,14 @@ pub struct Problem {
     pub problem: String,
 }
 
+impl Problem {
+    /// Returns true if an erasure or a prune was interrupted, and repeating it solves the problem.
+    #[must_use]
+    pub fn is_unfinished_command(&self) -> bool {
+        self.problem.ends_with(offsets::NOT_ERASED) || self.problem == run::NOT_PRUNED
+    }
+}
+
 /// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]

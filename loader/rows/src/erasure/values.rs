@@ -119,9 +119,10 @@ impl WantedValues {
     /// Returns true if a text contains one of the values, also with JSON's escapes.
     pub(super) fn is_mentioned(&self, text: &str) -> bool {
         let has_value = |text: &str| {
-            self.texts.0.keys().any(|value| {
-                memchr::memmem::find(text.as_bytes(), value).is_some() && self.find_text(value)
-            })
+            self.texts
+                .0
+                .keys()
+                .any(|value| memchr::memmem::find(text.as_bytes(), value).is_some())
         };
         let mut escaped = text.split('"').filter(|piece| piece.contains('\\'));
         has_value(text)

@@ -133,20 +133,30 @@ impl RunEraser<'_> {
         searched: &SearchedFiles,
     ) -> Result<(), Error> {
         let place = self.place;
-        let damaged = |path, problem: &str| Error::Inconsistent {
-            path,
-            problem: problem.to_owned(),
-        };
         let directory = place.layout.run(run.number);
         let path = directory
             .try_join(&published.path)
-            .map_err(|_| damaged(directory, "lists a file outside the run"))?;
-        let current = self
-            .removals
-            .replacement(place, run.number, &published.path)
-            .await?
-            .unwrap_or(published);
-        let file = StoredFile::new(Arc::clone(&place.store), path, current.bytes);
+            .map_err(|_| Error::Inconsistent {
+                path: directory,
+                problem: "lists a file outside the run".to_owned(),
+            })?;
+        // Damage can hide a value, and a new checksum must not cover it up.
+        let mut bytes = self.intact_length(run, published).await?;
+        if bytes.is_none() {
+            // An erasure beside a dry run may have replaced the file.
+            self.removals = Removals::read(place).await?;
+            bytes = self.intact_length(run, published).await?;
+        }
+        let Some(bytes) = bytes else {
+            if !is_removed(place, run, published).await? {
+                self.search
+                    .report
+                    .damaged_files
+                    .push(place.store.uri(&path));
+            }
+            return Ok(());
+        };
+        let file = StoredFile::new(Arc::clone(&place.store), path, bytes);
         let (format, columns) = (run.format_of(published.kind), searched.columns());
         let projection = |stored: &Fields| {
             columns
@@ -173,18 +183,6 @@ impl RunEraser<'_> {
         let Some(staging) = self.staging else {
             return Ok(());
         };
-        // A new checksum must not cover up damage.
-        if self
-            .removals
-            .identify(place, run.number, published)
-            .await?
-            .is_none()
-        {
-            return Err(damaged(
-                file.path,
-                "does not have the checksum of its manifest, so it was not rewritten",
-            ));
-        }
         let temporary = staging
             .paths()
             .directory()
@@ -196,6 +194,22 @@ impl RunEraser<'_> {
         self.removal.erased.extend(matches.erased());
         self.written.push(temporary);
         Ok(())
+    }
+
+    /// Returns the length of a file; `None` if it is missing, or has none of the checksums that it was written with.
+    async fn intact_length(
+        &self,
+        run: &Manifest,
+        published: &PublishedFile,
+    ) -> Result<Option<u64>, Error> {
+        match self
+            .removals
+            .identify(self.place, run.number, published)
+            .await
+        {
+            Err(loader_dataset::Error::Store(loader_store::Error::NotFound { .. })) => Ok(None),
+            version => Ok(version?.map(|version| version.bytes)),
+        }
     }
 
     async fn copy_without(

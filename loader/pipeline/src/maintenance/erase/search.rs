@@ -320,7 +320,9 @@ impl Search {
             .filter(|value| !self.filter.has_found(value))
             .count();
         let is_unknown = |places: &[FieldPlace]| {
-            self.has_rows && !places.iter().any(|place| place.exists(&self.seen))
+            self.has_rows
+                && self.report.damaged_files.is_empty()
+                && !places.iter().any(|place| place.exists(&self.seen))
         };
         self.report.unknown_fields = self
             .named

@@ -33,7 +33,7 @@ pub(super) async fn erase(
         follower,
         search,
         staging,
-        clean: BTreeSet::new(),
+        settled: BTreeSet::new(),
         counted: BTreeMap::new(),
         rows_without_offsets: 0,
     };
@@ -46,7 +46,7 @@ pub(super) async fn erase(
         let left: Vec<_> = files
             .data
             .values()
-            .filter(|file| !eraser.clean.contains(&file.uri))
+            .filter(|file| !eraser.settled.contains(&file.uri))
             .cloned()
             .collect();
         if let Some(last) = follower.last_run(&state).await? {
@@ -60,8 +60,8 @@ pub(super) async fn erase(
             rewriter.discard().await;
             done?;
         }
-        // Files that this round has found clean were all that the table had when it was listed.
-        if staging.is_none() || left.iter().all(|file| eraser.clean.contains(&file.uri)) {
+        // Files that this round has settled were all that the table had when it was listed.
+        if staging.is_none() || left.iter().all(|file| eraser.settled.contains(&file.uri)) {
             let table = state.metadata();
             eraser.search.report.rows += eraser.rows_without_offsets
                 + eraser
@@ -98,8 +98,8 @@ struct TableEraser<'a> {
     follower: &'a Follower,
     search: &'a mut Search,
     staging: Option<&'a Staging>,
-    /// The URIs of the files that have none of the values.
-    clean: BTreeSet<String>,
+    /// The URIs of the files that have none of the values, or are damaged.
+    settled: BTreeSet<String>,
     /// The offsets that were found, by their entries. A row is found again if another writer has moved it meanwhile.
     counted: BTreeMap<(String, i32, Option<RowScope>), roaring::RoaringTreemap>,
     rows_without_offsets: u64,
@@ -120,7 +120,7 @@ impl TableEraser<'_> {
         let (mut pending, mut removal) = (Vec::new(), Removal::default());
         for (done, file) in (1..).zip(left) {
             match self.rewrite(files, file, searched, rewriter).await {
-                Ok(None) => drop(self.clean.insert(file.uri.clone())),
+                Ok(None) => drop(self.settled.insert(file.uri.clone())),
                 Ok(Some((matches, replacement))) => {
                     self.count(&matches);
                     removal.erased.extend(matches.erased());
@@ -130,6 +130,13 @@ impl TableEraser<'_> {
                 Err(_)
                     if self.staging.is_some()
                         && self.follower.has_dropped(std::slice::from_ref(file)).await => {}
+                Err(error)
+                    if error.exit() == Exit::Data
+                        && !self.follower.has_dropped(std::slice::from_ref(file)).await =>
+                {
+                    self.search.report.damaged_files.push(file.uri.clone());
+                    self.settled.insert(file.uri.clone());
+                }
                 Err(error) => return Err(error),
             }
             self.erasure.progress.advance(file.bytes);
@@ -144,7 +151,7 @@ impl TableEraser<'_> {
                 let committed = rewriter
                     .commit(staging, std::mem::take(&mut pending), false)
                     .await?;
-                self.clean.extend(
+                self.settled.extend(
                     committed
                         .into_iter()
                         .filter_map(|replacement| Some(replacement.output?.1.uri)),
@@ -175,11 +182,10 @@ impl TableEraser<'_> {
         rewriter: &mut Rewriter<'_>,
     ) -> Result<Option<(Matches, Option<Replacement>)>, Error> {
         let file = TableFile::of(&self.follower.io, files, file).await?;
-        let batches = file.all_rows(&searched.columns()).await;
-        if batches.is_err() {
-            rewriter.require_intact(&file).await?;
-        }
-        let matches = self.search.find(searched, &file.stored, batches?).await?;
+        // Damage can hide a value.
+        rewriter.require_intact(&file).await?;
+        let batches = file.all_rows(&searched.columns()).await?;
+        let matches = self.search.find(searched, &file.stored, batches).await?;
         if matches.positions.is_empty() {
             return Ok(None);
         }

@@ -18,6 +18,10 @@ use super::rewinds::UNFINISHED;
 use super::{Problem, Verifier};
 use crate::error::Error;
 
+/// The description of a file that a prune has recorded, but not removed.
+pub(super) const NOT_PRUNED: &str =
+    "is left over from a prune by date; run that command again to remove it";
+
 /// The maximum attempts to list a run whose directories keep disappearing.
 const MAX_LIST_ATTEMPTS: u32 = 100;
 
@@ -186,10 +190,7 @@ impl Verifier<'_> {
             if removals.is_file_pruned(manifest, file) {
                 self.report.pruned_files += 1;
                 if length.is_some() {
-                    self.add(
-                        &path,
-                        "is left over from a prune by date; run that command again to remove it",
-                    );
+                    self.add(&path, NOT_PRUNED);
                 }
                 continue;
             }
