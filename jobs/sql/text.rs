@@ -14,7 +14,7 @@ use loader_sql::json;
 /// The rows that a table collects to find the widths of its columns.
 const ALIGNED_ROWS: usize = 1_000;
 /// A wider cell shifts the rest of its own row only.
-const MAX_WIDTH: usize = 60;
+const MAX_WIDTH: usize = 80;
 
 type Row = Vec<Option<String>>;
 
