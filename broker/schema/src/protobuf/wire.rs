@@ -423,6 +423,26 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Returns the last value of a field of the kind `int64`.
+    #[inline(always)]
+    #[must_use]
+    pub fn int64(&self, occurrences: &Occurrences) -> Option<i64> {
+        Some(self.last(occurrences)?.bits.cast_signed())
+    }
+
+    /// Returns the last value of a string field if it is ASCII, which is quicker to check than UTF-8.
+    #[inline(always)]
+    #[must_use]
+    pub fn ascii(&self, occurrences: &Occurrences) -> Option<&'a [u8]> {
+        let text = self.bytes.get(self.last(occurrences)?.span())?;
+        text.is_ascii().then_some(text)
+    }
+
+    #[inline(always)]
+    fn last(&self, occurrences: &Occurrences) -> Option<&Occurrence> {
+        self.occurrences.get(occurrences.clone())?.last()
+    }
+
     /// Returns the value of a field that is neither a list nor a map; `None` if it has none.
     #[inline(always)]
     pub fn single(

@@ -2,7 +2,7 @@
 
 use broker_avro::to_json::quote;
 use broker_schema::protobuf::wire::{Malformed, Occurrences, Reader, Value};
-use broker_schema::protobuf::{Cardinality, Field, Message, WellKnown, to_json};
+use broker_schema::protobuf::{self, Cardinality, Field, Message, WellKnown, to_json};
 
 use super::program::{Destination, MessageOp};
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
@@ -59,6 +59,12 @@ pub(super) fn message(
         message.fields.iter().zip(&op.steps).enumerate()
     {
         let (occurrences, leftover) = (from.field(&mut open, position), scratch.rest.len());
+        if let Destination::Column(index, _) = destination
+            && let Some(builder) = object.fields.get_mut(*index)
+            && push_common(declared, &occurrences, &mut builder.column, from)
+        {
+            continue;
+        }
         let done = match destination {
             Destination::Column(index, inner) => {
                 object.fields.get_mut(*index).map_or(Ok(()), |builder| {
@@ -104,6 +110,31 @@ pub(super) fn message(
     }
     object.end_row();
     Ok(())
+}
+
+/// Appends the two commonest kinds of value by a shorter path than [`field`]. Returns false for all others.
+#[inline(always)]
+fn push_common(
+    declared: &Field,
+    occurrences: &Occurrences,
+    column: &mut ColumnBuilder,
+    from: &Reader<'_>,
+) -> bool {
+    let is_pushed = declared.is_single()
+        && match (declared.kind, &mut column.values) {
+            (protobuf::Kind::String, Values::String(values)) => from
+                .ascii(occurrences)
+                .is_some_and(|text| values.push(text).is_ok()),
+            (protobuf::Kind::Int64, Values::Int64(values) | Values::TimestampMs(values)) => from
+                .int64(occurrences)
+                .map(|number| values.push(number))
+                .is_some(),
+            _ => false,
+        };
+    if is_pushed {
+        column.mark_valid();
+    }
+    is_pushed
 }
 
 /// Counts a field that no column takes, and prints it into the rest if that is kept.
