@@ -39,9 +39,6 @@ pub(super) struct RewindCommand {
     /// Also rewind runs from which rows were erased; the next load stores those rows again.
     #[arg(long)]
     allow_erased: bool,
-    /// Take a lost file out of the Iceberg table even if it may have had rows of the runs that stay.
-    #[arg(long)]
-    allow_lost: bool,
     /// Check the source, list the runs that would be undone, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -76,7 +73,7 @@ impl RewindCommand {
         let other_jobs = self.also.iter().map(|file| config::read_job_file(file));
         rewind.other_jobs = other_jobs.collect::<Result<_, _>>()?;
         (rewind.forget, rewind.dry_run) = (self.forget, self.dry_run);
-        (rewind.allow_erased, rewind.allow_lost) = (self.allow_erased, self.allow_lost);
+        rewind.allow_erased = self.allow_erased;
         let report = rewind.run(&place).await;
         // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
         let is_table_due =

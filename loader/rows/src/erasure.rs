@@ -17,7 +17,7 @@ use crate::conform::position_of;
 use crate::decode::json::{checked, elements, members};
 use crate::privacy::MaskKey;
 
-const AVRO_BRANCHES: [&str; 5] = ["string", "bytes", "int", "long", "double"];
+const AVRO_BRANCHES: [&str; 6] = ["string", "bytes", "int", "long", "double", "array"];
 
 /// The values to find, and the fields in which to look for them.
 #[derive(Debug)]
@@ -55,6 +55,14 @@ pub enum Verdict {
     Differs,
     /// It is binary, or has one of the values somewhere else than in a readable field.
     Unknown,
+}
+
+/// The kinds of values that a search has met at the end of its path in JSON.
+#[derive(Debug, Default)]
+struct SeenValues {
+    has_scalar: bool,
+    /// An object is not searched.
+    has_object: bool,
 }
 
 /// Returns the part of `path` after the field `name`, if it begins with that field.
@@ -164,14 +172,14 @@ impl ErasureFilter {
             let mut search = Search {
                 filter: self,
                 place,
-                has_field: false,
+                seen: SeenValues::default(),
             };
             let marks = search.fields((rows.schema_ref().fields(), rows.columns()), &place.steps);
             found
                 .iter_mut()
                 .zip(marks)
                 .for_each(|(found, mark)| *found |= mark);
-            if search.has_field && !seen.contains(&place.inside) {
+            if search.seen.has_scalar && !seen.contains(&place.inside) {
                 seen.insert(place.inside.clone());
             }
         }
@@ -208,43 +216,47 @@ impl ErasureFilter {
         let Some(part) = part.filter(|_| !paths.is_empty()) else {
             return Verdict::Differs;
         };
-        let mut has_field = false;
-        if checked(part)
-            .is_ok_and(|json| any_of_all(paths, |path| self.is_in_json(json, path, &mut has_field)))
-        {
+        let (json, mut are_readable) = (checked(part).ok(), true);
+        if any_of_all(paths, |path| {
+            let mut seen = SeenValues::default();
+            let is_found = json.is_some_and(|json| self.is_in_json(json, path, &mut seen));
+            are_readable &= seen.has_scalar && !seen.has_object;
+            is_found
+        }) {
             return Verdict::Matches;
         }
         let text = str::from_utf8(part)
             .ok()
             .filter(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
-        match has_field || text.is_some_and(|text| !self.values.is_mentioned(text)) {
+        match are_readable || text.is_some_and(|text| !self.values.is_mentioned(text)) {
             true => Verdict::Differs,
             false => Verdict::Unknown,
         }
     }
 
-    fn is_in_json(&self, json: &str, path: &str, has_field: &mut bool) -> bool {
+    fn is_in_json(&self, json: &str, path: &str, seen: &mut SeenValues) -> bool {
         if let Some(elements) = elements(json) {
-            return any_of_all(&elements, |element| {
-                self.is_in_json(element, path, has_field)
-            });
+            return any_of_all(&elements, |element| self.is_in_json(element, path, seen));
         }
         if path.is_empty() {
             return match members(json.as_bytes()).as_deref() {
                 // Avro's JSON wraps the value of a union in an object with the name of its type.
                 Some([(name, inner)]) if AVRO_BRANCHES.contains(&&**name) => {
-                    self.is_in_json(inner, path, has_field)
+                    self.is_in_json(inner, path, seen)
                 }
-                Some(_) => false,
+                Some(_) => {
+                    seen.has_object = true;
+                    false
+                }
                 None => {
-                    *has_field = true;
+                    seen.has_scalar = true;
                     self.values.find_scalar(json)
                 }
             };
         }
         let members = members(json.as_bytes()).unwrap_or_default();
         any_of_all(&members, |(key, value)| {
-            after(path, key).is_some_and(|inner| self.is_in_json(value, inner, has_field))
+            after(path, key).is_some_and(|inner| self.is_in_json(value, inner, seen))
         })
     }
 }
@@ -302,7 +314,7 @@ fn find(
 struct Search<'a> {
     filter: &'a ErasureFilter,
     place: &'a FieldPlace,
-    has_field: bool,
+    seen: SeenValues,
 }
 
 impl Search<'_> {
@@ -351,7 +363,7 @@ impl Search<'_> {
                 any_of(values.as_map().value_offsets(), &marks)
             }
             DataType::Utf8 if self.place.is_json => {
-                let mut is_in = |json| filter.is_in_json(json, inside, &mut self.has_field);
+                let mut is_in = |json| filter.is_in_json(json, inside, &mut self.seen);
                 values
                     .as_string::<i32>()
                     .iter()
@@ -408,6 +420,8 @@ mod tests {
             ("\0\0", r#"{"id": 1}"#, Verdict::Unknown),
             ("", r#"{"id": 420, "n": 42}"#, Verdict::Differs),
             ("", r#"{"id": {"age": 42}}"#, Verdict::Unknown),
+            ("", r#"{"id": {"array": [42]}}"#, Verdict::Matches),
+            ("", r#"{"id": [1, {"a.Id": 42}]}"#, Verdict::Unknown),
             ("k", "other text", Verdict::Differs),
         ];
         for (key, value, verdict) in cases {
@@ -421,6 +435,17 @@ mod tests {
             values.map(|value| filter.has_found(&value)),
             [true, true, false]
         );
+    }
+
+    #[test]
+    fn one_readable_field_does_not_answer_for_another() {
+        let filter = ErasureFilter::new(
+            ["id", "mail"].map(str::to_owned),
+            &["secret".to_owned()],
+            None,
+        );
+        let record = br#"{"id": 1, "user": {"mail": "secret"}}"#;
+        assert_eq!(filter.judge(None, Some(record)), Verdict::Unknown);
     }
 
     #[test]

@@ -139,3 +139,19 @@ fn the_mistakes_of_a_conversion_are_named() {
         .expect(2)
         .says(&["was rewound since"]);
 }
+
+#[test]
+fn rows_from_before_a_privacy_rule_are_copied_with_a_warning() {
+    let (mut table, plain) = jobs();
+    table.add();
+    plain.load().expect(0);
+    for job in [&plain, &table.job] {
+        job.edit("[schema]", "[records]\nrare_fields = ['other']\n[privacy]\nexclude = ['other']\n[schema]");
+    }
+    table.add();
+    plain.load().expect(0);
+    table
+        .run("convert", &["--from", &plain.dataset])
+        .expect(0)
+        .says(&["run=000001 was loaded before `[privacy]` hid `other`"]);
+}

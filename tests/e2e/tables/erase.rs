@@ -352,6 +352,17 @@ fn a_damaged_file_is_named_and_the_others_are_erased_from() {
         erased.says(&["cannot search 1 file", "run=000003", "restore"]);
         assert_eq!(erased.json["rows"], 1);
         fs::write(&files[0], intact).unwrap();
+        let (run, aside) = (
+            Path::new(&fixture.job.dataset).join("run=000002"),
+            fixture.job.dir.path().join("aside"),
+        );
+        fs::rename(&run, &aside).unwrap();
+        let erased = fixture.run("erase", &arguments);
+        assert!(
+            erased.code != 0 && erased.stderr.contains("run=000002"),
+            "{erased:?}"
+        );
+        fs::rename(aside, run).unwrap();
         fixture.run("erase", &arguments).expect(0);
         fixture.job.verify();
     }

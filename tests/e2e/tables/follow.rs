@@ -193,7 +193,7 @@ fn a_rewind_takes_its_rows_out_of_young_and_of_merged_files() {
 }
 
 #[test]
-fn merged_rows_without_coordinates_cannot_be_rewound() {
+fn merged_rows_without_coordinates_are_rewound_only_as_whole_files() {
     let mut table = Fixture::new(TABLE);
     table.job.edit("[schema]", "[schema]\ncoordinates = false");
     table.load_runs(2);
@@ -207,6 +207,8 @@ fn merged_rows_without_coordinates_cannot_be_rewound() {
         (code, &report["offsets_proved"], &report["table"]["rows"]),
         (0, &json!(false), &json!(12))
     );
+    table.run("rewind", &["--to", "0"]).expect(0);
+    assert_eq!(table.job.verify_report().1["table"]["rows"], 0);
 }
 
 #[test]

@@ -293,22 +293,27 @@ fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
 
 #[test]
 fn a_rewind_gives_up_no_row_of_the_runs_that_stay_unless_it_is_told_to() {
-    for advice in [&["--to", "0"][..], &["--to", "1", "--allow-lost"]] {
+    for advice in ["restore", "--to 0", "--accept-table"] {
         let mut table = Fixture::new(TABLE);
         table.load_runs(2);
         table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
-        let merged = files_below(&Path::new(&table.job.dataset).join("_iceberg/data"));
-        fs::remove_file(&merged[0]).unwrap();
-        table.run("rewind", &["--to", "1"]).expect(2).says(&[
+        let merged = files_below(&Path::new(&table.job.dataset).join("_iceberg/data")).remove(0);
+        let backup = fs::read(&merged).unwrap();
+        fs::remove_file(&merged).unwrap();
+        table.run("rewind", &["--to", "1"]).expect(76).says(&[
             "is missing",
             "rows of run=000001",
-            "`--to 0`",
-            "--allow-lost",
+            advice,
         ]);
-        table.run("rewind", advice).expect(0);
+        match advice {
+            "restore" => fs::write(&merged, backup).unwrap(),
+            "--to 0" => drop(table.run("rewind", &["--to", "0"]).expect(0)),
+            _ => drop(table.job.load_with(&[advice]).expect(0)),
+        }
         table.job.load().expect(0);
-        let first = if advice.len() == 2 { 0 } else { 6 };
-        assert_eq!(table.numbers(), Vec::from_iter(first..12));
+        let given_up = if advice == "--accept-table" { 6 } else { 0 };
+        assert_eq!(table.numbers(), Vec::from_iter(given_up..12), "{advice}");
+        assert_eq!(table.job.verify()["table"]["deleted_rows"], given_up);
     }
 }
 

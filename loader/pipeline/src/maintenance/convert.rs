@@ -99,11 +99,9 @@ fn without_links(place: &DatasetLocation) -> PathBuf {
     resolved.unwrap_or_else(|| uri.into())
 }
 
-/// Refuses a job that masks or excludes a field which the old rows have.
-fn refuse_new_privacy(job: &JobConfig, old: &Manifest) -> Result<(), Error> {
-    let Some(wanted) = &job.privacy else {
-        return Ok(());
-    };
+/// Returns a field that the job masks or excludes, and that the rows of an old run have as it came.
+fn unhidden_field<'a>(job: &'a JobConfig, old: &Manifest) -> Option<&'a str> {
+    let wanted = job.privacy.as_ref()?;
     let applied = old.schema.privacy.as_ref();
     let is_applied = |path: &str| {
         applied.is_some_and(|rules| {
@@ -122,15 +120,7 @@ fn refuse_new_privacy(job: &JobConfig, old: &Manifest) -> Result<(), Error> {
         .chain(&wanted.exclude)
         .map(String::as_str);
     let key = (has_plain_keys && !wanted.keep_key).then_some("_key");
-    match paths.filter(|path| !is_applied(path)).chain(key).next() {
-        None => Ok(()),
-        Some(path) => Err(refused(
-            format!(
-                "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
-            ),
-            "convert with the old job's `[privacy]`; to apply new rules to old records, load them again into a new dataset",
-        )),
-    }
+    paths.filter(|path| !is_applied(path)).chain(key).next()
 }
 
 impl<'a> Conversion<'a> {
@@ -247,7 +237,14 @@ impl<'a> Conversion<'a> {
                 "name a plain dataset with --from",
             ));
         }
-        refuse_new_privacy(self.session.job(), &newest)?;
+        if let Some(path) = unhidden_field(self.session.job(), &newest) {
+            return Err(refused(
+                format!(
+                    "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
+                ),
+                "convert with the old job's `[privacy]`; to apply new rules to old records, load them again into a new dataset",
+            ));
+        }
         Ok(OldDataset {
             dataset,
             newest,
@@ -293,7 +290,19 @@ impl<'a> Conversion<'a> {
             .and_then(|run| run.converted.as_ref())
             .map(|origin| origin.through.number);
         let (mut runs, mut left, mut bytes) = (Runs::of(self.from).await?, Vec::new(), 0);
+        let mut has_warned = false;
         while let Some((run, state)) = runs.next_after(through.unwrap_or(RunNumber(0))).await? {
+            if !has_warned
+                && state == RunState::Published
+                && run.counts().rows > 0
+                && let Some(path) = unhidden_field(self.session.job(), &run)
+            {
+                has_warned = true;
+                tracing::warn!(
+                    "{} was loaded before `[privacy]` hid `{path}`; its rows, and those of older runs, are copied unchanged",
+                    run.number.directory()
+                );
+            }
             if state != RunState::Rewound && run.pins() {
                 left.push((run.number, state));
                 bytes += run

@@ -75,7 +75,7 @@ pub struct ErasureReport {
     pub unmatched_values: usize,
     /// The loads that are at work, or were killed and are not removed. Their files were not searched.
     pub unfinished_loads: usize,
-    /// The URIs of the files that were not searched, because they are damaged or missing.
+    /// The URIs of the damaged or missing files, and of missing runs, which were not searched.
     pub damaged_files: Vec<String>,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,

@@ -45,8 +45,6 @@ pub struct Rewind {
     pub forget: bool,
     /// Rewind runs with erased rows too, which the next load then stores again.
     pub allow_erased: bool,
-    /// Take a lost file out of the table even if it may have had rows of the runs that stay.
-    pub allow_lost: bool,
     /// Check everything and change nothing.
     pub dry_run: bool,
     /// The time, milliseconds since the epoch.
@@ -88,7 +86,6 @@ impl Rewind {
             to,
             forget: false,
             allow_erased: false,
-            allow_lost: false,
             dry_run: false,
             now_ms,
         }
@@ -126,14 +123,7 @@ impl Rewind {
             if !self.allow_erased {
                 removed_rows::refuse_erased(place, &history).await?;
             }
-            removed_rows::refuse_untraceable(
-                session.iceberg(),
-                place,
-                &newest,
-                &manifest,
-                self.allow_lost,
-            )
-            .await?;
+            removed_rows::refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
             let own = RewindSource::connect(&self.job).await?;
             let mut sources = vec![own.clone()];
             for job in &self.other_jobs {

@@ -62,7 +62,13 @@ impl Problem {
     /// Returns true if an erasure or a prune was interrupted, and repeating it solves the problem.
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
-        self.problem.ends_with(offsets::NOT_ERASED) || self.problem == run::NOT_PRUNED
+        [
+            offsets::NOT_ERASED,
+            run::RUN_NOT_PRUNED,
+            run::DAY_NOT_PRUNED,
+        ]
+        .iter()
+        .any(|end| self.problem.ends_with(end))
     }
 }
 

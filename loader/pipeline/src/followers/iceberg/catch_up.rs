@@ -116,11 +116,16 @@ impl TableChange for CatchUp {
         let Some(run) = self.next_run(follower, state.position.run).await? else {
             return Ok(None);
         };
-        let mut change = SnapshotChange::default();
+        let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
             let rows = RewoundRows::find(follower, state, rewind).await?;
             change = rows
-                .removal(follower, state, follower.access == Access::Accept)
+                .removal(
+                    follower,
+                    state,
+                    follower.access == Access::Accept,
+                    &mut position,
+                )
                 .await?;
         } else {
             let table = state.metadata();
@@ -151,7 +156,6 @@ impl TableChange for CatchUp {
         change
             .summary
             .extend(offsets(&run).map(|json| ("logferry.offsets".to_owned(), json)));
-        let mut position = state.position.clone();
         (position.run, position.run_uuid) = (run.number, Some(run.uuid));
         follower.snapshot(state, change, position).await.map(Some)
     }

@@ -23,7 +23,7 @@ pub(crate) struct Position {
     pub(crate) sequence_number: i64,
     /// Rows with earlier event times may have expired.
     pub(crate) expired_before_ms: Option<i64>,
-    /// True if another writer may have removed rows.
+    /// True if another writer may have removed rows, or the user has accepted their loss.
     pub(crate) has_foreign_deletes: bool,
 }
 

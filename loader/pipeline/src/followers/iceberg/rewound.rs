@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::checksums::run_of;
 use super::follower::{Follower, TableState};
+use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
 use crate::error::{Error, refused};
@@ -50,6 +51,19 @@ fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
         .is_none_or(|(least, greatest)| from <= greatest && least <= to)
 }
 
+fn shared_loss(run: RunNumber, uri: &str) -> Error {
+    refused(
+        format!(
+            "the table's file {uri} is missing, and may also have had rows of {}, which stays",
+            run.directory()
+        ),
+        format!(
+            "restore the file; or run `logferry rewind JOB --to {}` to load those rows again; or give them up with `logferry load JOB --accept-table`",
+            run.0.saturating_sub(1)
+        ),
+    )
+}
+
 impl RewoundRows {
     pub(crate) async fn find(
         follower: &Follower,
@@ -70,7 +84,7 @@ impl RewoundRows {
             coordinates: None,
             target: rewind.to,
         };
-        let mut has_coordinates = true;
+        let (mut has_coordinates, mut moved_rows) = (true, 0);
         for run in rewind
             .taken_back
             .iter()
@@ -81,7 +95,10 @@ impl RewoundRows {
             for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
                 match by_path.get(&format!("{directory}/{}", file.path)) {
                     Some(live) => drop(rows.whole.insert(live.uri.clone(), Arc::clone(live))),
-                    None => rows.times.push(times_of(file)),
+                    None => {
+                        rows.times.push(times_of(file));
+                        moved_rows += file.rows;
+                    }
                 }
             }
             if rows.times.len() > known {
@@ -95,6 +112,9 @@ impl RewoundRows {
                         .push((range.partition, range.start..range.end));
                 }
             }
+        }
+        if !has_coordinates {
+            rows.take_unshared(follower, moved_rows).await?;
         }
         Ok(rows)
     }
@@ -114,21 +134,18 @@ impl RewoundRows {
         })
     }
 
-    /// Returns the oldest run that stays and may have rows in a lost file that the rewind would remove, and that file.
-    pub(crate) async fn shared_loss(
+    /// Returns the oldest run that stays and may have rows in one of these merged files, and that file's URI.
+    async fn oldest_sharing(
         &self,
         follower: &Follower,
+        files: &[Arc<LiveFile>],
     ) -> Result<Option<(RunNumber, String)>, Error> {
-        let mut lost = Vec::new();
-        for live in self.searched(follower) {
-            let file = TableFile::of(&follower.io, &self.files, live).await?;
-            lost.extend(file.is_missing().await?.then_some(live));
+        if files.is_empty() {
+            return Ok(None);
         }
         let unmerged: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
         let (mut runs, mut oldest) = (Runs::of(&follower.place).await?, None);
-        while !lost.is_empty()
-            && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
-        {
+        while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
             let directory = follower.place.layout.run(run.number);
             let mut merged = run.files.iter().filter(|file| {
                 file.kind == FileKind::Data
@@ -137,12 +154,25 @@ impl RewoundRows {
             if run.number <= self.target
                 && state == RunState::Published
                 && let Some(live) =
-                    merged.find_map(|file| lost.iter().find(|live| may_hold(live, times_of(file))))
+                    merged.find_map(|file| files.iter().find(|live| may_hold(live, times_of(file))))
             {
                 oldest = Some((run.number, live.uri.clone()));
             }
         }
         Ok(oldest)
+    }
+
+    /// Lets the merged files go whole if they have exactly the `moved_rows` and no others, which needs no coordinates.
+    async fn take_unshared(&mut self, follower: &Follower, moved_rows: u64) -> Result<(), Error> {
+        let merged: Vec<_> = self.searched(follower).cloned().collect();
+        if merged.iter().map(|live| live.rows).sum::<u64>() == moved_rows
+            && self.oldest_sharing(follower, &merged).await?.is_none()
+        {
+            self.whole
+                .extend(merged.into_iter().map(|live| (live.uri.clone(), live)));
+            self.moved.clear();
+        }
+        Ok(())
     }
 
     /// Returns the reason that the rows in other files cannot be found, if there is one.
@@ -174,12 +204,14 @@ impl RewoundRows {
         Ok(None)
     }
 
-    /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay.
+    /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay, and a lost file goes even
+    /// if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
         self,
         follower: &Follower,
         state: &TableState,
         accepts: bool,
+        position: &mut Position,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
         change.removed = self.whole.values().cloned().collect();
@@ -198,14 +230,11 @@ impl RewoundRows {
         };
         // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
+        let mut lost = Vec::new();
         for live in self.searched(follower) {
             let file = TableFile::of(&follower.io, &self.files, live).await?;
             if file.is_missing().await? {
-                tracing::warn!(
-                    uri = live.uri,
-                    "removing a lost file from the table; `logferry verify` tells whether the runs that stay lack rows"
-                );
-                change.removed.push(Arc::clone(live));
+                lost.push(Arc::clone(live));
                 continue;
             }
             let positions = self.positions(&file, columns).await;
@@ -219,6 +248,16 @@ impl RewoundRows {
                     .await?
                     .add_to(&self.files, &mut change);
             }
+        }
+        if let Some((run, uri)) = self.oldest_sharing(follower, &lost).await? {
+            if !accepts {
+                return Err(shared_loss(run, &uri));
+            }
+            position.has_foreign_deletes = true;
+        }
+        for live in lost {
+            tracing::warn!(uri = live.uri, "removing a lost file from the table");
+            change.removed.push(live);
         }
         Ok(change)
     }

@@ -53,14 +53,12 @@ pub(super) async fn refuse_erased(
     })
 }
 
-/// Refuses a rewind whose rows the dataset's table could not find again, and, without `allows_lost`, one that would
-/// give up rows of the runs that stay.
+/// Refuses a rewind whose rows the dataset's table could not find again.
 pub(super) async fn refuse_untraceable(
     context: &IcebergContext,
     place: &DatasetLocation,
     newest: &Manifest,
     rewind: &Manifest,
-    allows_lost: bool,
 ) -> Result<(), Error> {
     let (Some(follower), Some(rewind)) = (
         context.follower(place, Some(newest), Access::Read).await?,
@@ -69,18 +67,6 @@ pub(super) async fn refuse_untraceable(
         return Ok(());
     };
     let rows = RewoundRows::find(&follower, &follower.open().await?, rewind).await?;
-    if !allows_lost && let Some((run, uri)) = rows.shared_loss(&follower).await? {
-        return Err(refused(
-            format!(
-                "the table's file {uri} is missing, and may also have had rows of {}, which stays",
-                run.directory()
-            ),
-            format!(
-                "restore the file; or rewind with `--to {}`, so that those rows are loaded again; or add --allow-lost to give them up",
-                run.0.saturating_sub(1)
-            ),
-        ));
-    }
     rows.obstacle(&follower).await?.map_or(Ok(()), |obstacle| {
         Err(refused(
             format!("the table has merged rows of these runs, and they cannot be told from others: {obstacle}"),

@@ -18,8 +18,10 @@ use super::rewinds::UNFINISHED;
 use super::{Problem, Verifier};
 use crate::error::Error;
 
-/// The description of a file that a prune has recorded, but not removed.
-pub(super) const NOT_PRUNED: &str =
+/// The descriptions of files that a prune has recorded, but not removed.
+pub(super) const RUN_NOT_PRUNED: &str =
+    "is left over in a pruned run; run `logferry prune` again to remove it";
+pub(super) const DAY_NOT_PRUNED: &str =
     "is left over from a prune by date; run that command again to remove it";
 
 /// The maximum attempts to list a run whose directories keep disappearing.
@@ -142,7 +144,7 @@ impl Verifier<'_> {
             (self.check_rewound_marker(manifest).await, UNFINISHED)
         } else {
             self.report.pruned_runs += 1;
-            let left = "is left over in a pruned run; run `logferry prune` again to remove it";
+            let left = RUN_NOT_PRUNED;
             let marker = PrunedRun::read(self.place, manifest).await;
             (marker.map(drop).map_err(Error::from), left)
         };
@@ -190,7 +192,7 @@ impl Verifier<'_> {
             if removals.is_file_pruned(manifest, file) {
                 self.report.pruned_files += 1;
                 if length.is_some() {
-                    self.add(&path, NOT_PRUNED);
+                    self.add(&path, DAY_NOT_PRUNED);
                 }
                 continue;
             }

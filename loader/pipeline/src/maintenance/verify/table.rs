@@ -38,7 +38,7 @@ pub struct TableReport {
     pub expired_rows: u64,
     /// The other loaded rows that were erased.
     pub erased_rows: u64,
-    /// The loaded rows that are missing after another writer has deleted rows, or the table was rolled back.
+    /// The loaded rows that are missing after another writer has deleted rows, or their loss was accepted.
     pub deleted_rows: u64,
     /// The rows that no load has written.
     pub foreign_rows: u64,
