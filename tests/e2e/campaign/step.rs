@@ -295,9 +295,14 @@ impl<'a> Run<'a> {
         for (number, load) in ended.iter().enumerate() {
             let mut allowed = allowed(step, number == 0, ended.len());
             if self.table.is_some() {
-                // Maintenance may remove a load whose lease has expired, and a load may not reach its table.
-                allowed.extend([75, 76]);
-                allowed.extend(step.any(Kind::needs_hdfs).then_some(69));
+                // Maintenance removes a load whose lease has expired.
+                allowed.push(75);
+                allowed.extend([69, 76].iter().filter(|_| step.any(Kind::needs_hdfs)));
+                // A dead or paused load may hold the Metastore's lock.
+                allowed.extend(
+                    step.any(|kind| kind.kills_loads() || kind.puts_loads_to_sleep())
+                        .then_some(76),
+                );
             }
             assert!(
                 allowed.contains(&load.code),

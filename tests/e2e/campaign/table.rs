@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_support::{RestCatalog, jars};
 
 use super::ledger::Ledger;
@@ -135,18 +135,25 @@ impl<'a> Table<'a> {
             if self.ends.contains_key(&id) {
                 continue;
             }
-            let ends = match (snapshot[2].as_str(), snapshot[1].as_i64()) {
+            let rows = self.rows(&format!(
+                "select _kafka_partition, _offset, n from c.{name} version as of {id}"
+            ));
+            let ends = match (
+                snapshot[2].as_str(),
+                snapshot[1]
+                    .as_i64()
+                    .and_then(|parent| self.ends.get(&parent)),
+            ) {
                 (Some(own), _) => serde_json::from_str(own).unwrap(),
-                (None, Some(parent)) => self.ends[&parent].clone(),
-                (None, None) => Value::Null,
+                (None, Some(of_parent)) => of_parent.clone(),
+                // A slow maintenance has expired the parent before it was read.
+                (None, None) => ends_of(&rows, &ledger.topic),
             };
             let mut expected = numbers.clone();
             expected.retain(|(partition, offset), _| {
                 Some(*offset) < ends[format!("{}-{partition}", ledger.topic)].as_i64()
             });
-            for row in self.rows(&format!(
-                "select _kafka_partition, _offset, n from c.{name} version as of {id}"
-            )) {
+            for row in rows {
                 let (partition, offset, number) = serde_json::from_value(row.clone()).unwrap();
                 assert_eq!(
                     expected.remove(&(partition, offset)),
@@ -174,6 +181,16 @@ impl<'a> Table<'a> {
             self.name
         ))
     }
+}
+
+/// Returns the offset after the last of these rows in each partition, as a snapshot's summary has it.
+fn ends_of(rows: &[Value], topic: &str) -> Value {
+    let mut ends = BTreeMap::new();
+    for row in rows {
+        let end = ends.entry(format!("{topic}-{}", row[0])).or_insert(0);
+        *end = (row[1].as_i64().unwrap() + 1).max(*end);
+    }
+    json!(ends)
 }
 
 /// Moves a plan to HDFS, where Spark may write too. The seed's own fault comes once the table exists, and some faults
