@@ -109,7 +109,7 @@ impl RewindCommand {
         worst.add_aside(followed.map_err(|error| {
             Failure::from(error)
                 .concerning("the Iceberg table still has the rewound rows")
-                .and_then_try("the next load removes them")
+                .and_then_try("the next load tries again to remove the rewound rows")
         }));
         worst.outcome()
     }

@@ -179,7 +179,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             table.deleted_rows,
             "row",
-            "that another writer removed from the table",
+            "that another writer removed from the table, or that were given up",
         ),
         (
             table.pending_runs,

@@ -441,10 +441,10 @@ mod tests {
     fn one_readable_field_does_not_answer_for_another() {
         let filter = ErasureFilter::new(
             ["id", "mail"].map(str::to_owned),
-            &["secret".to_owned()],
+            &["se\"cret".to_owned()],
             None,
         );
-        let record = br#"{"id": 1, "user": {"mail": "secret"}}"#;
+        let record = br#"{"id": 1, "user": {"mail": "se\"cret"}}"#;
         assert_eq!(filter.judge(None, Some(record)), Verdict::Unknown);
     }
 

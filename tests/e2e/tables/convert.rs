@@ -146,7 +146,10 @@ fn rows_from_before_a_privacy_rule_are_copied_with_a_warning() {
     table.add();
     plain.load().expect(0);
     for job in [&plain, &table.job] {
-        job.edit("[schema]", "[records]\nrare_fields = ['other']\n[privacy]\nexclude = ['other']\n[schema]");
+        job.edit(
+            "[schema]",
+            "[records]\nrare_fields = ['other']\n[privacy]\nexclude = ['other']\n[schema]",
+        );
     }
     table.add();
     plain.load().expect(0);

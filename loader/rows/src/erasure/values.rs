@@ -124,7 +124,9 @@ impl WantedValues {
                 .keys()
                 .any(|value| memchr::memmem::find(text.as_bytes(), value).is_some())
         };
-        let mut escaped = text.split('"').filter(|piece| piece.contains('\\'));
+        // After this, every quote begins or ends a string.
+        let delimited = text.replace(r"\\", r"\u005c").replace(r#"\""#, r"\u0022");
+        let mut escaped = delimited.split('"').filter(|piece| piece.contains('\\'));
         has_value(text)
             || escaped.any(|piece| {
                 string_of(&format!("\"{}\"", piece.trim_end_matches('\\')))
