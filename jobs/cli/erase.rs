@@ -56,12 +56,10 @@ struct EraseOutput<'a> {
 /// An erasure succeeds only if it has searched and judged everything.
 fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
     if let Some(first) = report.damaged_files.first() {
-        let files = counted(report.damaged_files.len(), "file");
-        let error = anyhow::anyhow!(
-            "cannot search {files} with a wrong checksum or missing, such as {first}"
-        );
+        let files = counted(report.damaged_files.len(), "missing or damaged file");
+        let error = anyhow::anyhow!("cannot search {files}, such as {first}");
         return Err(Failure::new(Exit::Data, error).try_this(
-            "restore the files that `logferry verify` names, or delete them and `logferry rewind` to a run before their rows; then erase again",
+            "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
         ));
     }
     let is_partial = report.unjudged > 0 || report.unfinished_loads > 0;

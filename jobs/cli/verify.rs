@@ -80,7 +80,7 @@ impl Verify {
         let error = anyhow::anyhow!("{found} found in {location}");
         // A backup would bring back the rows that an unfinished command has already removed.
         let remedy = match report.problems.iter().all(Problem::is_unfinished_command) {
-            true => "repeat the commands that the problems name; nothing is damaged",
+            true => "run the commands that the problems name; nothing is damaged",
             false => {
                 "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem"
             }

@@ -73,7 +73,7 @@ fn after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Like [`Iterator::any`], but it tests every item, so that each value among them is marked as found.
-fn any_of_all<T>(items: &[T], mut test: impl FnMut(&T) -> bool) -> bool {
+fn any_eagerly<T>(items: &[T], mut test: impl FnMut(&T) -> bool) -> bool {
     items.iter().fold(false, |found, item| test(item) | found)
 }
 
@@ -217,7 +217,7 @@ impl ErasureFilter {
             return Verdict::Differs;
         };
         let (json, mut are_readable) = (checked(part).ok(), true);
-        if any_of_all(paths, |path| {
+        if any_eagerly(paths, |path| {
             let mut seen = SeenValues::default();
             let is_found = json.is_some_and(|json| self.is_in_json(json, path, &mut seen));
             are_readable &= seen.has_scalar && !seen.has_object;
@@ -236,7 +236,7 @@ impl ErasureFilter {
 
     fn is_in_json(&self, json: &str, path: &str, seen: &mut SeenValues) -> bool {
         if let Some(elements) = elements(json) {
-            return any_of_all(&elements, |element| self.is_in_json(element, path, seen));
+            return any_eagerly(&elements, |element| self.is_in_json(element, path, seen));
         }
         if path.is_empty() {
             return match members(json.as_bytes()).as_deref() {
@@ -255,7 +255,7 @@ impl ErasureFilter {
             };
         }
         let members = members(json.as_bytes()).unwrap_or_default();
-        any_of_all(&members, |(key, value)| {
+        any_eagerly(&members, |(key, value)| {
             after(path, key).is_some_and(|inner| self.is_in_json(value, inner, seen))
         })
     }

@@ -131,7 +131,7 @@ fn campaign(
             Ok(records) => totals.records += records,
             Err(panic) => {
                 eprintln!(
-                    "seed {seed} FAILED: {panic}\n{plan:?}\nagain: --seeds {seed}..{}",
+                    "seed {seed} FAILED: {panic}\n{plan:?}\nagain: tests/long NAME --seeds {seed}..{}",
                     seed + 1,
                 );
                 failed.push(seed);

@@ -24,6 +24,8 @@ pub(super) struct Catalog {
     server: Option<(String, &'static str)>,
     spark: LineClient,
     snapshots: usize,
+    /// The snapshots whose offsets were unknown, so that a lack of their last rows would pass.
+    without_offsets: usize,
     compactions: u64,
 }
 
@@ -147,7 +149,10 @@ impl<'a> Table<'a> {
                 (Some(own), _) => serde_json::from_str(own).unwrap(),
                 (None, Some(of_parent)) => of_parent.clone(),
                 // A slow maintenance has expired the parent before it was read.
-                (None, None) => ends_of(&rows, &ledger.topic),
+                (None, None) => {
+                    self.catalog.without_offsets += 1;
+                    ends_of(&rows, &ledger.topic)
+                }
             };
             let mut expected = numbers.clone();
             expected.retain(|(partition, offset), _| {
@@ -218,13 +223,15 @@ fn campaign(kind: &str, server: Option<(String, &'static str)>) {
         server,
         spark: LineClient::spark(&[format!("type={kind}"), place]),
         snapshots: 0,
+        without_offsets: 0,
         compactions: 0,
     };
     super::campaign(seeds(0..17).map(plan), world, Some(&mut catalog));
     eprintln!(
-        "{kind}: {} exact snapshots, {} compactions by Spark",
-        catalog.snapshots, catalog.compactions
+        "{kind}: {} snapshots, {} of them without known offsets; {} compactions by Spark",
+        catalog.snapshots, catalog.without_offsets, catalog.compactions
     );
+    assert!(catalog.compactions > 0, "Spark has never compacted");
 }
 
 #[test]

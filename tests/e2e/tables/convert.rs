@@ -146,15 +146,14 @@ fn rows_from_before_a_privacy_rule_are_copied_with_a_warning() {
     table.add();
     plain.load().expect(0);
     for job in [&plain, &table.job] {
-        job.edit(
-            "[schema]",
-            "[records]\nrare_fields = ['other']\n[privacy]\nexclude = ['other']\n[schema]",
-        );
+        job.edit("{name='name', type='string'}, ", "");
+        job.edit("[schema]", "[privacy]\nexclude = ['name']\n[schema]");
     }
     table.add();
     plain.load().expect(0);
-    table
-        .run("convert", &["--from", &plain.dataset])
-        .expect(0)
-        .says(&["run=000001 was loaded before `[privacy]` hid `other`"]);
+    let converted = table.run("convert", &["--from", &plain.dataset]).expect(0);
+    crate::harness::assert_has(
+        &converted.stderr,
+        "run=000001 was loaded before `[privacy]` hid `name`",
+    );
 }

@@ -96,7 +96,7 @@ fn erase_with_kills(kind: &str, count: usize, stride: usize) {
         fixture.kill_at(step, "erase", &arguments);
         if *step == "erase.recorded" {
             let verified = fixture.run("verify", &[]).expect(65);
-            verified.says(&["repeat the commands"]);
+            verified.says(&["run the commands"]);
             assert_has(
                 &verified.json["problems"].to_string(),
                 "run `logferry erase` again",
@@ -349,7 +349,11 @@ fn a_damaged_file_is_named_and_the_others_are_erased_from() {
         super::damage(&files[0]);
         let arguments = [&erasing("n", "1")[..], &["--value", "absent"]].concat();
         let erased = fixture.run("erase", &arguments).expect(65);
-        erased.says(&["cannot search 1 file", "run=000003", "restore"]);
+        erased.says(&[
+            "cannot search 1 missing or damaged file",
+            "run=000003",
+            "restore",
+        ]);
         assert_eq!(erased.json["rows"], 1);
         fs::write(&files[0], intact).unwrap();
         let (run, aside) = (

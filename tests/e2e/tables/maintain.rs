@@ -269,7 +269,7 @@ fn a_damaged_file_is_never_copied_and_a_rewind_replaces_its_rows() {
         table
             .run("erase", &["--field=n", "--value=-1", "--execute"])
             .expect(65)
-            .says(&["checksum", "delete them"]);
+            .says(&["checksum", "delete the damaged"]);
         if directory.starts_with("run") {
             table
                 .run("maintain", &KEEP_ONE_SNAPSHOT)
@@ -300,6 +300,8 @@ fn a_rewind_gives_up_no_row_of_the_runs_that_stay_unless_it_is_told_to() {
         let merged = files_below(&Path::new(&table.job.dataset).join("_iceberg/data")).remove(0);
         let backup = fs::read(&merged).unwrap();
         fs::remove_file(&merged).unwrap();
+        let shown = table.run("rewind", &["--to", "1", "--dry-run"]).expect(0);
+        assert_has(&shown.stderr, "stops the table");
         table.run("rewind", &["--to", "1"]).expect(76).says(&[
             "is missing",
             "rows of run=000001",

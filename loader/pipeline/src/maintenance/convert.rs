@@ -8,6 +8,7 @@
 
 mod span;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ struct OldDataset {
 }
 
 /// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
-fn without_links(place: &DatasetLocation) -> PathBuf {
+fn canonical_root(place: &DatasetLocation) -> PathBuf {
     let uri = place.store.uri(place.layout.root());
     let path = Path::new(place.layout.root().as_str());
     let mut ancestors = path.ancestors().filter(|_| uri.starts_with("file:"));
@@ -99,9 +100,11 @@ fn without_links(place: &DatasetLocation) -> PathBuf {
     resolved.unwrap_or_else(|| uri.into())
 }
 
-/// Returns a field that the job masks or excludes, and that the rows of an old run have as it came.
-fn unhidden_field<'a>(job: &'a JobConfig, old: &Manifest) -> Option<&'a str> {
-    let wanted = job.privacy.as_ref()?;
+/// Returns the fields that the job masks or excludes, and that the rows of an old run have as they came.
+fn unhidden_fields<'a>(job: &'a JobConfig, old: &Manifest) -> Vec<&'a str> {
+    let Some(wanted) = &job.privacy else {
+        return Vec::new();
+    };
     let applied = old.schema.privacy.as_ref();
     let is_applied = |path: &str| {
         applied.is_some_and(|rules| {
@@ -120,7 +123,7 @@ fn unhidden_field<'a>(job: &'a JobConfig, old: &Manifest) -> Option<&'a str> {
         .chain(&wanted.exclude)
         .map(String::as_str);
     let key = (has_plain_keys && !wanted.keep_key).then_some("_key");
-    paths.filter(|path| !is_applied(path)).chain(key).next()
+    paths.filter(|path| !is_applied(path)).chain(key).collect()
 }
 
 impl<'a> Conversion<'a> {
@@ -213,10 +216,14 @@ impl<'a> Conversion<'a> {
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
         }
-        let (old, new) = (without_links(self.from), without_links(self.to));
+        let (old, new) = (canonical_root(self.from), canonical_root(self.to));
         if old.starts_with(&new) || new.starts_with(&old) {
             return Err(refused(
-                "a dataset cannot be converted in place",
+                format!(
+                    "a dataset cannot be converted in place: {} and {} overlap",
+                    old.display(),
+                    new.display()
+                ),
                 "set `output.dataset` to a new directory beside the old one",
             ));
         }
@@ -237,7 +244,7 @@ impl<'a> Conversion<'a> {
                 "name a plain dataset with --from",
             ));
         }
-        if let Some(path) = unhidden_field(self.session.job(), &newest) {
+        if let Some(path) = unhidden_fields(self.session.job(), &newest).first() {
             return Err(refused(
                 format!(
                     "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
@@ -290,14 +297,11 @@ impl<'a> Conversion<'a> {
             .and_then(|run| run.converted.as_ref())
             .map(|origin| origin.through.number);
         let (mut runs, mut left, mut bytes) = (Runs::of(self.from).await?, Vec::new(), 0);
-        let mut has_warned = false;
+        let mut warned = BTreeSet::new();
         while let Some((run, state)) = runs.next_after(through.unwrap_or(RunNumber(0))).await? {
-            if !has_warned
-                && state == RunState::Published
-                && run.counts().rows > 0
-                && let Some(path) = unhidden_field(self.session.job(), &run)
-            {
-                has_warned = true;
+            let has_rows = state == RunState::Published && run.counts().rows > 0;
+            let unhidden = unhidden_fields(self.session.job(), &run).into_iter();
+            for path in unhidden.filter(|path| has_rows && warned.insert(*path)) {
                 tracing::warn!(
                     "{} was loaded before `[privacy]` hid `{path}`; its rows, and those of older runs, are copied unchanged",
                     run.number.directory()

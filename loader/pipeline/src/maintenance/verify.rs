@@ -59,13 +59,14 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns true if an erasure or a prune was interrupted, and repeating it solves the problem.
+    /// Returns true if an erasure, a prune or a rewind was interrupted, and finishing it solves the problem.
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
         [
             offsets::NOT_ERASED,
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
+            rewinds::UNFINISHED,
         ]
         .iter()
         .any(|end| self.problem.ends_with(end))

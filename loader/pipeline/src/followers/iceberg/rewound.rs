@@ -113,7 +113,8 @@ impl RewoundRows {
                 }
             }
         }
-        if !has_coordinates {
+        // After a deletion, the same number of rows need not be the same rows.
+        if !has_coordinates && !state.position.has_foreign_deletes {
             rows.take_unshared(follower, moved_rows).await?;
         }
         Ok(rows)
@@ -127,15 +128,28 @@ impl RewoundRows {
     }
 
     /// Returns the merged and rewritten files that may have some of the rows.
-    fn searched(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+    fn candidates(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
         self.files.data.values().filter(move |live| {
             run_of(&follower.place, &live.uri).is_none()
                 && self.times.iter().any(|times| may_hold(live, *times))
         })
     }
 
+    /// Returns the candidates that are missing from the store.
+    pub(crate) async fn lost_files(
+        &self,
+        follower: &Follower,
+    ) -> Result<Vec<Arc<LiveFile>>, Error> {
+        let mut lost = Vec::new();
+        for live in self.candidates(follower) {
+            let file = TableFile::of(&follower.io, &self.files, live).await?;
+            lost.extend(file.is_missing().await?.then_some(file.live));
+        }
+        Ok(lost)
+    }
+
     /// Returns the oldest run that stays and may have rows in one of these merged files, and that file's URI.
-    async fn oldest_sharing(
+    pub(crate) async fn oldest_sharing(
         &self,
         follower: &Follower,
         files: &[Arc<LiveFile>],
@@ -143,13 +157,13 @@ impl RewoundRows {
         if files.is_empty() {
             return Ok(None);
         }
-        let unmerged: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
+        let live_paths: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
         let (mut runs, mut oldest) = (Runs::of(&follower.place).await?, None);
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
             let directory = follower.place.layout.run(run.number);
             let mut merged = run.files.iter().filter(|file| {
                 file.kind == FileKind::Data
-                    && !unmerged.contains(&format!("{directory}/{}", file.path))
+                    && !live_paths.contains(&format!("{directory}/{}", file.path))
             });
             if run.number <= self.target
                 && state == RunState::Published
@@ -164,7 +178,7 @@ impl RewoundRows {
 
     /// Lets the merged files go whole if they have exactly the `moved_rows` and no others, which needs no coordinates.
     async fn take_unshared(&mut self, follower: &Follower, moved_rows: u64) -> Result<(), Error> {
-        let merged: Vec<_> = self.searched(follower).cloned().collect();
+        let merged: Vec<_> = self.candidates(follower).cloned().collect();
         if merged.iter().map(|live| live.rows).sum::<u64>() == moved_rows
             && self.oldest_sharing(follower, &merged).await?.is_none()
         {
@@ -228,15 +242,27 @@ impl RewoundRows {
             }
             _ => return Ok(change),
         };
+        let lost = self.lost_files(follower).await?;
+        match self.oldest_sharing(follower, &lost).await? {
+            Some((run, uri)) if !accepts => return Err(shared_loss(run, &uri)),
+            Some((run, uri)) => {
+                tracing::warn!(
+                    "giving up the rows of {} and later runs that were in the missing file {uri}; `logferry verify` counts them",
+                    run.directory()
+                );
+                position.has_foreign_deletes = true;
+            }
+            None => {}
+        }
         // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
-        let mut lost = Vec::new();
-        for live in self.searched(follower) {
-            let file = TableFile::of(&follower.io, &self.files, live).await?;
-            if file.is_missing().await? {
-                lost.push(Arc::clone(live));
+        for live in self.candidates(follower) {
+            if lost.iter().any(|file| file.uri == live.uri) {
+                tracing::warn!(uri = live.uri, "removing a lost file from the table");
+                change.removed.push(Arc::clone(live));
                 continue;
             }
+            let file = TableFile::of(&follower.io, &self.files, live).await?;
             let positions = self.positions(&file, columns).await;
             if positions.is_err() {
                 rewriter.require_intact(&file).await?;
@@ -248,16 +274,6 @@ impl RewoundRows {
                     .await?
                     .add_to(&self.files, &mut change);
             }
-        }
-        if let Some((run, uri)) = self.oldest_sharing(follower, &lost).await? {
-            if !accepts {
-                return Err(shared_loss(run, &uri));
-            }
-            position.has_foreign_deletes = true;
-        }
-        for live in lost {
-            tracing::warn!(uri = live.uri, "removing a lost file from the table");
-            change.removed.push(live);
         }
         Ok(change)
     }

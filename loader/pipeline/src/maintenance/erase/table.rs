@@ -33,7 +33,7 @@ pub(super) async fn erase(
         follower,
         search,
         staging,
-        settled: BTreeSet::new(),
+        examined: BTreeSet::new(),
         counted: BTreeMap::new(),
         rows_without_offsets: 0,
     };
@@ -46,7 +46,7 @@ pub(super) async fn erase(
         let left: Vec<_> = files
             .data
             .values()
-            .filter(|file| !eraser.settled.contains(&file.uri))
+            .filter(|file| !eraser.examined.contains(&file.uri))
             .cloned()
             .collect();
         if let Some(last) = follower.last_run(&state).await? {
@@ -60,8 +60,8 @@ pub(super) async fn erase(
             rewriter.discard().await;
             done?;
         }
-        // Files that this round has settled were all that the table had when it was listed.
-        if staging.is_none() || left.iter().all(|file| eraser.settled.contains(&file.uri)) {
+        // Files that this round has examined were all that the table had when it was listed.
+        if staging.is_none() || left.iter().all(|file| eraser.examined.contains(&file.uri)) {
             let table = state.metadata();
             eraser.search.report.rows += eraser.rows_without_offsets
                 + eraser
@@ -99,7 +99,7 @@ struct TableEraser<'a> {
     search: &'a mut Search,
     staging: Option<&'a Staging>,
     /// The URIs of the files that have none of the values, or are damaged.
-    settled: BTreeSet<String>,
+    examined: BTreeSet<String>,
     /// The offsets that were found, by their entries. A row is found again if another writer has moved it meanwhile.
     counted: BTreeMap<(String, i32, Option<RowScope>), roaring::RoaringTreemap>,
     rows_without_offsets: u64,
@@ -120,24 +120,22 @@ impl TableEraser<'_> {
         let (mut pending, mut removal) = (Vec::new(), Removal::default());
         for (done, file) in (1..).zip(left) {
             match self.rewrite(files, file, searched, rewriter).await {
-                Ok(None) => drop(self.settled.insert(file.uri.clone())),
+                Ok(None) => drop(self.examined.insert(file.uri.clone())),
                 Ok(Some((matches, replacement))) => {
                     self.count(&matches);
                     removal.erased.extend(matches.erased());
                     pending.extend(replacement);
                 }
-                // Another writer has replaced the file, and it has expired since.
-                Err(_)
-                    if self.staging.is_some()
-                        && self.follower.has_dropped(std::slice::from_ref(file)).await => {}
-                Err(error)
-                    if error.exit() == Exit::Data
-                        && !self.follower.has_dropped(std::slice::from_ref(file)).await =>
-                {
-                    self.search.report.damaged_files.push(file.uri.clone());
-                    self.settled.insert(file.uri.clone());
-                }
-                Err(error) => return Err(error),
+                Err(error) => match self.follower.has_dropped(std::slice::from_ref(file)).await {
+                    // Another writer has replaced the file, and it has expired since.
+                    true if self.staging.is_some() => {}
+                    false if error.exit() == Exit::Data => {
+                        tracing::warn!("{error}");
+                        self.search.report.damaged_files.push(file.uri.clone());
+                        self.examined.insert(file.uri.clone());
+                    }
+                    _ => return Err(error),
+                },
             }
             self.erasure.progress.advance(file.bytes);
             let is_due =
@@ -151,7 +149,7 @@ impl TableEraser<'_> {
                 let committed = rewriter
                     .commit(staging, std::mem::take(&mut pending), false)
                     .await?;
-                self.settled.extend(
+                self.examined.extend(
                     committed
                         .into_iter()
                         .filter_map(|replacement| Some(replacement.output?.1.uri)),

@@ -67,6 +67,13 @@ pub(super) async fn refuse_untraceable(
         return Ok(());
     };
     let rows = RewoundRows::find(&follower, &follower.open().await?, rewind).await?;
+    let lost = rows.lost_files(&follower).await?;
+    if let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await? {
+        tracing::warn!(
+            "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
+            run.directory()
+        );
+    }
     rows.obstacle(&follower).await?.map_or(Ok(()), |obstacle| {
         Err(refused(
             format!("the table has merged rows of these runs, and they cannot be told from others: {obstacle}"),
