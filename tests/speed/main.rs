@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | mirror | sql | tables] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | mirror | sql | tables | tools] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -25,6 +25,7 @@ mod peers;
 mod rounds;
 mod sql;
 mod tables;
+mod tools;
 mod transactions;
 
 use std::fs::File;
@@ -99,6 +100,15 @@ enum Part {
     Sql(sql::Options),
     /// Iceberg tables beside Kafka Connect, and over a year of loads. Runs only by name.
     Tables(tables::Options),
+    /// `produce` and `cat`, beside kcat. Runs only by name.
+    Tools {
+        /// Lines in the file.
+        #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+        records: u64,
+        /// An earlier build of logferry, to compare with.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
     /// The baseline server. The other parts start it automatically.
     #[command(hide = true)]
     Floor { address: String, folder: PathBuf },
@@ -160,6 +170,7 @@ fn main() -> Result<()> {
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),
         Part::Tables(options) => tables::run(&options, rounds),
+        Part::Tools { records, earlier } => tools::run(records, rounds, earlier.as_deref()),
         Part::Floor { address, folder } => floor::serve(&address, &folder),
     }
 }
