@@ -21,6 +21,7 @@ mod groups;
 mod help;
 mod history;
 mod init;
+mod json_syntax;
 mod load;
 mod maintain;
 mod mirror;

@@ -30,6 +30,7 @@ use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
 use self::transaction::TransactionArgs;
+use super::json_syntax;
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
@@ -323,9 +324,14 @@ impl Produce {
                 json_object(value)?;
             }
             record.value = Some(encoded.map_err(bad)?.into());
-            if self.key.is_none() && self.timestamp.is_none() {
-                return Ok(record);
-            }
+        }
+        let is_object = || {
+            value.trim_ascii().starts_with(b"{")
+                && str::from_utf8(value).is_ok_and(json_syntax::is_json)
+        };
+        if self.key.is_none() && self.timestamp.is_none() && (self.encoder.is_some() || is_object())
+        {
+            return Ok(record);
         }
         let object = json_object(value)?;
         let field = |name: &str| {

@@ -3,10 +3,10 @@
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use clap::ValueEnum;
-use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::cli::json_syntax::is_json;
 use crate::text::is_visible;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -35,72 +35,67 @@ pub(super) fn for_terminal(line: &[u8], output: OutputFormat) -> String {
     shown
 }
 
-/// A record as one JSON object. A value that is JSON stays JSON, other text is a string, and other bytes are
-/// `{"hex": "…"}`.
-#[derive(Serialize)]
-pub(super) struct JsonRecord<'a> {
-    topic: &'a str,
+/// The bytes that a line has beside its value, if it has no key and no headers.
+const USUAL_HEAD_BYTES: usize = 160;
+
+/// Returns a record as one JSON object. A value that is JSON stays JSON, other text is a string, and other bytes are
+/// `{"hex": "…"}`. The last argument has the key and the value as JSON, if they were decoded.
+pub(super) fn json_line(
+    topic: &TopicName,
     partition: i32,
-    offset: i64,
-    timestamp: i64,
-    key: PrintedValue<'a>,
-    headers: Vec<[Value; 2]>,
-    value: PrintedValue<'a>,
-}
-
-#[derive(Serialize)]
-#[serde(untagged)]
-enum PrintedValue<'a> {
-    Text(Value),
-    Json(Box<RawValue>),
-    Decoded(&'a RawValue),
-}
-
-impl<'a> JsonRecord<'a> {
-    /// The last argument has the key and the value as JSON, if they were decoded.
-    pub(super) fn new(
-        topic: &'a TopicName,
-        partition: i32,
-        record: &Record<'_>,
-        [key, decoded]: [Option<&'a str>; 2],
-    ) -> serde_json::Result<Self> {
-        let headers = record.headers.iter();
-        let value = match decoded {
-            Some(decoded) => PrintedValue::Decoded(serde_json::from_str(decoded)?),
-            None => match record.value.and_then(compact_json) {
-                Some(json) => PrintedValue::Json(json),
-                None => PrintedValue::Text(text(record.value)),
-            },
-        };
-        Ok(Self {
-            topic: topic.as_str(),
-            partition,
-            offset: record.offset,
-            timestamp: record.timestamp,
-            key: match key {
-                Some(key) => PrintedValue::Decoded(serde_json::from_str(key)?),
-                None => PrintedValue::Text(text(record.key)),
-            },
-            headers: headers
-                .map(|(name, value)| [text(Some(name)), text(value)])
-                .collect(),
-            value,
-        })
+    record: &Record<'_>,
+    [key, decoded]: [Option<&str>; 2],
+) -> serde_json::Result<Vec<u8>> {
+    let mut line = Vec::with_capacity(USUAL_HEAD_BYTES + record.value.map_or(0, <[u8]>::len));
+    // A topic's name needs no escapes.
+    for text in ["{\"topic\":\"", topic.as_str(), "\",\"partition\":"] {
+        line.extend_from_slice(text.as_bytes());
     }
+    serde_json::to_writer(&mut line, &partition)?;
+    for (name, number) in [
+        (",\"offset\":", record.offset),
+        (",\"timestamp\":", record.timestamp),
+    ] {
+        line.extend_from_slice(name.as_bytes());
+        serde_json::to_writer(&mut line, &number)?;
+    }
+    line.extend_from_slice(b",\"key\":");
+    match key {
+        Some(key) => push_decoded(key, &mut line)?,
+        None => serde_json::to_writer(&mut line, &text(record.key))?,
+    }
+    line.extend_from_slice(b",\"headers\":");
+    let headers = record.headers.iter();
+    let headers: Vec<_> = headers
+        .map(|(name, value)| [text(Some(name)), text(value)])
+        .collect();
+    serde_json::to_writer(&mut line, &headers)?;
+    line.extend_from_slice(b",\"value\":");
+    match (decoded, record.value.map(str::from_utf8)) {
+        (Some(decoded), _) => push_decoded(decoded, &mut line)?,
+        (None, Some(Ok(json))) if is_json(json) => push_compact(json.as_bytes(), &mut line),
+        _ => serde_json::to_writer(&mut line, &text(record.value))?,
+    }
+    line.push(b'}');
+    Ok(line)
 }
 
-/// Returns a JSON value without the whitespace between its tokens. Numbers and repeated keys stay as they are written.
-fn compact_json(bytes: &[u8]) -> Option<Box<RawValue>> {
-    let mut json = str::from_utf8(bytes).ok()?.to_owned();
-    // This also refuses what many readers would: lone surrogates and very deep nesting.
-    json.parse::<Value>().ok()?;
+fn push_decoded(json: &str, line: &mut Vec<u8>) -> serde_json::Result<()> {
+    serde_json::to_writer(line, serde_json::from_str::<&RawValue>(json)?)
+}
+
+/// Appends valid JSON without the whitespace between its tokens. Numbers and repeated keys stay as they are written.
+fn push_compact(json: &[u8], line: &mut Vec<u8>) {
+    if memchr::memchr3(b' ', b'\n', b'\r', json).is_none() && memchr::memchr(b'\t', json).is_none()
+    {
+        return line.extend_from_slice(json);
+    }
     let (mut is_in_string, mut is_escaped) = (false, false);
-    json.retain(|c| {
-        is_in_string ^= c == '"' && !is_escaped;
-        is_escaped = c == '\\' && !is_escaped;
-        is_in_string || !c.is_ascii_whitespace()
-    });
-    RawValue::from_string(json).ok()
+    line.extend(json.iter().filter(|byte| {
+        is_in_string ^= **byte == b'"' && !is_escaped;
+        is_escaped = **byte == b'\\' && !is_escaped;
+        is_in_string || !byte.is_ascii_whitespace()
+    }));
 }
 
 fn text(bytes: Option<&[u8]>) -> Value {

@@ -8,7 +8,7 @@ use loader_pipeline::decode::RecordPart;
 use loader_pipeline::error::Exit;
 
 use super::decoding::RecordDecoder;
-use super::format::{JsonRecord, OutputFormat, for_terminal};
+use super::format::{OutputFormat, for_terminal, json_line};
 use super::reading::{Filter, PartitionRange};
 use crate::cli::out::Out;
 use crate::cli::warn;
@@ -191,15 +191,13 @@ impl Printer {
         let line: Cow<'a, [u8]> = match (self.output, decoded) {
             (OutputFormat::Raw, Some(decoded)) => decoded.into_bytes().into(),
             (OutputFormat::Raw, None) => record.value.unwrap_or_default().into(),
-            (OutputFormat::Json, decoded) => {
-                let json = JsonRecord::new(
-                    topic,
-                    *partition,
-                    record,
-                    [key.as_deref(), decoded.as_deref()],
-                )?;
-                serde_json::to_vec(&json)?.into()
-            }
+            (OutputFormat::Json, decoded) => json_line(
+                topic,
+                *partition,
+                record,
+                [key.as_deref(), decoded.as_deref()],
+            )?
+            .into(),
         };
         Ok(Some(match self.is_terminal {
             true => for_terminal(&line, self.output).into_bytes().into(),
