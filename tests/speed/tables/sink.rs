@@ -64,7 +64,7 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
     }
     let sink = start_sink(directory, &broker.address, &catalog)?;
     scratch.used_by(&sink)?;
-    let mut costs = Vec::new();
+    let (_pages, mut costs) = (crate::fill_page_cache()?, Vec::new());
     for round in 1..=rounds as u64 + 1 {
         sink.pause()?;
         output(&mut command(
@@ -78,8 +78,14 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
                 "events.json",
             ],
         ))?;
-        let [table, plain] = ["table.toml", "plain.toml"]
-            .map(|job| cost(&command(directory, &["load", job, "--create"])));
+        // The second load gets the memory that the first has freed, so they take turns to be first.
+        let load = |job| cost(&command(directory, &["load", job, "--create"]));
+        let (table, plain) = if round % 2 == 0 {
+            (load("table.toml"), load("plain.toml"))
+        } else {
+            let plain = load("plain.toml");
+            (load("table.toml"), plain)
+        };
         let (began, before) = (Instant::now(), probe::usage(sink.pid())?.cpu);
         sink.resume()?;
         while rows_of(&catalog, "theirs")? < round * records {
