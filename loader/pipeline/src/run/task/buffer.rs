@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! sorted batch ─► Arc<HeldBatch> ◄── slices of file A, B, C …    (freed with the last slice)
-//!                      │ over the limit
+//!                      │ over the limit: the oldest batches
 //!                      ▼
 //!                 spill file: one batch per file, in the order of its rows
 //! ```
@@ -30,6 +30,8 @@ const BLOCK_BYTES: usize = 4 << 20;
 pub(super) struct RowBuffer {
     bytes: Arc<AtomicUsize>,
     most_bytes: usize,
+    /// The bytes of all batches so far, including those that are gone.
+    added_bytes: usize,
     spill: SpillFile,
 }
 
@@ -38,6 +40,8 @@ pub(super) struct BufferedBatch {
     pub(super) rows: RecordBatch,
     /// Its size in memory.
     pub(super) bytes: usize,
+    /// The bytes of all earlier batches.
+    start: usize,
     total: Arc<AtomicUsize>,
 }
 
@@ -61,24 +65,34 @@ impl RowBuffer {
         Self {
             bytes: Arc::new(AtomicUsize::new(0)),
             most_bytes: memory.held_bytes,
+            added_bytes: 0,
             spill: SpillFile::new(memory.spill_dir.clone()),
         }
     }
 
     /// Registers a batch, so that files can hold slices of it.
-    pub(super) fn hold(&self, rows: RecordBatch) -> Arc<BufferedBatch> {
+    pub(super) fn hold(&mut self, rows: RecordBatch) -> Arc<BufferedBatch> {
         let bytes = rows.get_array_memory_size();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let start = self.added_bytes;
+        self.added_bytes += bytes;
         Arc::new(BufferedBatch {
             rows,
             bytes,
+            start,
             total: Arc::clone(&self.bytes),
         })
     }
 
-    /// Returns true if `more` bytes would exceed the limit.
-    pub(super) fn is_full(&self, more: usize) -> bool {
-        self.bytes.load(Ordering::Relaxed).saturating_add(more) > self.most_bytes
+    /// Returns the bytes of the newest batches that may stay in memory, if `more` bytes would exceed the limit.
+    ///
+    /// The first spill frees a quarter of the limit, so that a small excess costs little. Each later one frees as much as
+    /// all before it, so that a large task does not cut its files into many small segments.
+    pub(super) fn bytes_to_keep(&self, more: usize) -> Option<usize> {
+        let spilled = usize::try_from(self.spill.bytes()).unwrap_or(usize::MAX);
+        let to_free = spilled.max(self.most_bytes / 4).saturating_add(more);
+        let is_full = self.bytes.load(Ordering::Relaxed).saturating_add(more) > self.most_bytes;
+        is_full.then(|| self.most_bytes.saturating_sub(to_free))
     }
 
     /// Returns the bytes spilled to local disk.
@@ -86,12 +100,19 @@ impl RowBuffer {
         self.spill.bytes()
     }
 
-    /// Spills a file's rows. Small slices are merged; large ones are written as they are, to avoid a copy. Blocks.
+    /// Spills a file's rows, except for those in the newest `kept_bytes` of all batches. Small slices are merged; large
+    /// ones are written as they are, to avoid a copy. Blocks.
     pub(super) fn spill(
         &mut self,
         waiting: &mut WaitingRows,
         schema: &SchemaRef,
+        kept_bytes: usize,
     ) -> Result<(), EncodeError> {
+        let kept_from = self.added_bytes.saturating_sub(kept_bytes);
+        let is_old = |piece: &RowSlice| !matches!(piece, RowSlice::Memory { batch, .. } if batch.start >= kept_from);
+        let kept = waiting
+            .pieces
+            .split_off(waiting.pieces.partition_point(is_old));
         let on_disk = |piece: &RowSlice| matches!(piece, RowSlice::Disk(_));
         let first = waiting.pieces.partition_point(on_disk);
         let in_memory = waiting.pieces.split_off(first);
@@ -106,7 +127,9 @@ impl RowBuffer {
             small.push(slice);
             small_bytes += bytes;
         }
-        self.spill_together(&mut small, waiting, schema)
+        self.spill_together(&mut small, waiting, schema)?;
+        waiting.pieces.extend(kept);
+        Ok(())
     }
 
     fn spill_together(
@@ -199,5 +222,47 @@ impl WaitingRows {
     pub(super) fn push(&mut self, batch: &Arc<BufferedBatch>, rows: Range<usize>) {
         let batch = Arc::clone(batch);
         self.pieces.push(RowSlice::Memory { batch, rows });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::Int64Array;
+    use bytesize::ByteSize;
+
+    use super::*;
+    use crate::job::EngineConfig;
+
+    #[test]
+    fn a_small_excess_spills_only_the_oldest_rows_and_keeps_their_order() {
+        let mut memory = TaskMemory::for_tasks(&EngineConfig::default(), 1, ByteSize::mib(1));
+        memory.held_bytes = 800_000;
+        let (mut buffer, mut waiting) = (RowBuffer::new(&memory), WaitingRows::default());
+        let batch = |n: i64| {
+            RecordBatch::try_from_iter([("n", Arc::new(Int64Array::from(vec![n; 10_000])) as _)])
+                .unwrap()
+        };
+        let (batches, schema): (Vec<_>, _) = ((0..10).map(batch).collect(), batch(0).schema());
+        for rows in &batches {
+            assert_eq!(buffer.bytes_to_keep(0), None);
+            waiting.push(&buffer.hold(rows.clone()), 0..rows.num_rows());
+        }
+        let kept_bytes = buffer.bytes_to_keep(0).unwrap();
+        buffer.spill(&mut waiting, &schema, kept_bytes).unwrap();
+        assert_eq!(
+            (
+                buffer.spilled_bytes() / 80_000,
+                buffer.bytes_to_keep(200_000)
+            ),
+            (3, None)
+        );
+        let read: Vec<_> = buffer
+            .batches(waiting, &schema)
+            .map(Result::unwrap)
+            .collect();
+        assert_eq!(
+            concat_batches(&schema, &read).unwrap(),
+            concat_batches(&schema, &batches).unwrap()
+        );
     }
 }

@@ -95,11 +95,12 @@ impl<'a> TaskFiles<'a> {
         }
     }
 
-    fn spill_all(&mut self) -> Result<(), Error> {
+    /// Spills all rows but those in the newest `kept_bytes` of batches.
+    fn spill(&mut self, kept_bytes: usize) -> Result<(), Error> {
         for file in self.open.values_mut() {
             for rows in file.full.iter_mut().chain([&mut file.waiting]) {
                 self.held
-                    .spill(rows, &file.schema)
+                    .spill(rows, &file.schema, kept_bytes)
                     .map_err(|error| classify_error(&self.context.memory.spill_dir, error))?;
             }
         }
@@ -361,12 +362,11 @@ impl ScanSink for TaskFiles<'_> {
         transform.drain()
     }
 
-    /// Spills the buffered rows if `bytes` more would exceed the limit. Blocks.
+    /// Spills the oldest rows if `bytes` more would exceed the limit. Blocks.
     fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
-        if self.held.is_full(bytes) {
-            self.spill_all()?;
-        }
-        Ok(())
+        self.held
+            .bytes_to_keep(bytes)
+            .map_or(Ok(()), |kept_bytes| self.spill(kept_bytes))
     }
 
     /// Buffers a decoded chunk and writes any full row groups.
@@ -390,7 +390,7 @@ impl ScanSink for TaskFiles<'_> {
         }
         if oversize {
             // An oversize chunk must not stay in memory even while earlier row groups are written.
-            self.spill_all()?;
+            self.spill(0)?;
         }
         self.write_full().await?;
         self.make_room(0)
