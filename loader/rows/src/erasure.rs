@@ -24,6 +24,8 @@ const AVRO_BRANCHES: [&str; 6] = ["string", "bytes", "int", "long", "double", "a
 pub struct ErasureFilter {
     /// Column names, keys of records, and paths; [`KEY`] is the record's key.
     fields: BTreeSet<String>,
+    /// The fields that records have under another name, which is among them too.
+    column_names: BTreeSet<String>,
     values: WantedValues,
 }
 
@@ -87,6 +89,7 @@ impl ErasureFilter {
     ) -> Self {
         Self {
             fields: fields.into_iter().collect(),
+            column_names: BTreeSet::new(),
             values: WantedValues::new(values, key),
         }
     }
@@ -109,6 +112,11 @@ impl ErasureFilter {
             .iter()
             .filter(|column| column.field.is_some())
         {
+            let is_renamed = |path: &&String| {
+                after(path, &column.name).is_some() && after(path, column.json_key()).is_none()
+            };
+            self.column_names
+                .extend(self.fields.iter().filter(is_renamed).cloned());
             let inner = self
                 .fields
                 .iter()
@@ -220,7 +228,8 @@ impl ErasureFilter {
         if any_eagerly(paths, |path| {
             let mut seen = SeenValues::default();
             let is_found = json.is_some_and(|json| self.is_in_json(json, path, &mut seen));
-            are_readable &= seen.has_scalar && !seen.has_object;
+            are_readable &= !seen.has_object
+                && (seen.has_scalar || (json.is_some() && self.column_names.contains(*path)));
             is_found
         }) {
             return Verdict::Matches;

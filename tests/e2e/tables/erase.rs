@@ -252,6 +252,21 @@ fn a_value_goes_from_a_renamed_column_and_from_the_tasks_of_a_killed_load() {
 }
 
 #[test]
+fn a_rejected_record_is_judged_by_the_field_of_a_renamed_column() {
+    let plain = Fixture::new(USERS);
+    plain.job.edit(
+        "columns = [",
+        "columns = [{name='user_id', field='uid', type='int64'}, ",
+    );
+    plain
+        .broker
+        .add(&[json!({"n": 1, "uid": 42}), json!({"n": "bad 42", "uid": 7})]);
+    plain.job.load().expect(0);
+    let report = plain.run("erase", &erasing("user_id", "42")).expect(0).json;
+    assert_eq!([&report["rows"], &report["rejected"]], [1, 0]);
+}
+
+#[test]
 fn the_files_of_a_killed_first_load_are_named_until_its_lease_expires() {
     let fixture = Fixture::new("[engine]\nlease_timeout = '4s'\n");
     fixture.broker.add(&[json!({"n": 1, "name": DOOMED})]);

@@ -144,9 +144,8 @@ impl Verifier<'_> {
             (self.check_rewound_marker(manifest).await, UNFINISHED)
         } else {
             self.report.pruned_runs += 1;
-            let left = RUN_NOT_PRUNED;
             let marker = PrunedRun::read(self.place, manifest).await;
-            (marker.map(drop).map_err(Error::from), left)
+            (marker.map(drop).map_err(Error::from), RUN_NOT_PRUNED)
         };
         if let Err(error) = marker {
             self.add_error(error)?;

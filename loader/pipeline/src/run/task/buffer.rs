@@ -1,7 +1,7 @@
 //! Rows buffered for their row group: in memory up to a limit, then on local disk.
 //!
 //! ```text
-//! sorted batch ─► Arc<HeldBatch> ◄── slices of file A, B, C …    (freed with the last slice)
+//! sorted batch ─► Arc<BufferedBatch> ◄── slices of file A, B, C …    (freed with the last slice)
 //!                      │ over the limit: the oldest batches
 //!                      ▼
 //!                 spill file: one batch per file, in the order of its rows
