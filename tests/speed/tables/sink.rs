@@ -78,14 +78,7 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
                 "events.json",
             ],
         ))?;
-        // The second load gets the memory that the first has freed, so they take turns to be first.
-        let load = |job| cost(&command(directory, &["load", job, "--create"]));
-        let (table, plain) = if round % 2 == 0 {
-            (load("table.toml"), load("plain.toml"))
-        } else {
-            let plain = load("plain.toml");
-            (load("table.toml"), plain)
-        };
+        let [table, plain] = load_both(directory, round);
         let (began, before) = (Instant::now(), probe::usage(sink.pid())?.cpu);
         sink.resume()?;
         while rows_of(&catalog, "theirs")? < round * records {
@@ -114,6 +107,16 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
     Rounds::of(&names, warm, |cost| cost.per_cpu_second(records))
         .print("load, table", "records/CPU s")?;
     Rounds::of(&names, warm, Cost::megabytes).print("load, table", "MB at the peak")
+}
+
+/// Loads the table and the plain dataset. The second load gets the memory that the first has freed, so they take turns.
+fn load_both(directory: &Path, round: u64) -> [Result<Cost>; 2] {
+    let load = |job| cost(&command(directory, &["load", job, "--create"]));
+    if round.is_multiple_of(2) {
+        return [load("table.toml"), load("plain.toml")];
+    }
+    let plain = load("plain.toml");
+    [load("table.toml"), plain]
 }
 
 fn request(catalog: &RestCatalog, path: &str, body: Option<&Value>) -> Result<Value> {
