@@ -303,7 +303,7 @@ impl<'a> Conversion<'a> {
             let unhidden = unhidden_fields(self.session.job(), &run).into_iter();
             for path in unhidden.filter(|path| has_rows && warned.insert(*path)) {
                 tracing::warn!(
-                    "{} was loaded before `[privacy]` hid `{path}`; its rows, and those of older runs, are copied unchanged",
+                    "{} was loaded before `[privacy]` hid `{path}`; `convert` copies that field unchanged from this run and from older runs",
                     run.number.directory()
                 );
             }
