@@ -7,6 +7,7 @@ pub mod clients;
 mod iceberg;
 pub mod placeholders;
 mod privacy;
+mod range_end;
 mod records;
 mod services;
 mod time_grain;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
+pub use self::range_end::EndAt;
 pub use self::records::{RecordFormat, RecordFraming, RecordsConfig, SubjectStrategy};
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 pub(crate) use self::time_grain::TimeGrain;
@@ -125,10 +127,9 @@ pub struct SourceConfig {
     /// starts at its earliest offset.
     #[serde(default)]
     pub start: StartAt,
-    /// Ends each partition before its first record with this timestamp or a later one, which is where a `start` with the
-    /// same time begins.
+    /// The point before which each partition ends. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub end: Option<jiff::Timestamp>,
+    pub end: Option<EndAt>,
     /// The `logs.dir` of the sink that [`StartAt::Connect`] takes over from. Default: `logs` in a directory above its files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect_logs: Option<String>,
@@ -463,7 +464,7 @@ impl JobConfig {
                 "`source.connect_logs` needs `source.start = \"connect:…\"`",
             ),
             (
-                matches!((&source.start, source.end), (StartAt::Time(start), Some(end)) if end <= *start),
+                matches!((&source.start, &source.end), (StartAt::Time(start), Some(EndAt::Time(end))) if end <= start),
                 "`source.end` must be after `source.start`",
             ),
             (

@@ -39,6 +39,9 @@ pub struct Condition {
     /// There is a value other than null, or there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exists: Option<bool>,
+    /// True if Debezium's deletes have the whole row, and must meet the condition too. Otherwise they pass.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tests_deletes: Option<bool>,
 }
 
 /// A value in a condition. Values are compared as text, so `200` and `"200"` are the same.
@@ -74,6 +77,7 @@ struct FieldTest {
     /// The JSON that the reader schema gives a record without the field.
     default: Option<String>,
     test: Test,
+    tests_deletes: bool,
 }
 
 #[derive(Debug)]
@@ -94,6 +98,18 @@ impl Condition {
             true => Err("a condition needs one of `field` and `header`".to_owned()),
             false => self.test().map(drop),
         }
+    }
+
+    /// Returns a warning if the deletes in this format pass the condition without the job saying so.
+    #[must_use]
+    pub fn warning(&self, format: &ValueFormat) -> Option<String> {
+        let field = self.field.as_deref()?;
+        let passes = format.has_changes() && !is_of_key(field) && !is_change_field(field);
+        (passes && self.tests_deletes.is_none()).then(|| {
+            format!(
+                "all deletes pass the filter on `{field}`; add `tests_deletes = true` to it if they have the whole row, or else `tests_deletes = false`"
+            )
+        })
     }
 
     fn test(&self) -> Result<Test, String> {
@@ -160,6 +176,7 @@ impl Filter {
                 paths,
                 default: reader.as_ref().and_then(|reader| default_at(reader, field)),
                 test,
+                tests_deletes: condition.tests_deletes == Some(true),
             });
         }
         Ok(filter)
@@ -181,10 +198,14 @@ impl Filter {
         };
         let row = values.render_row(value)?;
         // A delete often has only the row's key. Without that event, the row would seem to exist for ever.
-        let lacks_row = self.has_changes
-            && matches!(lookup(&row, "_op"), FieldLookup::Found("\"d\"" | "\"t\""));
-        let applies =
-            |test: &&FieldTest| !lacks_row || test.paths.iter().any(|path| is_change_field(path));
+        let operation = self.has_changes.then(|| lookup(&row, "_op"));
+        let applies = |test: &&FieldTest| match operation {
+            Some(FieldLookup::Found("\"d\"")) if test.tests_deletes => true,
+            Some(FieldLookup::Found("\"d\"" | "\"t\"")) => {
+                test.paths.iter().any(|path| is_change_field(path))
+            }
+            _ => true,
+        };
         // The decoder refuses a value that is no object.
         Ok(!row.trim_start().starts_with('{')
             || all_hold(self.values.iter().filter(applies), &row)?)

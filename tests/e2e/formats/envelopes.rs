@@ -175,6 +175,25 @@ fn the_manuals_query_over_debeziums_events_equals_the_table() {
     }
 }
 
+#[test]
+fn deletes_pass_a_filter_with_a_warning_until_the_job_decides() {
+    let source = json!({"ts_ms": crate::harness::now_ms()});
+    let delete = |id, country| json!({"op": "d", "before": {"id": id, "country": country}, "source": source});
+    let broker = OurBroker::holding(&[delete(1, "de"), delete(2, "fr")]);
+    for (key, ids) in [
+        ("", json!([[1], [2]])),
+        (", tests_deletes = false", json!([[1], [2]])),
+        (", tests_deletes = true", json!([[1]])),
+    ] {
+        let job = job(
+            &broker,
+            &format!("envelope = 'debezium'\nfilter = [{{field = 'country', is = ['de']{key}}}]"),
+        );
+        let warns = job.load().expect(0).stderr.contains("all deletes pass");
+        assert_eq!((job.select("id"), warns), (ids, key.is_empty()));
+    }
+}
+
 fn connect_record(payload: &Value) -> Value {
     let price = json!({"field": "price", "type": "bytes", "optional": true,
         "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}});

@@ -165,6 +165,27 @@ fn a_changed_secret_is_refused_until_the_job_accepts_it() {
 }
 
 #[test]
+fn a_run_without_the_column_does_not_let_values_and_hashes_mix() {
+    let (plain, masked) = ("exclude = ['other']", "mask = ['email']");
+    let record = [json!({"n": 1, "email": "a", "other": 1})];
+    for (first, last, refusal) in [
+        (plain, masked, "hold its values"),
+        (masked, plain, "hold hashes"),
+    ] {
+        let broker = OurBroker::holding(&record);
+        let job = private_job(&broker, "", first);
+        job.load().expect(0);
+        job.edit(first, "exclude = ['email']");
+        broker.add(&record);
+        job.load().expect(0);
+        job.edit("exclude = ['email']", last);
+        job.edit("[records]", "[schema]\ncolumns = [{name='n', type='int64'}, {name='email', type='string'}]\n[records]");
+        broker.add(&record);
+        job.load().expect(2).says(&["column `email`", refusal]);
+    }
+}
+
+#[test]
 fn a_misspelled_field_is_refused_before_its_values_are_stored() {
     let broker = OurBroker::holding(&[json!({"email": MARK})]);
     let job = private_job(&broker, "", "mask = ['emial']");

@@ -171,6 +171,36 @@ fn a_range_of_time_loads_into_a_dataset_of_its_own() {
 }
 
 #[test]
+fn a_backfill_ends_exactly_where_another_dataset_begins() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let (now, early) = (now_ms(), now_ms() - 3_600_000);
+    let send = |n: u32, at| {
+        let record = plain("t", json!({"n": n}).to_string().as_bytes());
+        send_records(&broker.address, vec![record.with_timestamp_ms(at)]);
+    };
+    send(0, early);
+    let [main, backfill] = [(); 2].map(|()| job(&broker, ""));
+    let start = jiff::Timestamp::from_millisecond(now).unwrap();
+    main.edit("[output]", &format!("start = '{start}'\n[output]"));
+    backfill.edit(
+        "[output]",
+        &format!("end = 'dataset:{}'\n[output]", main.dataset),
+    );
+    backfill
+        .load()
+        .expect(2)
+        .says(&["`source.end`", "load that job first"]);
+    main.load().expect(0);
+    send(1, early);
+    send(2, now);
+    for (job, rows) in [(&main, json!([[1], [2]])), (&backfill, json!([[0]]))] {
+        job.load().expect(0);
+        assert_eq!(job.select("n"), rows);
+    }
+}
+
+#[test]
 fn filtered_records_do_not_shape_the_columns() {
     let broker = OurBroker::holding(&[
         json!({"kind": "a", "n": 1}),

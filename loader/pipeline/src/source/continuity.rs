@@ -25,7 +25,7 @@ pub struct LogOffsets {
     pub leader_epoch: i32,
     /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
     pub start_at: Option<i64>,
-    /// The offset of the job's `end` in this log, once a record has reached that time.
+    /// The offset of the job's `end` in this log; `None` until a record has reached its time.
     pub end_at: Option<i64>,
     /// The log's end for the leader epoch at which the dataset's range ended.
     pub previous_epoch: Option<EpochEnd>,

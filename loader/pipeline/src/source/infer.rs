@@ -27,6 +27,7 @@ use tokio::sync::OnceCell;
 
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
+pub(crate) use self::privacy::check_privacy_of_older_runs;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
 use self::sample_filter::SampleFilter;
@@ -35,7 +36,7 @@ pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan}
 use crate::columns::{CLUSTER, REST, TableSchema};
 use crate::decode::{SchemaBundle, ValueFormat};
 use crate::error::Error;
-use crate::job::JobConfig;
+use crate::job::{EndAt, JobConfig};
 use crate::source::connection::planned_source;
 use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot::SourceSnapshot;
@@ -121,6 +122,10 @@ impl<'a> InferenceInput<'a> {
         self.sample_filter.clear();
         (found.schema.filter, found.schema.aliases) = (self.job.records.filter.clone(), aliases);
         self.check_named_fields(&mut found).await?;
+        let conditions = found.schema.filter.iter();
+        found
+            .warnings
+            .extend(conditions.filter_map(|condition| condition.warning(&found.format)));
         if !has_samples {
             self.refuse_columns_of_filtered()?;
         }
@@ -244,11 +249,10 @@ impl<'a> InferenceInput<'a> {
 
     /// Refuses a first run whose past range has no record. It would fix the start, which could then not be corrected.
     fn refuse_empty_range(&self) -> Result<(), Error> {
-        let is_past = self
-            .job
-            .source
-            .end
-            .is_some_and(|end| end < jiff::Timestamp::now());
+        let is_past = self.job.source.end.as_ref().is_some_and(|end| match end {
+            EndAt::Time(time) => *time < jiff::Timestamp::now(),
+            EndAt::Dataset(_) => true,
+        });
         let mut logs = self.source.logs();
         match is_past
             && self.pinned.is_none()

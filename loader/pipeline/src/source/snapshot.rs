@@ -3,6 +3,7 @@
 //! This module only queries; [`crate::run::planner`] decides. An unavailable partition is recorded as such, and its
 //! offsets are never guessed.
 
+mod dataset_start;
 mod earlier_positions;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use super::continuity::PositionChecker;
 use super::known_positions::KnownPositions;
 use crate::error::Error;
 use crate::job::clients::isolation;
-use crate::job::{JobConfig, StartAt};
+use crate::job::{EndAt, JobConfig, StartAt};
 use crate::source::start_offsets;
 
 /// The maximum number of positions checked concurrently. Each check holds one record batch.
@@ -233,13 +234,7 @@ impl OffsetLookup<'_> {
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
         let mut starts = self.starts(topic, new, &all).await?;
         let mut complete = self.list_at(topic, &led, self.complete_at_ms).await?;
-        let mut job_ends = self
-            .list_at(
-                topic,
-                &led,
-                self.job.source.end.map(jiff::Timestamp::as_millisecond),
-            )
-            .await?;
+        let mut job_ends = self.job_ends(metadata, &led).await?;
         let mut checked = self.check_positions(metadata).await;
         let sizes = self.sizes(topic).await;
         let settings = readable_settings(self.client, topic)
@@ -376,6 +371,35 @@ impl OffsetLookup<'_> {
         }
     }
 
+    /// Resolves the job's `end`. An offset is negative until a record has reached its time.
+    async fn job_ends(
+        &self,
+        topic: &TopicMetadata,
+        partitions: &[i32],
+    ) -> Result<BTreeMap<i32, broker_client::Result<i64>>, Error> {
+        Ok(match &self.job.source.end {
+            None => BTreeMap::new(),
+            Some(EndAt::Time(time)) => {
+                let listed = self
+                    .list_at(&topic.name, partitions, Some(time.as_millisecond()))
+                    .await?;
+                listed
+                    .into_iter()
+                    .map(|(p, answer)| (p, answer.map(|at| at.offset)))
+                    .collect()
+            }
+            Some(EndAt::Dataset(location)) => {
+                let starts =
+                    dataset_start::offsets(self.job, location, self.cluster_id, topic).await?;
+                // That dataset has any other partition from its beginning.
+                partitions
+                    .iter()
+                    .map(|p| (*p, Ok(starts.get(p).copied().unwrap_or(0))))
+                    .collect()
+            }
+        })
+    }
+
     /// Resolves the job's `start` for a topic that is new to the dataset. An inner `None` means the log end.
     async fn starts(
         &self,
@@ -410,7 +434,7 @@ struct LogAnswers {
     end: broker_client::Result<ListedOffset>,
     continuity: broker_client::Result<LogOffsets>,
     start_at: broker_client::Result<Option<Option<i64>>>,
-    end_at: broker_client::Result<Option<ListedOffset>>,
+    end_at: broker_client::Result<Option<i64>>,
     complete_until: broker_client::Result<Option<ListedOffset>>,
 }
 
@@ -429,10 +453,7 @@ impl LogAnswers {
             end: end.offset,
             leader_epoch: end.leader_epoch.unwrap_or(-1),
             start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
-            end_at: self
-                .end_at?
-                .map(|at| at.offset)
-                .filter(|offset| *offset >= 0),
+            end_at: self.end_at?.filter(|offset| *offset >= 0),
             complete_until: self.complete_until?.map(or_end),
             bytes,
             ..continuity

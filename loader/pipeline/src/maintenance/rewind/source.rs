@@ -101,8 +101,8 @@ impl RewindSource {
         let client = Client::connect(client_config(job)).await?;
         let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
         let mut job = job.clone();
-        // Otherwise the snapshot could fail on fetching a consumer group's offsets for new partitions.
-        job.source.start = StartAt::Earliest;
+        // Otherwise the snapshot could fail on looking up offsets that a rewind does not need.
+        (job.source.start, job.source.end) = (StartAt::Earliest, None);
         Ok(Self {
             job,
             client,

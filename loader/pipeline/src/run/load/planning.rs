@@ -161,6 +161,8 @@ impl Load {
             (found.format, found.schema, found.guessed);
         if let Some(run) = pins {
             refuse_misfit(&run.schema, &plan.schema)?;
+            infer::check_privacy_of_older_runs(&driver.place, job, &run.schema, &plan.schema)
+                .await?;
             for warning in hive::evolution::check(job, run, &plan.schema)? {
                 tracing::warn!(dataset = self.location, "{warning}");
             }

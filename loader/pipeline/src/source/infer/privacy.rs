@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use loader_dataset::DatasetLocation;
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, KEY_FIELD, TableSchema, is_of_key};
 use crate::error::Error;
-use crate::job::{MaskSecret, PrivacyConfig};
+use crate::job::{JobConfig, MaskSecret, PrivacyConfig};
 
 impl InferenceInput<'_> {
     fn keeps_decoded_key(&self) -> bool {
@@ -73,6 +77,37 @@ impl InferenceInput<'_> {
     }
 }
 
+/// Compares a change of columns or rules with all runs that readers see, because the newest may lack a column or a secret.
+pub(crate) async fn check_privacy_of_older_runs(
+    place: &DatasetLocation,
+    job: &JobConfig,
+    pinned: &TableSchema,
+    planned: &TableSchema,
+) -> Result<(), Error> {
+    let is_unchanged = pinned.columns == planned.columns && pinned.privacy == planned.privacy;
+    if is_unchanged || (pinned.privacy.is_none() && planned.privacy.is_none()) {
+        return Ok(());
+    }
+    let (mut runs, mut has_seen_secret) = (Runs::of(place).await?, false);
+    while !runs.are_all_pruned()
+        && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
+    {
+        if state != RunState::Published || !run.pins() {
+            continue;
+        }
+        refuse_mixed_columns(&run.schema, planned)?;
+        if !has_seen_secret {
+            refuse_other_secret(&run.schema, planned, job.privacy.as_ref())?;
+            has_seen_secret = secret_check(&run.schema).is_some();
+        }
+    }
+    Ok(())
+}
+
+fn secret_check(schema: &TableSchema) -> Option<String> {
+    schema.privacy.as_ref()?.secret_check.clone()
+}
+
 /// Refuses a declared column that `[privacy]` would change.
 fn refuse_declared(schema: &TableSchema, stored: &[Column]) -> Result<(), Error> {
     let changed = schema
@@ -100,8 +135,7 @@ fn refuse_other_secret(
     planned: &TableSchema,
     config: Option<&PrivacyConfig>,
 ) -> Result<(), Error> {
-    let check = |schema: &TableSchema| schema.privacy.as_ref()?.secret_check.clone();
-    match check(pinned).zip(check(planned)) {
+    match secret_check(pinned).zip(secret_check(planned)) {
         Some((before, now)) if before != now && config.and_then(|config| config.new_secret.as_ref()) != Some(&now) => Err(Error::Refused {
             problem: "the secret of `[privacy]` differs from that of earlier runs, so equal values would get other hashes".to_owned(),
             remedy: format!("restore the secret; to change it on purpose, set `privacy.new_secret = \"{now}\"`"),

@@ -1,0 +1,59 @@
+//! Finds the offsets at which another dataset begins, so that a backfill ends exactly there.
+
+use std::collections::BTreeMap;
+
+use broker_client::TopicMetadata;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::{latest_number, read_manifest};
+use loader_dataset::commit::rewind_cleanup::is_rewound;
+use loader_dataset::layout::{Layout, RunNumber};
+use loader_store::Stores;
+
+use crate::error::{Error, refused};
+use crate::job::JobConfig;
+use crate::job::clients::store_config;
+use crate::job::placeholders::TOPIC;
+use crate::source::known_positions::KnownPositions;
+
+/// Returns the first offset of each partition in the oldest run that has the topic and was not rewound.
+pub(super) async fn offsets(
+    job: &JobConfig,
+    location: &str,
+    cluster_id: &str,
+    topic: &TopicMetadata,
+) -> Result<BTreeMap<i32, i64>, Error> {
+    let location = location.replace(TOPIC, topic.name.as_str());
+    let (store, root) = Stores::new(store_config(job)).open(&location).await?;
+    let place = DatasetLocation {
+        store,
+        layout: Layout::new(root),
+    };
+    let newest = match Dataset::read(&place).await? {
+        Some(_) => latest_number(&place).await?,
+        None => None,
+    };
+    for number in (1..=newest.map_or(0, |run| run.0)).map(RunNumber) {
+        let run = read_manifest(&place, number).await?;
+        let known = KnownPositions::new(
+            &run.partitions,
+            (cluster_id, job.source.continues_cluster.as_deref()),
+            [(&topic.name, topic.topic_id)].into_iter(),
+        );
+        let starts: BTreeMap<_, _> = known
+            .of_topic(&topic.name)
+            .filter(|state| !state.is_of_other_topic(topic.topic_id))
+            .map(|state| (state.key.partition, state.start))
+            .collect();
+        if !starts.is_empty() && !is_rewound(&place, number).await? {
+            return Ok(starts);
+        }
+    }
+    Err(refused(
+        format!(
+            "`source.end` names {location}, where no run has loaded {} from this cluster",
+            topic.name
+        ),
+        "name the `output.dataset` of the job that has the later records, and load that job first",
+    ))
+}
