@@ -15,6 +15,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Compression;
 use broker_client::{Client, Producer, ProducerConfig, ProducerRecord};
 use broker_common::saved_text::bytes_without_bom;
+use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
 use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
@@ -36,6 +37,9 @@ use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::text::counted;
+
+/// Lines are copied into shared blocks of this size, which saves an allocation for each.
+const BLOCK_BYTES: usize = 64 << 10;
 
 /// Produce one record per line from a file or standard input.
 ///
@@ -258,7 +262,7 @@ impl Produce {
         deliveries: &mut Deliveries,
         notes: &mut LineWarnings,
     ) -> Result<(), Failure> {
-        let mut buffer = Vec::new();
+        let (mut buffer, mut block) = (Vec::new(), BytesMut::new());
         while !deliveries.has_failed() && input.read_line(&mut buffer).await? {
             let number = input.line_number();
             let is_json = self.format == InputFormat::Json;
@@ -272,7 +276,13 @@ impl Produce {
                 notes.blank += 1;
                 continue;
             }
-            let record = self.record(topic, line).map_err(|bad| bad.at(number))?;
+            if block.capacity() < line.len() {
+                block.reserve(line.len().max(BLOCK_BYTES));
+            }
+            block.extend_from_slice(line);
+            let record = self
+                .record(topic, block.split().freeze())
+                .map_err(|bad| bad.at(number))?;
             if self.key_separator.is_some() && record.key.is_none() {
                 LineWarnings::count(&mut notes.keyless, || {
                     format!("line {number} has no key separator: its record gets no key")
@@ -295,21 +305,23 @@ impl Produce {
         Ok(())
     }
 
-    fn record(&self, topic: &TopicName, line: &[u8]) -> Result<ProducerRecord, BadLine> {
+    fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
         let separator = self.key_separator.as_ref();
-        let (key, value) = separator
-            .and_then(|separator| separator.split(line))
-            .unzip();
-        let value = value.unwrap_or(line);
-        let mut record = ProducerRecord::new(topic.clone(), value.to_vec());
+        let (key, value) = match separator.and_then(|separator| separator.split(&line)) {
+            Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
+            None => (None, line),
+        };
+        let mut record = ProducerRecord::new(topic.clone(), value);
         record.partition = self.partition;
         if let Some(time) = self.time {
             record = record.with_timestamp_ms(time.as_millisecond());
         }
-        record.key = key.map(|key| key.to_vec().into());
+        record.key = key;
         if self.format == InputFormat::Lines {
             return Ok(record);
         }
+        let line = record.value.clone().unwrap_or_default();
+        let value = &*line;
         if let Some(encoder) = &self.encoder {
             let bad = |why: String| {
                 BadLine::new(

@@ -311,19 +311,24 @@ impl Client {
     /// Returns a topic from the cache, or fetches it. Concurrent callers share the request and its failure.
     /// Cancel safe.
     pub(crate) async fn topic(&self, topic: &TopicName) -> Result<Arc<CachedTopic>> {
-        let metadata = &self.inner.metadata;
-        let max_age = self.inner.config.metadata_max_age;
-        if let Some(entry) = metadata.topic(topic, max_age) {
+        if let Some(entry) = self.cached_topic(topic) {
             return Ok(entry);
         }
         let ask = async {
-            match metadata.topic(topic, max_age) {
+            match self.cached_topic(topic) {
                 Some(entry) => Ok(entry),
                 None => self.ask_topic(topic).await,
             }
         };
         // Boxed to keep this large, rarely used future out of every call's future.
-        metadata.turns(topic).take(Box::pin(ask)).await
+        self.inner.metadata.turns(topic).take(Box::pin(ask)).await
+    }
+
+    /// Returns the topic if the cache has it and it is not too old.
+    pub(crate) fn cached_topic(&self, topic: &TopicName) -> Option<Arc<CachedTopic>> {
+        self.inner
+            .metadata
+            .topic(topic, self.inner.config.metadata_max_age)
     }
 
     /// Fetches a topic that must exist, bypassing the cache and retrying until the deadline. Cancel safe.

@@ -21,8 +21,13 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::audit_headers::AuditHeaders;
-use super::queue::{DeliverySender, ProducerBatch, RecordData};
+use super::delivery::{AppendInfo, DeliverySender};
+use super::queue::{ProducerBatch, RecordData};
 use crate::error::{Error, ErrorKind};
+
+/// The largest batches that a thread of the runtime encodes, with a codec and without.
+const COMPRESS_INLINE_BYTES: usize = 64 << 10;
+const COPY_INLINE_BYTES: usize = 1 << 20;
 
 /// The id and epoch of an idempotent producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,23 +40,6 @@ pub(crate) struct ProducerEpoch {
 pub(crate) fn advance(sequence: i32, records: usize) -> i32 {
     let next = (i64::from(sequence) + i64::try_from(records).unwrap_or(0)) % (1 << 31);
     i32::try_from(next).unwrap_or(0)
-}
-
-/// The position of an appended batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct AppendInfo {
-    /// -1 if the broker has it but no longer knows where.
-    pub(crate) base_offset: i64,
-    /// -1 if the records keep their own timestamps.
-    pub(crate) log_append_time_ms: i64,
-}
-
-impl AppendInfo {
-    /// A batch that is in the log at an unknown offset.
-    pub(crate) const SOMEWHERE: Self = Self {
-        base_offset: -1,
-        log_append_time_ms: -1,
-    };
 }
 
 /// The producer's knowledge of whether an earlier attempt appended a batch.
@@ -67,7 +55,7 @@ enum InLog {
 #[derive(Debug)]
 pub(crate) struct OpenBatch {
     pub(crate) records: Arc<Vec<RecordData>>,
-    replies: Vec<DeliverySender>,
+    replies: DeliverySender,
     size: usize,
     created: Instant,
     base_sequence: i32,
@@ -82,7 +70,6 @@ pub(crate) struct OpenBatch {
 impl OpenBatch {
     fn settled(self, outcome: Result<AppendInfo, Error>) -> CompletedBatch {
         CompletedBatch {
-            records: self.records,
             replies: self.replies,
             outcome,
         }
@@ -121,8 +108,7 @@ impl OpenBatch {
 /// A completed batch and the outcome for its records.
 #[derive(Debug)]
 pub(crate) struct CompletedBatch {
-    pub(crate) records: Arc<Vec<RecordData>>,
-    pub(crate) replies: Vec<DeliverySender>,
+    pub(crate) replies: DeliverySender,
     pub(crate) outcome: Result<AppendInfo, Error>,
 }
 
@@ -502,14 +488,20 @@ pub(crate) struct BatchEncoder {
 }
 
 impl BatchEncoder {
-    /// An upper bound of the batch's size before compression.
-    pub(crate) fn size(&self) -> usize {
+    /// Returns true if encoding takes too long for a thread of the runtime.
+    pub(crate) fn is_slow(&self) -> bool {
+        let is_copied = self.compression == Compression::None;
         self.size
+            > if is_copied {
+                COPY_INLINE_BYTES
+            } else {
+                COMPRESS_INLINE_BYTES
+            }
     }
 
     /// Encodes the batch. With a `server`, each record gets the headers of the audit.
     pub(crate) fn encode(&self, server: Option<&str>) -> record::Result<Bytes> {
-        let mut builder = BatchBuilder::new(self.compression);
+        let mut builder = BatchBuilder::new(self.compression).with_capacity(self.size);
         if let Some(ProducerEpoch {
             producer_id,
             producer_epoch,

@@ -10,6 +10,7 @@
 
 mod audit_headers;
 mod counts;
+mod delivery;
 mod in_flight;
 mod partitioner;
 mod queue;
@@ -26,13 +27,13 @@ use std::sync::Arc;
 use broker_common::sync::Mutex;
 use broker_protocol::ids::TopicName;
 use broker_protocol::partitioning::partition_for_key;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::audit_headers::AuditHeaders;
 use self::counts::{AuditState, MAX_OPEN_WINDOWS};
 use self::partitioner::StickyPartitioner;
-use self::queue::{BatchLimits, DeliverySender, PartitionQueue, RecordData};
+use self::queue::{BatchLimits, PartitionQueue, RecordData};
 use self::sender::{ProducerIds, Sender};
 use self::transaction::TransactionProgress;
 use self::window_counts::TopicCounts;
@@ -43,7 +44,8 @@ use crate::error::{Error, Result};
 use crate::metadata::CachedTopic;
 use crate::request_context::RequestContext;
 
-pub use self::record::{Delivery, DeliveryHandle, ProducerRecord};
+pub use self::delivery::{Delivery, DeliveryHandle};
+pub use self::record::ProducerRecord;
 pub use self::transaction::Transaction;
 pub use self::writer::{TransactionalWriter, Written};
 
@@ -75,6 +77,8 @@ struct ProducerState {
 struct TopicState {
     queues: BTreeMap<i32, Arc<PartitionQueue>>,
     sticky: Option<StickyPartitioner>,
+    /// The partitions for records without a key, and the generation of the metadata that they are from.
+    available: (Vec<i32>, Option<u64>),
     tally: TopicCounts,
 }
 
@@ -129,7 +133,12 @@ impl Producer {
     /// [`Error::RecordTooLarge`] from the broker, [`Error::Timeout`] after the delivery timeout, and
     /// [`Error::OutcomeUnknown`] if the broker no longer knows whether it has the record.
     pub async fn send(&self, record: ProducerRecord) -> Result<DeliveryHandle> {
-        let ProducerShared { config, buffer, .. } = &*self.inner;
+        let ProducerShared {
+            client,
+            config,
+            buffer,
+            ..
+        } = &*self.inner;
         let size = record.size() + self.server().map_or(0, AuditHeaders::size);
         if size > config.max_record_bytes {
             let cap = Some(config.max_record_bytes);
@@ -139,21 +148,22 @@ impl Producer {
                 cap,
             });
         }
-        let topic = self.topic(&record).await?;
+        let topic = match client.cached_topic(&record.topic) {
+            Some(topic) if has_partition(&topic, record.partition) => topic,
+            // Boxed to keep this large, rarely used future out of every call's future.
+            _ => Box::pin(self.topic(&record)).await?,
+        };
         let permits = u32::try_from(size.min(config.buffer_bytes)).unwrap_or(u32::MAX);
-        let permit = match Arc::clone(buffer).try_acquire_many_owned(permits) {
+        let permit = match buffer.try_acquire_many(permits) {
             Ok(permit) => permit,
             Err(_) => {
                 // The buffer is full, so send the lingering batches that fill it.
                 self.hurry();
-                let acquired = Arc::clone(buffer).acquire_many_owned(permits).await;
-                acquired.map_err(|_| Error::Closed)?
+                buffer
+                    .acquire_many(permits)
+                    .await
+                    .map_err(|_| Error::Closed)?
             }
-        };
-        let (confirmed, receiver) = oneshot::channel();
-        let reply = DeliverySender {
-            confirmed,
-            _buffer: Some(permit),
         };
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(|| config.clock.now_ms());
         let (queue, sequence) = self.admit(&record, &topic, size, timestamp_ms)?;
@@ -164,10 +174,7 @@ impl Producer {
             value: record.value,
             headers: record.headers,
         };
-        queue.push(data, reply, size)?;
-        Ok(DeliveryHandle {
-            confirmed: receiver,
-        })
+        queue.push(data, size, permit)
     }
 
     /// Sends all queued records immediately and waits until each has been acknowledged or has failed. Cancel
@@ -219,28 +226,12 @@ impl Producer {
     async fn topic(&self, record: &ProducerRecord) -> Result<Arc<CachedTopic>> {
         let ProducerShared { client, .. } = &*self.inner;
         let name = &record.topic;
-        let has = |topic: &CachedTopic| {
-            let named = record.partition.is_none_or(|named| {
-                topic
-                    .topic
-                    .partitions
-                    .iter()
-                    .any(|found| found.partition == named)
-            });
-            named && !topic.topic.partitions.is_empty()
-        };
-        if let Ok(topic) = client.topic(name).await
-            && has(&topic)
-        {
-            return Ok(topic);
-        }
         let subject = RequestContext::new("Metadata")
             .topic(name)
             .partition(record.partition);
-        let has = &has;
         retry(&client.policy(), subject, || async move {
             let topic = client.topic(name).await?;
-            if has(&topic) {
+            if has_partition(&topic, record.partition) {
                 return Ok(topic);
             }
             client.inner.metadata.forget(name, topic.generation);
@@ -293,14 +284,18 @@ impl Producer {
             client,
             config,
             identities,
+            buffer,
             counts,
             stop,
             ..
         } = &*self.inner;
-        let queue = Arc::new(PartitionQueue::new(BatchLimits {
-            batch_bytes: config.batch_bytes,
-            linger: config.linger,
-        }));
+        let queue = Arc::new(PartitionQueue::new(
+            BatchLimits {
+                batch_bytes: config.batch_bytes,
+                linger: config.linger,
+            },
+            Arc::clone(buffer),
+        ));
         let sender = Sender::new(
             client.clone(),
             (topic.clone(), partition),
@@ -327,12 +322,21 @@ impl Producer {
             let index = partition_for_key(key, partitions.len());
             return partitions.get(index).map(|found| found.partition);
         }
-        let led = partitions.iter().filter(|found| found.leader.is_some());
-        let mut available: Vec<i32> = led.map(|found| found.partition).collect();
-        if available.is_empty() {
-            available = partitions.iter().map(|found| found.partition).collect();
+        let (available, generation) = &mut state.available;
+        if generation.replace(topic.generation) != Some(topic.generation) {
+            let has_leaders = partitions.iter().any(|found| found.leader.is_some());
+            let usable = partitions
+                .iter()
+                .filter(|found| found.leader.is_some() || !has_leaders);
+            *available = usable.map(|found| found.partition).collect();
         }
         let sticky = state.sticky.get_or_insert_with(StickyPartitioner::new);
-        sticky.choose(size, self.inner.config.batch_bytes, &available)
+        sticky.choose(size, self.inner.config.batch_bytes, available)
     }
+}
+
+/// Returns true if the topic has the named partition, or any if none is named.
+fn has_partition(topic: &CachedTopic, named: Option<i32>) -> bool {
+    let mut partitions = topic.topic.partitions.iter();
+    partitions.any(|found| named.is_none_or(|named| found.partition == named))
 }

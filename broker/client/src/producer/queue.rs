@@ -1,14 +1,15 @@
 //! The unsent records of one partition, grouped into batches.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::sync::Mutex;
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
-use super::record::Delivery;
+use super::delivery::{DeliveryHandle, DeliverySender};
 use crate::error::{Error, Result};
 
 /// The parts of a record that go on the wire.
@@ -22,18 +23,11 @@ pub(crate) struct RecordData {
     pub(crate) sequence: i64,
 }
 
-/// A record's reply channel and its share of the buffer.
-#[derive(Debug)]
-pub(crate) struct DeliverySender {
-    pub(crate) confirmed: oneshot::Sender<Result<Delivery>>,
-    pub(crate) _buffer: Option<OwnedSemaphorePermit>,
-}
-
 /// Records that are sent together.
 #[derive(Debug)]
 pub(crate) struct ProducerBatch {
     pub(crate) records: Vec<RecordData>,
-    pub(crate) replies: Vec<DeliverySender>,
+    pub(crate) replies: DeliverySender,
     pub(crate) size: usize,
     pub(crate) created: Instant,
 }
@@ -69,34 +63,31 @@ struct QueueState {
 }
 
 impl QueueState {
-    /// Returns true if the sender must be woken.
-    fn push(
+    /// Returns the batch for a record of `size` bytes, and true if the sender must be woken.
+    fn batch_for(
         &mut self,
-        record: RecordData,
-        reply: DeliverySender,
         size: usize,
         limits: BatchLimits,
-        now: Instant,
-    ) -> bool {
+        buffer: &Arc<Semaphore>,
+    ) -> (&mut ProducerBatch, bool) {
         self.enqueued += 1;
-        match self.batches.back_mut() {
-            Some(last) if last.size.saturating_add(size) <= limits.batch_bytes => {
-                last.records.push(record);
-                last.replies.push(reply);
-                last.size += size;
-                last.size >= limits.batch_bytes
-            }
-            _ => {
-                let (records, replies) = (vec![record], vec![reply]);
-                self.batches.push_back(ProducerBatch {
-                    records,
-                    replies,
-                    size,
-                    created: now,
-                });
-                true
-            }
-        }
+        let open = self
+            .batches
+            .pop_back_if(|last| last.size.saturating_add(size) <= limits.batch_bytes);
+        let mut batch = open.unwrap_or_else(|| ProducerBatch {
+            // A busy partition's batches are alike.
+            records: Vec::with_capacity(
+                self.batches
+                    .back()
+                    .map_or(0, |full| full.records.len() * 9 / 8),
+            ),
+            replies: DeliverySender::new(buffer),
+            size: 0,
+            created: Instant::now(),
+        });
+        batch.size += size;
+        let wakes = batch.records.is_empty() || batch.size >= limits.batch_bytes;
+        (self.batches.push_back_mut(batch), wakes)
     }
 
     fn readiness(&self, limits: BatchLimits, now: Instant) -> Readiness {
@@ -126,39 +117,46 @@ impl QueueState {
 #[derive(Debug)]
 pub(crate) struct PartitionQueue {
     limits: BatchLimits,
+    /// The free bytes of the producer's buffer.
+    buffer: Arc<Semaphore>,
     state: Mutex<QueueState>,
     wake: Notify,
     completed: watch::Sender<u64>,
 }
 
 impl PartitionQueue {
-    pub(crate) fn new(limits: BatchLimits) -> Self {
+    pub(crate) fn new(limits: BatchLimits, buffer: Arc<Semaphore>) -> Self {
         let (completed, _) = watch::channel(0);
         Self {
             limits,
+            buffer,
             state: Mutex::default(),
             wake: Notify::new(),
             completed,
         }
     }
 
-    /// Fails once the queue is [closed](Self::close).
+    /// Queues a record, which keeps its `permit` of the buffer until it is settled. Fails once the queue is
+    /// [closed](Self::close).
     pub(crate) fn push(
         &self,
         record: RecordData,
-        reply: DeliverySender,
         size: usize,
-    ) -> Result<()> {
+        permit: SemaphorePermit<'_>,
+    ) -> Result<DeliveryHandle> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(Error::Closed);
         }
-        let wakes = state.push(record, reply, size, self.limits, Instant::now());
+        let (batch, wakes) = state.batch_for(size, self.limits, &self.buffer);
+        let handle = batch.replies.add(record.timestamp_ms, permit.num_permits());
+        batch.records.push(record);
         drop(state);
+        permit.forget();
         if wakes {
             self.wake.notify_one();
         }
-        Ok(())
+        Ok(handle)
     }
 
     /// Fails all waits for unacknowledged records and rejects further records.
@@ -239,19 +237,21 @@ mod tests {
         linger: Duration::from_millis(5),
     };
 
-    fn push(state: &mut QueueState, size: usize, now: Instant) -> bool {
-        let record = RecordData {
+    fn record() -> RecordData {
+        RecordData {
             timestamp_ms: 0,
             key: None,
             value: None,
             headers: Vec::new(),
             sequence: 0,
-        };
-        let reply = DeliverySender {
-            confirmed: oneshot::channel().0,
-            _buffer: None,
-        };
-        state.push(record, reply, size, LIMITS, now)
+        }
+    }
+
+    fn push(state: &mut QueueState, size: usize, now: Instant) -> bool {
+        let (batch, wakes) = state.batch_for(size, LIMITS, &Arc::new(Semaphore::new(0)));
+        batch.records.push(record());
+        batch.created = now;
+        wakes
     }
 
     fn taken(state: &mut QueueState, now: Instant) -> Option<usize> {
@@ -298,20 +298,14 @@ mod tests {
             batch_bytes: 100,
             linger: Duration::from_secs(3600),
         };
-        let queue = PartitionQueue::new(limits);
+        let buffer = Arc::new(Semaphore::new(2));
+        let queue = PartitionQueue::new(limits, Arc::clone(&buffer));
         let push = || {
-            let record = RecordData {
-                timestamp_ms: 0,
-                key: None,
-                value: None,
-                headers: Vec::new(),
-                sequence: 0,
-            };
-            let reply = DeliverySender {
-                confirmed: oneshot::channel().0,
-                _buffer: None,
-            };
-            queue.push(record, reply, 10).unwrap();
+            drop(
+                queue
+                    .push(record(), 10, buffer.try_acquire().unwrap())
+                    .unwrap(),
+            )
         };
         push();
         assert!(queue.take().is_none());
@@ -324,7 +318,7 @@ mod tests {
 
     #[tokio::test]
     async fn flush_waits_for_its_records_and_reports_the_first_failure_once() {
-        let queue = PartitionQueue::new(LIMITS);
+        let queue = PartitionQueue::new(LIMITS, Arc::new(Semaphore::new(0)));
         let flushed = queue.flushed(2);
         tokio::pin!(flushed);
         assert!(futures::poll!(&mut flushed).is_pending());

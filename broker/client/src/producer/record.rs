@@ -1,13 +1,7 @@
-//! Producer records and their delivery results.
-
-use std::pin::Pin;
-use std::task::{Context, Poll};
+//! The records that a producer sends.
 
 use broker_protocol::ids::TopicName;
 use bytes::Bytes;
-use tokio::sync::oneshot;
-
-use crate::error::{Error, Result};
 
 /// A record to be produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,31 +92,4 @@ impl ProducerRecord {
 
 fn length(bytes: Option<&Bytes>) -> usize {
     bytes.map_or(0, Bytes::len)
-}
-
-/// The position of an appended record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Delivery {
-    /// Its partition.
-    pub partition: i32,
-    /// Its offset; -1 if the broker only knows that the record is in the log already.
-    pub offset: i64,
-    /// Its timestamp in the log, milliseconds since the epoch.
-    pub timestamp_ms: i64,
-}
-
-/// A future for a record's acknowledgement. Dropping it does not cancel the send.
-#[derive(Debug)]
-pub struct DeliveryHandle {
-    pub(crate) confirmed: oneshot::Receiver<Result<Delivery>>,
-}
-
-impl Future for DeliveryHandle {
-    type Output = Result<Delivery>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.confirmed)
-            .poll(cx)
-            .map(|confirmed| confirmed.unwrap_or_else(|_| Err(Error::Closed)))
-    }
 }

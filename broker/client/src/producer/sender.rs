@@ -21,9 +21,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-use super::in_flight::{AppendInfo, BatchTimeouts, CompletedBatch, InFlightBatches, ProducerEpoch};
+use super::delivery::AppendInfo;
+use super::in_flight::{BatchTimeouts, CompletedBatch, InFlightBatches, ProducerEpoch};
 use super::queue::PartitionQueue;
-use super::record::Delivery;
 use super::transaction::TransactionProgress;
 use super::transaction_manager;
 use crate::backoff::{RetryDelays, WarnThrottle, retry};
@@ -39,9 +39,6 @@ use crate::single_flight::SingleFlight;
 
 /// Extra time to wait beyond the broker's timeout for replica acknowledgements.
 pub(super) const ANSWER_GRACE: Duration = Duration::from_secs(5);
-
-/// Batches above this size are encoded off the runtime's threads.
-const ENCODE_INLINE_BYTES: usize = 64 << 10;
 
 type SendOutcome = Result<AppendInfo>;
 
@@ -347,9 +344,7 @@ impl Sender {
             .encoder(index, self.config.compression)
             .ok_or(Error::Closed)?;
         encoder.is_transactional = self.identities.transaction.is_some();
-        let encoded = if encoder.size() <= ENCODE_INLINE_BYTES {
-            encoder.encode(self.server.as_deref())
-        } else {
+        let encoded = if encoder.is_slow() {
             let server = self.server.clone();
             let work = move || encoder.encode(server.as_deref());
             self.client
@@ -358,6 +353,8 @@ impl Sender {
                 .blocking(work)
                 .await
                 .ok_or(Error::Closed)?
+        } else {
+            encoder.encode(self.server.as_deref())
         };
         let encoded = encoded.map_err(|fault| Error::Unencodable {
             topic: self.topic.clone(),
@@ -421,32 +418,13 @@ impl Sender {
 
     /// Delivers a batch's outcome to the handles of its records.
     fn report_settled(&self, settled: CompletedBatch) {
-        let CompletedBatch {
-            records,
-            replies,
-            outcome,
-        } = settled;
+        let CompletedBatch { replies, outcome } = settled;
         let count = replies.len();
         let failed = outcome.as_ref().err().cloned();
         if let (Some(transaction), Some(error)) = (&self.identities.transaction, &failed) {
             transaction.failure.get_or_init(|| error.clone());
         }
-        for (index, (record, reply)) in (0_i64..).zip(records.iter().zip(replies)) {
-            let delivery = outcome.clone().map(|appended| Delivery {
-                partition: self.partition,
-                offset: if appended.base_offset < 0 {
-                    -1
-                } else {
-                    appended.base_offset + index
-                },
-                timestamp_ms: match appended.log_append_time_ms {
-                    -1 => record.timestamp_ms,
-                    time => time,
-                },
-            });
-            // The handle may have been dropped.
-            let _dropped = reply.confirmed.send(delivery);
-        }
+        replies.settle(self.partition, outcome);
         self.queue.complete(count, failed.as_ref());
     }
 }

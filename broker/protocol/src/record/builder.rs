@@ -51,6 +51,13 @@ impl BatchBuilder {
         }
     }
 
+    /// Reserves memory for this many bytes of records.
+    #[must_use]
+    pub fn with_capacity(mut self, bytes: usize) -> Self {
+        self.records.reserve(bytes);
+        self
+    }
+
     /// Sets the id, epoch and base sequence of an idempotent or transactional producer.
     #[must_use]
     pub fn with_producer(

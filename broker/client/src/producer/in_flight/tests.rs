@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use broker_protocol::record::RecordBatch;
-use tokio::sync::oneshot;
+use tokio::sync::Semaphore;
 
 use super::*;
 
@@ -61,13 +61,11 @@ fn window(counts: &[usize]) -> InFlightBatches {
             headers: Vec::new(),
             sequence: 0,
         };
-        let reply = || DeliverySender {
-            confirmed: oneshot::channel().0,
-            _buffer: None,
-        };
+        let mut replies = DeliverySender::new(&Arc::new(Semaphore::new(0)));
+        (0..count).for_each(|_| drop(replies.add(5, 0)));
         let batch = ProducerBatch {
             records: vec![record; count],
-            replies: (0..count).map(|_| reply()).collect(),
+            replies,
             size: count * 10,
             created: Instant::now(),
         };
