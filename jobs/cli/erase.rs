@@ -35,7 +35,8 @@ pub(super) struct Erase {
     /// A file with one value on each line; - is standard input.
     #[arg(long, value_name = "FILE")]
     values: Option<PathBuf>,
-    /// Also remove the rejected records that cannot be judged: binary ones, and those with a value outside the field.
+    /// Also remove what cannot be judged: rows with a value inside an object at the end of the path, and rejected records
+    /// that are binary or have a value outside the field.
     #[arg(long)]
     unjudged: bool,
     #[command(flatten)]
@@ -55,6 +56,15 @@ struct EraseOutput<'a> {
 
 /// An erasure succeeds only if it has searched and judged everything.
 fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
+    if report.missing_runs > 0 {
+        let error = anyhow::anyhow!(
+            "cannot search {}",
+            counted(report.missing_runs, "missing run")
+        );
+        return Err(Failure::new(Exit::Data, error).try_this(
+            "all intact files were searched; erase again if you restore what `logferry verify` names",
+        ));
+    }
     if let Some(first) = report.damaged_files.first() {
         let files = counted(report.damaged_files.len(), "missing or damaged file");
         let error = anyhow::anyhow!("cannot search {files}, such as {first}");
@@ -156,7 +166,7 @@ impl Erase {
         }
         if report.unjudged > 0 {
             let (records, samples) = (
-                counted(report.unjudged, "rejected record"),
+                counted(report.unjudged, "record"),
                 report.unjudged_samples.join(", "),
             );
             out::line(&format!(

@@ -142,7 +142,7 @@ fn print_table(table: &TableStatus) -> std::io::Result<()> {
     ))?;
     if table.pending_runs > 0 {
         out::line(&format!(
-            "the table lacks {}, which the next load adds",
+            "the table lacks {}, which the next load adds unless `logferry verify` finds a problem",
             counted(table.pending_runs, "run")
         ))?;
     }

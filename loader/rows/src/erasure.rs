@@ -47,23 +47,38 @@ impl FieldPlace {
     }
 }
 
-/// The verdict on a rejected record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The verdict on a row or a rejected record. Of several verdicts on its parts, the greatest counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// It has one of the values.
-    Matches,
-    /// It has none of them.
+    /// It has none of the values.
+    #[default]
     Differs,
     /// It is binary, or has one of the values somewhere else than in a readable field.
     Unknown,
+    /// It has one of the values.
+    Matches,
+}
+
+impl Verdict {
+    const fn of(is_found: bool) -> Self {
+        if is_found {
+            Self::Matches
+        } else {
+            Self::Differs
+        }
+    }
+
+    /// Consumes all verdicts, so that each value among them is marked as found.
+    fn greatest(all: impl IntoIterator<Item = Self>) -> Self {
+        all.into_iter().max().unwrap_or_default()
+    }
 }
 
 /// The kinds of values that a search has met at the end of its path in JSON.
 #[derive(Debug, Default)]
 struct SeenValues {
     has_scalar: bool,
-    /// An object is not searched.
     has_object: bool,
 }
 
@@ -72,11 +87,6 @@ fn after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
     let rest = path.strip_prefix(name)?;
     rest.strip_prefix('.')
         .or_else(|| rest.is_empty().then_some(rest))
-}
-
-/// Like [`Iterator::any`], but it tests every item, so that each value among them is marked as found.
-fn any_eagerly<T>(items: &[T], mut test: impl FnMut(&T) -> bool) -> bool {
-    items.iter().fold(false, |found, item| test(item) | found)
 }
 
 impl ErasureFilter {
@@ -168,14 +178,14 @@ impl ErasureFilter {
         Ok(places)
     }
 
-    /// Returns for each row whether it has one of the values. Adds the fields that some JSON has to `seen`.
+    /// Judges each row. Adds the fields that some JSON has to `seen`.
     pub fn matches(
         &self,
         rows: &RecordBatch,
         places: &[FieldPlace],
         seen: &mut BTreeSet<String>,
-    ) -> Vec<bool> {
-        let mut found = vec![false; rows.num_rows()];
+    ) -> Vec<Verdict> {
+        let mut found = vec![Verdict::Differs; rows.num_rows()];
         for place in places {
             let mut search = Search {
                 filter: self,
@@ -186,8 +196,8 @@ impl ErasureFilter {
             found
                 .iter_mut()
                 .zip(marks)
-                .for_each(|(found, mark)| *found |= mark);
-            if search.seen.has_scalar && !seen.contains(&place.inside) {
+                .for_each(|(found, mark)| *found = mark.max(*found));
+            if (search.seen.has_scalar || search.seen.has_object) && !seen.contains(&place.inside) {
                 seen.insert(place.inside.clone());
             }
         }
@@ -209,14 +219,8 @@ impl ErasureFilter {
             .fields()
             .filter(|path| *path != KEY && after(path, KEY_FIELD).is_none())
             .collect();
-        match (
-            self.judge_part(key, &in_key),
-            self.judge_part(value, &in_value),
-        ) {
-            (Verdict::Matches, _) | (_, Verdict::Matches) => Verdict::Matches,
-            (Verdict::Differs, Verdict::Differs) => Verdict::Differs,
-            _ => Verdict::Unknown,
-        }
+        self.judge_part(key, &in_key)
+            .max(self.judge_part(value, &in_value))
     }
 
     /// Judges a record's key or value by the paths that lead into it.
@@ -225,14 +229,15 @@ impl ErasureFilter {
             return Verdict::Differs;
         };
         let (json, mut are_readable) = (checked(part).ok(), true);
-        if any_eagerly(paths, |path| {
+        let verdict = Verdict::greatest(paths.iter().map(|path| {
             let mut seen = SeenValues::default();
-            let is_found = json.is_some_and(|json| self.is_in_json(json, path, &mut seen));
+            let verdict = json.map(|json| self.judge_json(json, path, &mut seen));
             are_readable &= !seen.has_object
                 && (seen.has_scalar || (json.is_some() && self.column_names.contains(*path)));
-            is_found
-        }) {
-            return Verdict::Matches;
+            verdict.unwrap_or_default()
+        }));
+        if verdict != Verdict::Differs {
+            return verdict;
         }
         let text = str::from_utf8(part)
             .ok()
@@ -243,30 +248,45 @@ impl ErasureFilter {
         }
     }
 
-    fn is_in_json(&self, json: &str, path: &str, seen: &mut SeenValues) -> bool {
+    fn judge_json(&self, json: &str, path: &str, seen: &mut SeenValues) -> Verdict {
         if let Some(elements) = elements(json) {
-            return any_eagerly(&elements, |element| self.is_in_json(element, path, seen));
+            return Verdict::greatest(
+                elements
+                    .iter()
+                    .map(|element| self.judge_json(element, path, seen)),
+            );
         }
-        if path.is_empty() {
-            return match members(json.as_bytes()).as_deref() {
-                // Avro's JSON wraps the value of a union in an object with the name of its type.
-                Some([(name, inner)]) if AVRO_BRANCHES.contains(&&**name) => {
-                    self.is_in_json(inner, path, seen)
-                }
-                Some(_) => {
-                    seen.has_object = true;
-                    false
-                }
-                None => {
-                    seen.has_scalar = true;
-                    self.values.find_scalar(json)
-                }
-            };
+        match (members(json.as_bytes()).as_deref(), path) {
+            // Avro's JSON wraps the value of a union in an object with the name of its type.
+            (Some([(name, inner)]), "") if AVRO_BRANCHES.contains(&&**name) => {
+                self.judge_json(inner, path, seen)
+            }
+            // Inside an object, an equal value may belong to another field, such as an age beside an id.
+            (Some(_), "") => {
+                seen.has_object = true;
+                Verdict::of(self.is_anywhere_in(json)).min(Verdict::Unknown)
+            }
+            (None, "") => {
+                seen.has_scalar = true;
+                Verdict::of(self.values.find_scalar(json))
+            }
+            (members, _) => {
+                Verdict::greatest(members.into_iter().flatten().filter_map(|(key, value)| {
+                    Some(self.judge_json(value, after(path, key)?, seen))
+                }))
+            }
         }
-        let members = members(json.as_bytes()).unwrap_or_default();
-        any_eagerly(&members, |(key, value)| {
-            after(path, key).is_some_and(|inner| self.is_in_json(value, inner, seen))
-        })
+    }
+
+    /// Returns true if a key or a scalar at any depth is one of the values.
+    fn is_anywhere_in(&self, json: &str) -> bool {
+        match (elements(json), members(json.as_bytes())) {
+            (Some(elements), _) => elements.iter().any(|element| self.is_anywhere_in(element)),
+            (_, Some(members)) => members.iter().any(|(key, value)| {
+                self.values.find_text(key.as_bytes()) || self.is_anywhere_in(value)
+            }),
+            _ => self.values.find_scalar(json),
+        }
     }
 }
 
@@ -327,12 +347,12 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Returns a mark for each row, or none if the rows lack the field.
+    /// Returns a verdict for each row, or none if the rows lack the field.
     fn fields(
         &mut self,
         (fields, columns): (&Fields, &[ArrayRef]),
         steps: &[FieldRef],
-    ) -> Vec<bool> {
+    ) -> Vec<Verdict> {
         let found = steps
             .split_first()
             .and_then(|(step, rest)| Some((columns.get(position_of(fields, step)?)?, rest)));
@@ -341,73 +361,62 @@ impl Search<'_> {
             .unwrap_or_default()
     }
 
-    fn values(&mut self, values: &ArrayRef, steps: &[FieldRef]) -> Vec<bool> {
+    fn values(&mut self, values: &ArrayRef, steps: &[FieldRef]) -> Vec<Verdict> {
         let (filter, inside) = (self.filter, &*self.place.inside);
-        let number =
-            |number: Option<i128>| number.is_some_and(|number| filter.values.find_number(number));
-        let text = |text: Option<&[u8]>| text.is_some_and(|text| filter.values.find_text(text));
-        let any_of = |offsets: &[i32], marks: &[bool]| {
-            let items = |[start, end]: &[i32; 2]| {
-                marks.get(start.unsigned_abs() as usize..end.unsigned_abs() as usize)
+        let number = |number: i128| Verdict::of(filter.values.find_number(number));
+        let text = |text: &[u8]| Verdict::of(filter.values.find_text(text));
+        let of_rows = |offsets: &[i32], items: &[Verdict]| {
+            let of_row = |[start, end]: &[i32; 2]| {
+                items.get(start.unsigned_abs() as usize..end.unsigned_abs() as usize)
             };
-            offsets
-                .array_windows()
-                .map(|ends| items(ends).is_some_and(|marks| marks.contains(&true)))
-                .collect()
+            each(offsets.array_windows().map(of_row), |row| {
+                Verdict::greatest(row.iter().copied())
+            })
         };
         match values.data_type() {
             DataType::Struct(fields) => self.fields((fields, values.as_struct().columns()), steps),
             DataType::List(_) => {
                 let list = values.as_list::<i32>();
-                any_of(list.value_offsets(), &self.values(list.values(), steps))
+                of_rows(list.value_offsets(), &self.values(list.values(), steps))
             }
             DataType::Map(..) if let Some(keys) = values.as_map().keys().as_string_opt::<i32>() => {
-                let marks = self
+                let entries = self
                     .values(values.as_map().values(), steps)
                     .into_iter()
                     .zip(keys);
-                let marks: Vec<_> = marks
-                    .map(|(mark, key)| mark && key == Some(inside))
-                    .collect();
-                any_of(values.as_map().value_offsets(), &marks)
+                let named = entries.map(|(verdict, key)| (key == Some(inside)).then_some(verdict));
+                of_rows(
+                    values.as_map().value_offsets(),
+                    &each(named, |verdict| verdict),
+                )
             }
-            DataType::Utf8 if self.place.is_json => {
-                let mut is_in = |json| filter.is_in_json(json, inside, &mut self.seen);
-                values
-                    .as_string::<i32>()
-                    .iter()
-                    .map(|json| json.is_some_and(&mut is_in))
-                    .collect()
-            }
-            DataType::Utf8 => values
-                .as_string::<i32>()
-                .iter()
-                .map(|value| text(value.map(str::as_bytes)))
-                .collect(),
-            DataType::Binary => values.as_binary::<i32>().iter().map(text).collect(),
-            DataType::Int32 => values
-                .as_primitive::<Int32Type>()
-                .iter()
-                .map(|value| number(value.map(i128::from)))
-                .collect(),
-            DataType::Int64 => values
-                .as_primitive::<Int64Type>()
-                .iter()
-                .map(|value| number(value.map(i128::from)))
-                .collect(),
-            DataType::Decimal128(..) => values
-                .as_primitive::<Decimal128Type>()
-                .iter()
-                .map(number)
-                .collect(),
-            DataType::Float64 => values
-                .as_primitive::<Float64Type>()
-                .iter()
-                .map(|value| value.is_some_and(|float| filter.values.find_float(float)))
-                .collect(),
+            DataType::Utf8 if self.place.is_json => each(values.as_string::<i32>(), |json| {
+                filter.judge_json(json, inside, &mut self.seen)
+            }),
+            DataType::Utf8 => each(values.as_string::<i32>(), |value| text(value.as_bytes())),
+            DataType::Binary => each(values.as_binary::<i32>(), text),
+            DataType::Int32 => each(values.as_primitive::<Int32Type>(), |value| {
+                number(value.into())
+            }),
+            DataType::Int64 => each(values.as_primitive::<Int64Type>(), |value| {
+                number(value.into())
+            }),
+            DataType::Decimal128(..) => each(values.as_primitive::<Decimal128Type>(), number),
+            DataType::Float64 => each(values.as_primitive::<Float64Type>(), |value| {
+                Verdict::of(filter.values.find_float(value))
+            }),
             _ => Vec::new(),
         }
     }
+}
+
+/// Judges each value. A null differs.
+fn each<T>(
+    values: impl IntoIterator<Item = Option<T>>,
+    mut judge: impl FnMut(T) -> Verdict,
+) -> Vec<Verdict> {
+    let verdicts = values.into_iter().map(|value| value.map(&mut judge));
+    verdicts.map(Option::unwrap_or_default).collect()
 }
 
 #[cfg(test)]

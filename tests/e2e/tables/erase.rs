@@ -354,6 +354,43 @@ fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
 }
 
 #[test]
+fn a_value_inside_an_object_at_the_end_of_the_path_is_named_until_it_is_erased() {
+    for kind in ["", TABLE] {
+        let fixture = Fixture::new(&format!("{USERS}{kind}"));
+        let users = [
+            json!(7),
+            json!({"id": 7}),
+            json!({"age": [7]}),
+            json!({"id": 77}),
+        ];
+        let rows = users
+            .iter()
+            .zip(0..)
+            .map(|(user, n)| json!({"n": n, "user": user, "ts": now_ms()}));
+        fixture.broker.add(&rows.collect::<Vec<_>>());
+        fixture.job.load().expect(0);
+        for (more, code, samples) in [
+            (&[][..], 76, json!(["t-0@1", "t-0@2"])),
+            (&["--field", "user.id"], 76, json!(["t-0@2"])),
+            (&["--unjudged"], 0, json!([])),
+        ] {
+            let report = fixture
+                .run("erase", &[&erasing("user", "7")[..], more].concat())
+                .expect(code)
+                .json;
+            assert_eq!(
+                (&report["rows"], &report["unjudged_samples"]),
+                (&json!(1), &samples)
+            );
+        }
+        assert_eq!(
+            fixture.query(&["--no-tail"], "select n from job"),
+            "{\"n\":3}\n"
+        );
+    }
+}
+
+#[test]
 fn a_damaged_file_is_named_and_the_others_are_erased_from() {
     for kind in ["", TABLE] {
         let mut fixture = Fixture::new(kind);
@@ -376,11 +413,9 @@ fn a_damaged_file_is_named_and_the_others_are_erased_from() {
             fixture.job.dir.path().join("aside"),
         );
         fs::rename(&run, &aside).unwrap();
-        let erased = fixture.run("erase", &arguments);
-        assert!(
-            erased.code != 0 && erased.stderr.contains("run=000002"),
-            "{erased:?}"
-        );
+        let erased = fixture.run("erase", &erasing("n", "2")).expect(65);
+        erased.says(&["cannot search 1 missing run"]);
+        assert_eq!(erased.json["rows"], 1);
         fs::rename(aside, run).unwrap();
         fixture.run("erase", &arguments).expect(0);
         fixture.job.verify();

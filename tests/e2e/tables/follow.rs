@@ -207,7 +207,12 @@ fn merged_rows_without_coordinates_are_rewound_only_as_whole_files() {
         (code, &report["offsets_proved"], &report["table"]["rows"]),
         (0, &json!(false), &json!(12))
     );
-    table.run("rewind", &["--to", "0"]).expect(0);
+    table
+        .run("erase", &["--field", "n", "--value", "1", "--execute"])
+        .expect(0);
+    table
+        .run("rewind", &["--to", "0", "--allow-erased"])
+        .expect(0);
     assert_eq!(table.job.verify_report().1["table"]["rows"], 0);
 }
 

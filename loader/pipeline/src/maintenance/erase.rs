@@ -39,7 +39,7 @@ pub struct Erasure<'a> {
     pub fields: &'a [String],
     /// The values whose rows go.
     pub values: &'a [String],
-    /// Also removes the rejected records that cannot be judged.
+    /// Also removes the rows and rejected records that cannot be judged.
     pub erases_unjudged: bool,
     /// False to count only.
     pub execute: bool,
@@ -67,16 +67,18 @@ pub struct ErasureReport {
     pub rejected: u64,
     /// The files that held them.
     pub files: usize,
-    /// The rejected records that stay because they cannot be judged.
+    /// The rows and rejected records that stay because they cannot be judged.
     pub unjudged: u64,
-    /// The first few of those, as `topic-partition@offset`.
+    /// The first few of those, as `topic-partition@offset`, or else as the URIs of their files.
     pub unjudged_samples: Vec<String>,
     /// The number of values that no row and no rejected record has.
     pub unmatched_values: usize,
     /// The loads that are at work, or were killed and are not removed. Their files were not searched.
     pub unfinished_loads: usize,
-    /// The URIs of the damaged or missing files, and of missing runs, which were not searched.
+    /// The URIs of the damaged or missing files, which were not searched.
     pub damaged_files: Vec<String>,
+    /// The runs whose directories are missing.
+    pub missing_runs: u64,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
     /// Set for a table, whose older snapshots keep the old files.

@@ -46,17 +46,9 @@ impl ChecksumCheck {
         place: &DatasetLocation,
         file: &TableFile,
     ) -> Result<(), Error> {
-        let expected = match run_of(place, file.uri()) {
-            Some(number) => self
-                .of_run(place, number)
-                .await?
-                .get(file.stored.path.as_str())
-                .cloned(),
-            None => in_name(file.uri()),
-        };
         let fault = if file.is_missing().await? {
             "is missing"
-        } else if file.is_damaged(expected).await? {
+        } else if file.is_damaged(self.expected(place, file).await?).await? {
             "does not have the checksum that it was written with"
         } else {
             return Ok(());
@@ -65,6 +57,21 @@ impl ChecksumCheck {
             exit: Exit::Data,
             problem: format!("the table's file {} {fault}", file.uri()),
             remedy: "restore it from a backup; or delete it, run `logferry rewind JOB` to a run before its rows, and load again".to_owned(),
+        })
+    }
+
+    async fn expected(
+        &mut self,
+        place: &DatasetLocation,
+        file: &TableFile,
+    ) -> Result<Option<String>, Error> {
+        Ok(match run_of(place, file.uri()) {
+            Some(number) => self
+                .of_run(place, number)
+                .await?
+                .get(file.stored.path.as_str())
+                .cloned(),
+            None => in_name(file.uri()),
         })
     }
 

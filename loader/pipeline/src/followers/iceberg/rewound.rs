@@ -11,6 +11,7 @@ use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
+use loader_dataset::removals::Removals;
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::snapshot::SnapshotChange;
@@ -23,6 +24,8 @@ use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
 use crate::error::{Error, refused};
+
+const HOUR_MS: i64 = 3_600_000;
 
 /// The rows that a rewind takes out of a table.
 #[derive(Debug)]
@@ -85,6 +88,10 @@ impl RewoundRows {
             target: rewind.to,
         };
         let (mut has_coordinates, mut moved_rows) = (true, 0);
+        let has_expired = |file: &PublishedFile| {
+            let expired_before = state.position.expired_before_ms;
+            expired_before.is_some_and(|before| times_of(file).1 < before)
+        };
         for run in rewind
             .taken_back
             .iter()
@@ -97,7 +104,7 @@ impl RewoundRows {
                     Some(live) => drop(rows.whole.insert(live.uri.clone(), Arc::clone(live))),
                     None => {
                         rows.times.push(times_of(file));
-                        moved_rows += file.rows;
+                        moved_rows += if has_expired(file) { 0 } else { file.rows };
                     }
                 }
             }
@@ -115,7 +122,9 @@ impl RewoundRows {
         }
         // After a deletion, the same number of rows need not be the same rows.
         if !has_coordinates && !state.position.has_foreign_deletes {
-            rows.take_unshared(follower, moved_rows).await?;
+            let erased = rows.count_erased(follower, state, rewind).await?;
+            rows.take_unshared(follower, moved_rows.saturating_sub(erased))
+                .await?;
         }
         Ok(rows)
     }
@@ -174,6 +183,35 @@ impl RewoundRows {
             }
         }
         Ok(oldest)
+    }
+
+    /// Counts the rows that were erased from the hours of the moved files, and would not have expired since.
+    async fn count_erased(
+        &self,
+        follower: &Follower,
+        state: &TableState,
+        rewind: &Rewound,
+    ) -> Result<u64, Error> {
+        let since_ms = state.position.expired_before_ms.unwrap_or(i64::MIN);
+        let is_moved = |hour: i64| {
+            hour >= since_ms
+                && self
+                    .times
+                    .iter()
+                    .any(|(from, to)| *from < hour.saturating_add(HOUR_MS) && hour <= *to)
+        };
+        let mut erased = 0;
+        Removals::read_visiting(&follower.place, &mut |rows| {
+            if rewind.taken_back.iter().any(|run| run.number == rows.run)
+                && rows
+                    .in_table
+                    .is_some_and(|scope| scope.hour_ms.is_none_or(is_moved))
+            {
+                erased += rows.rows;
+            }
+        })
+        .await?;
+        Ok(erased)
     }
 
     /// Lets the merged files go whole if they have exactly the `moved_rows` and no others, which needs no coordinates.
@@ -264,7 +302,7 @@ impl RewoundRows {
             }
             let file = TableFile::of(&follower.io, &self.files, live).await?;
             let positions = self.positions(&file, columns).await;
-            if positions.is_err() {
+            if !positions.as_ref().is_ok_and(RoaringTreemap::is_empty) {
                 rewriter.require_intact(&file).await?;
             }
             let positions = positions?;

@@ -182,14 +182,14 @@ impl<'a> Rewriter<'a> {
         Ok((input.spec_id, file))
     }
 
-    /// Copies a file without the rows at these positions, and without those that were already hidden.
+    /// Copies a file without the rows at these positions, and without those that were already hidden. The caller has checked
+    /// it with [`Self::require_intact`].
     pub(crate) async fn copy_without(
         &mut self,
         files: &LiveFiles,
         input: &TableFile,
         positions: RoaringTreemap,
     ) -> Result<Replacement, Error> {
-        self.require_intact(input).await?;
         let hidden = positions | input.deleted().await?;
         let left = input.live.rows.saturating_sub(hidden.len());
         if left == 0 {

@@ -30,8 +30,6 @@ use crate::followers::iceberg::rows::without;
 /// The replacements, and their bytes, after which they are recorded and renamed.
 const BATCH_FILES: usize = 2_000;
 const BATCH_BYTES: u64 = 1 << 30;
-/// The missing runs that a report names.
-const MAX_MISSING_RUNS: usize = 100;
 
 /// Searches the runs that exist now. The data files of the runs up to `in_table` belong to a table. Without `staging` it
 /// only counts.
@@ -51,15 +49,7 @@ pub(super) async fn erase(
             || (staging.is_none() && run.number > in_table)
     };
     let (mut runs, mut published, mut bytes) = (Runs::of(place).await?, Vec::new(), 0);
-    let newest = runs.unread().last().map_or(0, |run| run.0);
-    let missing = (1..newest)
-        .map(RunNumber)
-        .filter(|run| runs.unread().binary_search(run).is_err());
-    search.report.damaged_files.extend(
-        missing
-            .take(MAX_MISSING_RUNS)
-            .map(|run| place.store.uri(&place.layout.run(run))),
-    );
+    search.report.missing_runs = runs.missing();
     while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
         if state == RunState::Published {
             bytes += run

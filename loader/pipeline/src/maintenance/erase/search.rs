@@ -258,17 +258,19 @@ impl Search {
         while let Some(rows) = batches.try_next().await? {
             let coordinates =
                 Coordinates::of(&rows, &columns).map_err(|error| file.invalid(error))?;
-            let marks = match files.kind {
+            let verdicts = match files.kind {
                 FileKind::Data => self.filter.matches(&rows, &files.places, &mut self.seen),
                 FileKind::Rejected => self
-                    .judge(&rows, &coordinates)
+                    .judge_rejected(&rows)
                     .ok_or_else(|| file.invalid("it lacks the columns of rejected records"))?,
             };
-            for row in marks
-                .iter()
-                .enumerate()
-                .filter_map(|(row, is_marked)| is_marked.then_some(row))
-            {
+            for (row, verdict) in verdicts.into_iter().enumerate() {
+                if verdict == Verdict::Unknown && !self.erases_unjudged {
+                    self.note_unjudged(coordinates.get(row), file);
+                    continue;
+                } else if verdict == Verdict::Differs {
+                    continue;
+                }
                 matches.positions.insert(start + row as u64);
                 let (found, in_table) = (
                     coordinates.get(row),
@@ -293,25 +295,24 @@ impl Search {
         Ok(matches)
     }
 
-    fn judge(&mut self, rows: &RecordBatch, coordinates: &Coordinates) -> Option<Vec<bool>> {
+    fn judge_rejected(&self, rows: &RecordBatch) -> Option<Vec<Verdict>> {
         let column = |name| rows.column_by_name(name)?.as_binary_opt::<i32>();
-        let records = column("key")?.iter().zip(column("value")?).enumerate();
-        let marks = records.map(|(row, (key, value))| match self.filter.judge(key, value) {
-            Verdict::Differs => false,
-            Verdict::Unknown if !self.erases_unjudged => {
-                self.report.unjudged += 1;
-                let sample = coordinates
-                    .get(row)
-                    .filter(|_| self.report.unjudged_samples.len() < MAX_SAMPLES);
-                self.report.unjudged_samples.extend(
-                    sample
-                        .map(|(topic, partition, offset)| format!("{topic}-{partition}@{offset}")),
-                );
-                false
-            }
-            _ => true,
-        });
-        Some(marks.collect())
+        let records = column("key")?.iter().zip(column("value")?);
+        Some(
+            records
+                .map(|(key, value)| self.filter.judge(key, value))
+                .collect(),
+        )
+    }
+
+    fn note_unjudged(&mut self, coordinates: Option<(&str, i32, i64)>, file: &StoredFile) {
+        self.report.unjudged += 1;
+        if self.report.unjudged_samples.len() < MAX_SAMPLES {
+            self.report.unjudged_samples.push(match coordinates {
+                Some((topic, partition, offset)) => format!("{topic}-{partition}@{offset}"),
+                None => file.store.uri(&file.path),
+            });
+        }
     }
 
     pub(super) fn into_report(mut self, values: &[String]) -> ErasureReport {
