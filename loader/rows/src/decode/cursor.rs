@@ -2,6 +2,8 @@
 
 use std::str;
 
+use super::scanning::{QuotedKey, leading_digits, plain_end};
+
 /// The maximum nesting depth of arrays and objects, including the record itself.
 pub(crate) const MAX_DEPTH: usize = 128;
 
@@ -152,6 +154,14 @@ impl<'a> JsonCursor<'a> {
         found
     }
 
+    /// Consumes `key` if it is next.
+    #[inline]
+    pub(super) fn accept_key(&mut self, key: &QuotedKey) -> bool {
+        let length = key.length_in(self.bytes.get(self.at..).unwrap_or_default());
+        self.at += length;
+        length > 0
+    }
+
     #[inline]
     pub(crate) fn expect(&mut self, byte: u8, name: &'static str) -> Result<(), Fault> {
         if self.accept(byte) {
@@ -189,7 +199,7 @@ impl<'a> JsonCursor<'a> {
         self.string_with(unescaped, Some(char::REPLACEMENT_CHARACTER))
     }
 
-    #[inline]
+    #[inline(always)]
     fn string_with(
         &mut self,
         unescaped: &mut String,
@@ -203,14 +213,19 @@ impl<'a> JsonCursor<'a> {
             self.at += 1;
             return Ok(Some(text));
         }
-        unescaped.clear();
-        unescaped.push_str(self.since(start));
-        self.escaped_rest(unescaped, replacement)?;
+        self.escaped_rest(start, unescaped, replacement)?;
         Ok(None)
     }
 
     #[cold]
-    fn escaped_rest(&mut self, out: &mut String, replacement: Option<char>) -> Result<(), Fault> {
+    fn escaped_rest(
+        &mut self,
+        start: usize,
+        out: &mut String,
+        replacement: Option<char>,
+    ) -> Result<(), Fault> {
+        out.clear();
+        out.push_str(self.since(start));
         loop {
             let start = self.at;
             self.at = plain_end(self.bytes, self.at);
@@ -284,12 +299,8 @@ impl<'a> JsonCursor<'a> {
         let start = self.at;
         let negative = self.accept(b'-');
         let digits_at = self.at;
-        let mut value: u64 = 0;
-        while let Some(digit @ b'0'..=b'9') = self.peek() {
-            value = value.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
-            self.at += 1;
-        }
-        let digits = self.at - digits_at;
+        let (value, digits) = leading_digits(self.bytes.get(digits_at..).unwrap_or_default());
+        self.at += digits;
         let leading_zero = digits > 1 && self.bytes.get(digits_at) == Some(&b'0');
         if leading_zero {
             let kind = FaultKind::Expected("no zero in front of digits");
@@ -476,53 +487,9 @@ impl<'a> JsonCursor<'a> {
     }
 }
 
-/// First byte at or after `at` that is a quote, a backslash or a control character; the length if there is
-/// none. Eight bytes at a time.
-#[inline]
-fn plain_end(bytes: &[u8], mut at: usize) -> usize {
-    const ONES: u64 = 0x0101_0101_0101_0101;
-    const HIGHS: u64 = 0x8080_8080_8080_8080;
-    let zero = |word: u64| word.wrapping_sub(ONES) & !word & HIGHS;
-    while let Some(eight) = bytes.get(at..).and_then(<[u8]>::first_chunk::<8>) {
-        let word = u64::from_le_bytes(*eight);
-        let quote = zero(word ^ (ONES * 0x22));
-        let backslash = zero(word ^ (ONES * 0x5C));
-        let control = word.wrapping_sub(ONES * 0x20) & !word & HIGHS;
-        let stops = quote | backslash | control;
-        if stops != 0 {
-            // Borrows make false positives only above the first true one.
-            return at + usize::try_from(stops.trailing_zeros() / 8).unwrap_or(0);
-        }
-        at += 8;
-    }
-    while let Some(byte) = bytes.get(at) {
-        if matches!(byte, b'"' | b'\\' | 0..=0x1F) {
-            break;
-        }
-        at += 1;
-    }
-    at
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn plain_end_agrees_with_a_bytewise_search_for_every_byte_and_place() {
-        for byte in 0..=u8::MAX {
-            for place in 0..20 {
-                let mut bytes = vec![b'a'; 20];
-                bytes[place] = byte;
-                bytes[19] = b'"';
-                let expected = bytes
-                    .iter()
-                    .position(|b| matches!(b, b'"' | b'\\' | 0..=0x1F))
-                    .unwrap();
-                assert_eq!(plain_end(&bytes, 0), expected, "{byte} at {place}");
-            }
-        }
-    }
 
     #[test]
     fn integer_reads_both_ends_of_64_bits_and_refuses_the_next() {

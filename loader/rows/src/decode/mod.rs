@@ -25,6 +25,7 @@ mod lines;
 mod object;
 mod protobuf;
 mod rows;
+mod scanning;
 pub(crate) mod time;
 mod value;
 

@@ -9,6 +9,7 @@ use jiff::tz::TimeZone;
 use super::builder::ColumnBuilder;
 use super::expansion::Expansion;
 use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
+use super::scanning::QuotedKey;
 use super::value::decode_value;
 use super::{Fault, FaultKind, JsonCursor};
 use crate::columns::Column;
@@ -30,8 +31,7 @@ pub(crate) struct ObjectBuilder {
 #[derive(Debug)]
 pub(super) struct FieldBuilder {
     pub(super) key: Box<str>,
-    /// The quoted key, as it appears in a record without escapes.
-    quoted: Box<[u8]>,
+    quoted: QuotedKey,
     pub(super) nullable: bool,
     pub(super) column: ColumnBuilder,
 }
@@ -236,7 +236,7 @@ impl ObjectBuilder {
     ) -> Result<KeyTarget, Fault> {
         let likely = self.follow.get(previous).copied().unwrap_or(0);
         if let Some(field) = self.fields.get(likely)
-            && cursor.accept_all(&field.quoted)
+            && cursor.accept_key(&field.quoted)
         {
             return Ok(KeyTarget::Column(likely));
         }
@@ -360,19 +360,9 @@ impl FieldBuilder {
     fn new(column: &Column, prefix: &str) -> Self {
         let key: Box<str> = column.json_key().into();
         let path = format!("{prefix}{key}");
-        // A key with a quote or a backslash is always escaped in a record, so it must never match the fast
-        // path and goes through the lookup.
-        let plain = !key
-            .bytes()
-            .any(|byte| matches!(byte, b'"' | b'\\' | 0..=0x1F));
-        let quoted = if plain {
-            format!("\"{key}\"").into_bytes()
-        } else {
-            b"\"\"\"".to_vec()
-        };
         Self {
+            quoted: QuotedKey::new(&key),
             key,
-            quoted: quoted.into(),
             nullable: column.nullable,
             column: ColumnBuilder::at(&column.column_type, &path),
         }

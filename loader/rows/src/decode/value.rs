@@ -282,6 +282,7 @@ fn boolean(cursor: &mut JsonCursor<'_>, at: usize) -> Result<bool, Fault> {
     Err(cursor.mismatch(at, "a boolean"))
 }
 
+#[inline(always)]
 fn string<'a: 's, 's>(
     cursor: &mut JsonCursor<'a>,
     scratch: &'s mut Scratch,
