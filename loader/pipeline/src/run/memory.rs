@@ -3,7 +3,7 @@
 //! ```text
 //! memory ÷ tasks at once = share ─┬─ 1/16  prefetched batches
 //!                                 ├─ 1/16  decoded, unsorted records (twice that while sorting)
-//!                                 └─ the rest of 1/2, less 6 MiB: rows buffered for a row group; then local disk
+//!                                 └─ the rest of 1/2, less 6 MiB: rows and pages of unfinished row groups; then local disk
 //! among all tasks: 3/8 of the memory for encoders: rows read back, pages, output; beyond it: local disk
 //!                  1/8 for encoded bytes until the store has acknowledged them
 //!                  batches that are, or decode to, more than their part: one at a time

@@ -42,7 +42,7 @@ impl ColumnSample {
 
     /// Returns true if at most half of the values are estimated to be distinct.
     pub(super) fn repeats(&self) -> bool {
-        self.seen.slots_taken() * 100 <= self.values * MAX_DISTINCT_PERCENT
+        self.seen.slots_taken * 100 <= self.values * MAX_DISTINCT_PERCENT
     }
 
     /// Bytes of the longest value.
@@ -55,6 +55,7 @@ impl ColumnSample {
 /// values. The hash is implemented here so that the output does not depend on a library's.
 struct DistinctEstimator {
     slots: Vec<bool>,
+    slots_taken: usize,
     shift: u32,
     longest: usize,
 }
@@ -65,6 +66,7 @@ impl DistinctEstimator {
         let slots = values.saturating_mul(8).next_power_of_two().max(64);
         Self {
             slots: vec![false; slots],
+            slots_taken: 0,
             shift: 64 - slots.trailing_zeros(),
             longest: 0,
         }
@@ -107,7 +109,7 @@ impl DistinctEstimator {
         self.longest = self.longest.max(value.len());
         let slot = usize::try_from(hash(value) >> self.shift).unwrap_or(0);
         if let Some(slot) = self.slots.get_mut(slot) {
-            *slot = true;
+            self.slots_taken += usize::from(!std::mem::replace(slot, true));
         }
     }
 
@@ -115,10 +117,6 @@ impl DistinctEstimator {
         for value in array.as_primitive::<T>().iter().flatten() {
             self.add(value.to_byte_slice());
         }
-    }
-
-    fn slots_taken(&self) -> usize {
-        self.slots.iter().filter(|taken| **taken).count()
     }
 }
 
@@ -162,7 +160,7 @@ mod tests {
             for array in arrays {
                 let mut seen = DistinctEstimator::new(array.len());
                 seen.add_all(&array);
-                let found = i64::try_from(seen.slots_taken()).unwrap();
+                let found = i64::try_from(seen.slots_taken).unwrap();
                 let least = distinct_values * 9 / 10;
                 assert!(
                     (least..=distinct_values).contains(&found),

@@ -25,147 +25,177 @@ use parquet::schema::types::ColumnDescPtr;
 use self::bounds::{Bounds, PageSummary};
 use self::chunk::ChunkWriter;
 use self::dictionary::Dictionary;
-pub(super) use self::page_cache::PageCache;
+use self::page_cache::PageCache;
 use self::values::{ByteArray, Double, FlatType, Float, Int32, Int64};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut};
 
-/// A column that this module encodes.
-pub(super) struct FlatColumn<'a> {
-    leaf: &'a Leaf,
-    column: &'a ColumnDescPtr,
-    properties: &'a WriterProperties,
+/// Returns false if a column needs the library's writer.
+pub(super) fn is_flat(leaf: &Leaf, column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
+    use TimeUnit::{Microsecond, Millisecond, Nanosecond};
+    let is_stored_as_in_arrow = matches!(
+        leaf.field.data_type(),
+        DataType::Utf8
+            | DataType::Binary
+            | DataType::Int32
+            | DataType::Int64
+            | DataType::Float32
+            | DataType::Float64
+            | DataType::Date32
+            | DataType::Time32(Millisecond)
+            | DataType::Time64(Microsecond)
+            | DataType::Timestamp(Millisecond | Microsecond | Nanosecond, _)
+    );
+    cfg!(target_endian = "little")
+        && is_stored_as_in_arrow
+        && column.physical_type() != PhysicalType::INT96
+        && properties.encoding(column.path()).is_none()
+        && properties.statistics_enabled(column.path()) == EnabledStatistics::Page
 }
 
-impl<'a> FlatColumn<'a> {
-    /// Returns `None` if the column needs the library's writer.
-    pub(super) fn new(
-        leaf: &'a Leaf,
-        column: &'a ColumnDescPtr,
-        properties: &'a WriterProperties,
-    ) -> Option<Self> {
-        use TimeUnit::{Microsecond, Millisecond, Nanosecond};
-        let is_stored_as_in_arrow = matches!(
-            leaf.field.data_type(),
-            DataType::Utf8
-                | DataType::Binary
-                | DataType::Int32
-                | DataType::Int64
-                | DataType::Float32
-                | DataType::Float64
-                | DataType::Date32
-                | DataType::Time32(Millisecond)
-                | DataType::Time64(Microsecond)
-                | DataType::Timestamp(Millisecond | Microsecond | Nanosecond, _)
-        );
-        let is_flat = cfg!(target_endian = "little")
-            && is_stored_as_in_arrow
-            && column.physical_type() != PhysicalType::INT96
-            && properties.encoding(column.path()).is_none()
-            && properties.statistics_enabled(column.path()) == EnabledStatistics::Page;
-        is_flat.then_some(Self {
-            leaf,
-            column,
-            properties,
-        })
-    }
-
-    /// Appends the column's chunk to a row group. Its pages wait in `pages`, because the dictionary precedes them.
-    pub(super) fn write<W: Write + Send>(
-        &self,
-        rows: &mut dyn LeafSource,
-        pages: Box<dyn PageStore>,
-        cache: &mut PageCache,
-        group: &mut SerializedRowGroupWriter<'_, W>,
-    ) -> Result<(), EncodeError> {
-        let (reader, result) = self.encode(rows, pages, cache)?;
-        Ok(group.append_column(&reader, result)?)
-    }
-
-    fn encode(
-        &self,
-        rows: &mut dyn LeafSource,
-        pages: Box<dyn PageStore>,
-        cache: &mut PageCache,
-    ) -> Result<chunk::EncodedChunk, EncodeError> {
-        let (properties, path) = (self.properties, self.column.path());
-        let write_page = match self.column.physical_type() {
-            PhysicalType::INT32 => PageEncoder::write::<Int32>,
-            PhysicalType::INT64 => PageEncoder::write::<Int64>,
-            PhysicalType::FLOAT => PageEncoder::write::<Float>,
-            PhysicalType::DOUBLE => PageEncoder::write::<Double>,
-            PhysicalType::BYTE_ARRAY
-            | PhysicalType::BOOLEAN
-            | PhysicalType::INT96
-            | PhysicalType::FIXED_LEN_BYTE_ARRAY => PageEncoder::write::<ByteArray>,
-        };
-        let cache = matches!(self.leaf.field.data_type(), DataType::Timestamp(..)).then_some(cache);
-        let mut encoder = PageEncoder {
-            chunk: ChunkWriter::new(self.column, properties.compression(path), pages, cache),
-            is_optional: self.column.max_def_level() > 0,
-            dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
-            uses_dictionary: properties.dictionary_enabled(path),
-            numbers: Vec::new(),
-            page: Vec::new(),
-        };
-        let cut = RowGroupCut::new(
-            properties.data_page_row_count_limit(),
-            properties.data_page_size_limit(),
-        );
-        self.leaf
-            .in_parts(rows, cut, |parts| write_page(&mut encoder, &parts))?;
-        encoder.chunk.finish(encoder.dictionary.page())
-    }
-}
-
-/// Turns the parts of each page into its bytes.
-struct PageEncoder<'a> {
-    chunk: ChunkWriter<'a>,
-    is_optional: bool,
-    dictionary: Dictionary,
-    /// False once the dictionary is full.
-    uses_dictionary: bool,
+/// The buffers that the columns of a file use in turn.
+#[derive(Default)]
+pub(super) struct PageBuffers {
     /// The definition levels of the page, then its dictionary indices.
     numbers: Vec<u32>,
     page: Vec<u8>,
+    cache: PageCache,
 }
 
-impl PageEncoder<'_> {
-    fn write<T: FlatType>(&mut self, parts: &[ArrayRef]) -> Result<(), EncodeError> {
+/// The chunk of one flat column. Its bytes are the same whether its rows come at once or in several calls.
+pub(super) struct FlatColumn {
+    chunk: ChunkWriter,
+    write_page: fn(&mut Self, &[ArrayRef], &mut PageBuffers) -> Result<(), EncodeError>,
+    /// The limits of an empty page.
+    cut: RowGroupCut,
+    is_optional: bool,
+    is_time: bool,
+    dictionary: Dictionary,
+    /// False once the dictionary is full.
+    uses_dictionary: bool,
+    /// The first rows of the source, which are in pages already.
+    pub(super) encoded_rows: usize,
+}
+
+impl FlatColumn {
+    /// Begins the chunk of a column that [`is_flat`]. Its pages wait in `pages`, because the dictionary precedes them.
+    pub(super) fn new(
+        leaf: &Leaf,
+        column: &ColumnDescPtr,
+        properties: &WriterProperties,
+        pages: Box<dyn PageStore>,
+    ) -> Self {
+        Self {
+            chunk: ChunkWriter::new(column, properties.compression(column.path()), pages),
+            write_page: match column.physical_type() {
+                PhysicalType::INT32 => Self::write::<Int32>,
+                PhysicalType::INT64 => Self::write::<Int64>,
+                PhysicalType::FLOAT => Self::write::<Float>,
+                PhysicalType::DOUBLE => Self::write::<Double>,
+                PhysicalType::BYTE_ARRAY
+                | PhysicalType::BOOLEAN
+                | PhysicalType::INT96
+                | PhysicalType::FIXED_LEN_BYTE_ARRAY => Self::write::<ByteArray>,
+            },
+            cut: RowGroupCut::new(
+                properties.data_page_row_count_limit(),
+                properties.data_page_size_limit(),
+            ),
+            is_optional: column.max_def_level() > 0,
+            is_time: matches!(leaf.field.data_type(), DataType::Timestamp(..)),
+            dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
+            uses_dictionary: properties.dictionary_enabled(column.path()),
+            encoded_rows: 0,
+        }
+    }
+
+    /// Encodes the pages that no further row can change, and returns the values after them.
+    pub(super) fn write_full_pages(
+        &mut self,
+        leaf: &Leaf,
+        rows: &mut dyn LeafSource,
+        buffers: &mut PageBuffers,
+    ) -> Result<Vec<ArrayRef>, EncodeError> {
+        leaf.in_parts(rows, self.encoded_rows, self.cut.clone(), |parts| {
+            (self.write_page)(self, &parts, buffers)
+        })
+    }
+
+    /// Encodes the remaining rows, and appends the chunk to a row group.
+    pub(super) fn finish<W: Write + Send>(
+        mut self,
+        leaf: &Leaf,
+        rows: &mut dyn LeafSource,
+        buffers: &mut PageBuffers,
+        group: &mut SerializedRowGroupWriter<'_, W>,
+    ) -> Result<(), EncodeError> {
+        let last = self.write_full_pages(leaf, rows, buffers)?;
+        if !last.is_empty() {
+            (self.write_page)(&mut self, &last, buffers)?;
+        }
+        let (reader, result) = self.chunk.finish(self.dictionary.page())?;
+        Ok(group.append_column(&reader, result)?)
+    }
+
+    /// The memory of its pages and its dictionary.
+    pub(super) fn bytes(&self) -> usize {
+        self.chunk.bytes() + self.dictionary.bytes()
+    }
+
+    fn write<T: FlatType>(
+        &mut self,
+        parts: &[ArrayRef],
+        buffers: &mut PageBuffers,
+    ) -> Result<(), EncodeError> {
         let mut summary = PageSummary {
             rows: parts.iter().map(|part| part.len()).sum(),
             nulls: parts.iter().map(|part| part.null_count()).sum(),
             ..PageSummary::default()
         };
-        self.page.clear();
+        buffers.page.clear();
         match self.is_optional {
-            true => self.write_levels(parts, &summary),
+            true => buffers.write_levels(parts, &summary),
             false if summary.nulls > 0 => return Err(self.chunk.null_in_required_column()),
             false => {}
         }
+        let PageBuffers {
+            numbers,
+            page,
+            cache,
+        } = buffers;
         let mut bounds = Bounds::<T>::default();
-        self.uses_dictionary = self.uses_dictionary
-            && self
-                .dictionary
-                .index_page(parts, &mut self.numbers, &mut bounds);
+        summary.string_bytes = parts.iter().map(T::string_bytes).sum();
+        self.uses_dictionary =
+            self.uses_dictionary && self.dictionary.index_page(parts, numbers, &mut bounds);
         let encoding = if self.uses_dictionary {
             let width = self.dictionary.bit_width();
-            self.page.push(width);
-            hybrid::encode(&self.numbers, width, &mut self.page);
+            page.push(width);
+            hybrid::encode(numbers, width, page);
             Encoding::RLE_DICTIONARY
         } else {
+            page.reserve(
+                summary.rows * T::WIDTH.unwrap_or(size_of::<u32>())
+                    + summary.string_bytes.unwrap_or(0),
+            );
             for part in parts {
                 T::for_each_run(part, |value, count| {
                     bounds.add(value);
-                    (0..count).for_each(|_| T::write_plain(value, &mut self.page));
+                    (0..count).for_each(|_| T::write_plain(value, page));
                 });
             }
             Encoding::PLAIN
         };
-        summary.string_bytes = parts.iter().map(T::string_bytes).sum();
-        self.chunk
-            .add_page::<T>(&self.page, encoding, &summary, &bounds)
+        self.encoded_rows += summary.rows;
+        self.chunk.add_page::<T>(
+            page,
+            encoding,
+            &summary,
+            &bounds,
+            self.is_time.then_some(cache),
+        )
     }
+}
 
+impl PageBuffers {
     fn write_levels(&mut self, parts: &[ArrayRef], summary: &PageSummary) {
         self.page.extend([0; 4]);
         if summary.nulls == 0 || summary.nulls == summary.rows {

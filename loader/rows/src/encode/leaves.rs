@@ -80,22 +80,30 @@ impl Leaf {
         mut write: impl FnMut(&ArrayRef) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
         let cut = RowGroupCut::new(STEP_ROWS, STEP_BYTES);
-        self.in_parts(source, cut, |parts| write(&joined(parts)?))
+        let last = self.in_parts(source, 0, cut, |parts| write(&joined(parts)?))?;
+        match last.is_empty() {
+            true => Ok(()),
+            false => write(&joined(last)?),
+        }
     }
 
-    /// Hands the leaf's values to `write` in the groups that `cut` makes, each as slices of the source's pieces.
+    /// Hands the leaf's values after the first `skipped` rows to `write` in the groups that `cut` makes, each as slices of
+    /// the source's pieces. Returns the last group instead, which further rows might extend.
     pub(super) fn in_parts(
         &self,
         source: &mut dyn LeafSource,
+        mut skipped: usize,
         mut cut: RowGroupCut,
         mut write: impl FnMut(Vec<ArrayRef>) -> Result<(), EncodeError>,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<Vec<ArrayRef>, EncodeError> {
         let mut parts = Vec::new();
         for number in 0.. {
             let Some(piece) = source.piece(number, self)? else {
                 break;
             };
-            for part in cut.split_by(0..piece.len(), |start, end| {
+            let first = skipped.min(piece.len());
+            skipped -= first;
+            for part in cut.split_by(first..piece.len(), |start, end| {
                 column_bytes(&piece, start, end)
             }) {
                 if part.starts_group {
@@ -104,10 +112,7 @@ impl Leaf {
                 parts.push(piece.slice(part.rows.start, part.rows.len()));
             }
         }
-        if !parts.is_empty() {
-            write(parts)?;
-        }
-        Ok(())
+        Ok(parts)
     }
 }
 

@@ -5,8 +5,8 @@
 //! ```
 //! A file's bytes depend only on its rows, not on their batching: [`RowGroupCut`] ends the row groups, each
 //! is encoded [`Leaf`] by leaf in steps determined by its values, and an encoder writes no time or build
-//! information. Between row groups an encoder holds only the footer's entries. Pending data stays in plain
-//! rows, which can spill to disk, unlike encoder state. [`avro`] writes container files instead of Parquet.
+//! information. Between row groups an encoder holds only the footer's entries. Pending data can always stay in plain
+//! rows, which spill to disk, unlike encoder state. [`avro`] writes container files instead of Parquet.
 
 pub mod avro;
 mod dictionary;

@@ -5,7 +5,8 @@
 //! depends on the library version. Parquet's own logical types carry the types.
 //!
 //! One leaf at a time also means that one page, one dictionary and one compressor are alive at a time,
-//! however many columns and files there are.
+//! however many columns and files there are. If memory allows, a file of flat columns can also encode its pages
+//! [while rows arrive](ParquetEncoder::write_full_pages), with the same result.
 
 use std::fmt;
 use std::io::Write;
@@ -24,13 +25,15 @@ use parquet::arrow::arrow_writer::{
 use parquet::basic::{Compression as Codec, Encoding, GzipLevel, Type as PhysicalType, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::properties::{
+    DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT, EnabledStatistics, WriterProperties,
+};
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::dictionary::ColumnSample;
-use super::flat::{FlatColumn, PageCache};
+use super::flat::{FlatColumn, PageBuffers, is_flat};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
 
@@ -222,6 +225,10 @@ pub struct ParquetEncoder<W: Write = Vec<u8>> {
     options: ParquetSettings,
     /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
+    /// The columns of the next row group that have begun.
+    begun: Vec<FlatColumn>,
+    /// True once a column is known to need the library's writer.
+    has_other_columns: bool,
     rows: u64,
 }
 
@@ -258,8 +265,81 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             schema,
             options: options.clone(),
             file: None,
+            begun: Vec::new(),
+            has_other_columns: false,
             rows: 0,
         })
+    }
+
+    /// Returns true if [`Self::write_full_pages`] may get rid of some of this many rows. They then also include all rows
+    /// that decide the file's properties.
+    #[must_use]
+    pub const fn has_full_pages(&self, rows: usize) -> bool {
+        rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT && !self.has_other_columns
+    }
+
+    /// Encodes the full pages among the first rows of the next row group, and stops after a column that takes
+    /// [`Self::pending_bytes`] beyond `max_bytes`. Returns the number of leading rows that later calls, also that of
+    /// [`Self::write_leaves`], must leave out.
+    ///
+    /// # Errors
+    /// Those of [`Self::write_leaves`].
+    pub fn write_full_pages(
+        &mut self,
+        rows: &mut dyn LeafSource,
+        pages: &Arc<dyn PageStoreFactory>,
+        max_bytes: usize,
+    ) -> Result<usize, EncodeError> {
+        if !self.has_full_pages(rows.rows()) {
+            return Ok(0);
+        }
+        let leaves = Leaf::all(&self.schema);
+        let file = self.take_file(rows, &leaves)?;
+        let file = self.file.insert(file);
+        let (properties, columns) = (
+            file.properties(),
+            leaves.iter().zip(file.schema_descr().columns()),
+        );
+        if !columns
+            .clone()
+            .all(|(leaf, column)| is_flat(leaf, column, properties))
+        {
+            self.has_other_columns = true;
+            return Ok(0);
+        }
+        for (leaf, column) in columns.skip(self.begun.len()) {
+            self.begun.push(FlatColumn::new(
+                leaf,
+                column,
+                properties,
+                new_page_store(pages)?,
+            ));
+        }
+        let (mut bytes, mut buffers) = (self.pending_bytes(), PageBuffers::default());
+        for (leaf, column) in leaves.iter().zip(&mut self.begun) {
+            bytes -= column.bytes();
+            column.write_full_pages(leaf, rows, &mut buffers)?;
+            bytes += column.bytes();
+            if bytes > max_bytes {
+                break;
+            }
+        }
+        let done = self
+            .begun
+            .iter()
+            .map(|column| column.encoded_rows)
+            .min()
+            .unwrap_or(0);
+        self.begun
+            .iter_mut()
+            .for_each(|column| column.encoded_rows -= done);
+        Ok(done)
+    }
+
+    /// The memory that [`Self::write_full_pages`] has taken since the last row group.
+    #[must_use]
+    pub fn pending_bytes(&self) -> usize {
+        self.begun.iter().map(FlatColumn::bytes).sum()
     }
 
     /// Encodes one row group and returns `output` with the bytes that are ready for the file. The pages of each leaf
@@ -285,12 +365,18 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .to_vec()
             .into_iter()
             .peekable();
-        let (mut group, mut cache) = (file.next_row_group()?, PageCache::default());
+        let (mut group, mut buffers) = (file.next_row_group()?, PageBuffers::default());
+        let mut begun = std::mem::take(&mut self.begun).into_iter();
         for leaf in &leaves {
-            let column = descriptors.peek();
-            if let Some(flat) = column.and_then(|column| FlatColumn::new(leaf, column, &properties))
+            if let Some(column) = descriptors
+                .peek()
+                .filter(|column| is_flat(leaf, column, &properties))
             {
-                flat.write(rows, new_page_store(pages)?, &mut cache, &mut group)?;
+                let flat = match begun.next() {
+                    Some(flat) => flat,
+                    None => FlatColumn::new(leaf, column, &properties, new_page_store(pages)?),
+                };
+                flat.finish(leaf, rows, &mut buffers, &mut group)?;
                 descriptors.next();
                 continue;
             }

@@ -30,6 +30,8 @@ const BLOCK_BYTES: usize = 4 << 20;
 pub(super) struct RowBuffer {
     bytes: Arc<AtomicUsize>,
     most_bytes: usize,
+    /// The part of the limit that the encoders have taken for the pages of unfinished row groups.
+    pub(super) page_bytes: usize,
     /// The bytes of all batches so far, including those that are gone.
     added_bytes: usize,
     spill: SpillFile,
@@ -58,6 +60,7 @@ enum RowSlice {
 #[derive(Default)]
 pub(super) struct WaitingRows {
     pieces: Vec<RowSlice>,
+    rows: usize,
 }
 
 impl RowBuffer {
@@ -65,6 +68,7 @@ impl RowBuffer {
         Self {
             bytes: Arc::new(AtomicUsize::new(0)),
             most_bytes: memory.held_bytes,
+            page_bytes: 0,
             added_bytes: 0,
             spill: SpillFile::new(memory.spill_dir.clone()),
         }
@@ -90,9 +94,15 @@ impl RowBuffer {
     /// all before it, so that a large task does not cut its files into many small segments.
     pub(super) fn bytes_to_keep(&self, more: usize) -> Option<usize> {
         let spilled = usize::try_from(self.spill.bytes()).unwrap_or(usize::MAX);
-        let to_free = spilled.max(self.most_bytes / 4).saturating_add(more);
-        let is_full = self.bytes.load(Ordering::Relaxed).saturating_add(more) > self.most_bytes;
-        is_full.then(|| self.most_bytes.saturating_sub(to_free))
+        let most_bytes = self.most_bytes.saturating_sub(self.page_bytes);
+        let to_free = spilled.max(most_bytes / 4).saturating_add(more);
+        let is_full = self.bytes.load(Ordering::Relaxed).saturating_add(more) > most_bytes;
+        is_full.then(|| most_bytes.saturating_sub(to_free))
+    }
+
+    /// Returns the bytes that further pages may take. They cannot spill, so they get at most half of the limit.
+    pub(super) const fn room_for_pages(&self) -> usize {
+        (self.most_bytes / 2).saturating_sub(self.page_bytes)
     }
 
     /// Returns the bytes spilled to local disk.
@@ -118,7 +128,7 @@ impl RowBuffer {
         let in_memory = waiting.pieces.split_off(first);
         let mut small = Vec::new();
         let mut small_bytes = 0;
-        for slice in in_memory.into_iter().filter_map(RowSlice::slice) {
+        for slice in in_memory.into_iter().filter_map(|piece| piece.slice()) {
             let bytes = bytes_of(&slice, 0, slice.num_rows());
             if small_bytes + bytes > SMALL_BYTES {
                 self.spill_together(&mut small, waiting, schema)?;
@@ -206,7 +216,7 @@ impl RowSlice {
         }
     }
 
-    fn slice(self) -> Option<RecordBatch> {
+    fn slice(&self) -> Option<RecordBatch> {
         match self {
             Self::Memory { batch, rows } => Some(batch.rows.slice(rows.start, rows.len())),
             Self::Disk(_) => None,
@@ -221,7 +231,30 @@ impl WaitingRows {
 
     pub(super) fn push(&mut self, batch: &Arc<BufferedBatch>, rows: Range<usize>) {
         let batch = Arc::clone(batch);
+        self.rows += rows.len();
         self.pieces.push(RowSlice::Memory { batch, rows });
+    }
+
+    pub(super) const fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// Returns the rows, unless some are on disk.
+    pub(super) fn in_memory(&self) -> Option<Vec<RecordBatch>> {
+        self.pieces.iter().map(RowSlice::slice).collect()
+    }
+
+    /// Forgets the first rows, which are in memory.
+    pub(super) fn advance(&mut self, mut count: usize) {
+        self.rows -= count;
+        self.pieces.retain_mut(|piece| {
+            let RowSlice::Memory { rows, .. } = piece else {
+                return true;
+            };
+            let passed = count.min(rows.len());
+            (rows.start, count) = (rows.start + passed, count - passed);
+            rows.start < rows.end
+        });
     }
 }
 

@@ -51,6 +51,35 @@ impl Encoder {
         }
     }
 
+    /// Returns true if [`Self::write_full_pages`] is worth calling.
+    pub(super) fn has_full_pages(&self, rows: &WaitingRows, held: &RowBuffer) -> bool {
+        held.room_for_pages() > 0
+            && matches!(self, Self::Parquet(encoder) if encoder.has_full_pages(rows.rows()))
+    }
+
+    /// Replaces the first rows of an unfinished row group by their pages, which are much smaller. Blocks.
+    pub(super) fn write_full_pages(
+        &mut self,
+        rows: &mut WaitingRows,
+        held: &mut RowBuffer,
+        memory: &TaskMemory,
+    ) -> Result<(), EncodeError> {
+        let (Self::Parquet(encoder), Some(batches)) = (self, rows.in_memory()) else {
+            return Ok(());
+        };
+        // The same stores later take the row group's other pages, beside rows that are read back from disk.
+        let pages: Arc<dyn PageStoreFactory> =
+            Arc::new(spool_limit(memory, memory.max_read_back()));
+        let before = encoder.pending_bytes();
+        rows.advance(encoder.write_full_pages(
+            &mut &batches[..],
+            &pages,
+            before + held.room_for_pages(),
+        )?);
+        held.page_bytes += encoder.pending_bytes() - before;
+        Ok(())
+    }
+
     /// Encodes one row group. Blocks.
     pub(super) fn write(
         &mut self,
@@ -59,19 +88,16 @@ impl Encoder {
         held: &mut RowBuffer,
         memory: &TaskMemory,
     ) -> Result<Spool, EncodeError> {
-        let limit = |read_bytes| SpoolLimit {
-            bytes: memory.max_encoded(read_bytes),
-            directory: memory.spill_dir.clone(),
-        };
         match self {
             Self::Parquet(encoder) => {
                 let mut rows = held.take(rows, schema, memory)?;
-                let limit = limit(rows.read_bytes());
+                let limit = spool_limit(memory, rows.read_bytes());
+                held.page_bytes -= encoder.pending_bytes();
                 let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
                 encoder.write_leaves(&mut rows, &pages, Spool::new(limit))
             }
             Self::Avro(encoder) => {
-                let mut output = Spool::new(limit(0));
+                let mut output = Spool::new(spool_limit(memory, 0));
                 for batch in held.batches(rows, schema) {
                     encoder.write(&batch?, &mut output)?;
                 }
@@ -91,6 +117,13 @@ impl Encoder {
                 Ok((tail, encoder.rows()))
             }
         }
+    }
+}
+
+fn spool_limit(memory: &TaskMemory, read_bytes: usize) -> SpoolLimit {
+    SpoolLimit {
+        bytes: memory.max_encoded(read_bytes),
+        directory: memory.spill_dir.clone(),
     }
 }
 

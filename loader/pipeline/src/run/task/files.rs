@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! chunk ─► rows buffered per file (in memory, spilling to local disk)
+//!              ├ pages full, and memory for them ─► encoder, which keeps them
 //!              └ row group full, or the end ─► encoder ─► sink ─► store
 //! ```
 //! Between row groups a file costs little more than its rows. Within the attempt, files are named
@@ -62,8 +63,8 @@ pub(crate) struct TaskFiles<'a> {
     held: RowBuffer,
     target: SinkDirectory,
     open: BTreeMap<Arc<str>, OpenFile>,
-    /// Directories whose files have full row groups.
-    with_full: Vec<Arc<str>>,
+    /// Directories whose files have got rows since full row groups and pages were last written.
+    grown: Vec<Arc<str>>,
     counts: BTreeMap<(TopicName, i32), Counts>,
     samples: Vec<String>,
 }
@@ -89,7 +90,7 @@ impl<'a> TaskFiles<'a> {
                 staging: context.staging.clone(),
             },
             open: BTreeMap::new(),
-            with_full: Vec::new(),
+            grown: Vec::new(),
             counts: BTreeMap::new(),
             samples: Vec::new(),
         }
@@ -145,25 +146,31 @@ impl<'a> TaskFiles<'a> {
         file.note(&group);
         for piece in file.cut.split(&batch.rows, group.rows) {
             if piece.starts_group {
-                if file.full.is_empty() {
-                    self.with_full.push(Arc::clone(&group.directory));
-                }
                 file.full.push(std::mem::take(&mut file.waiting));
             }
             file.waiting.push(batch, piece.rows);
         }
+        self.grown.push(group.directory);
         Ok(())
     }
 
-    /// Writes the row groups that became full.
+    /// Writes the row groups that became full, and encodes the pages that did.
     async fn write_full(&mut self) -> Result<(), Error> {
-        for directory in std::mem::take(&mut self.with_full) {
+        for directory in std::mem::take(&mut self.grown) {
             let Some(file) = self.open.get_mut(&directory) else {
                 continue;
             };
             for rows in std::mem::take(&mut file.full) {
                 let piece = file.encode(rows, self.context, &mut self.held).await?;
                 file.sink.put(&self.target, piece).await?;
+            }
+            if file.encoder.has_full_pages(&file.waiting, &self.held) {
+                let memory = self.context.memory;
+                let _permit = memory.encoder().await;
+                let written =
+                    file.encoder
+                        .write_full_pages(&mut file.waiting, &mut self.held, memory);
+                written.map_err(|error| classify_error(&memory.spill_dir, error))?;
             }
         }
         Ok(())

@@ -24,10 +24,9 @@ use crate::encode::EncodeError;
 /// The bytes of a chunk, and its description.
 pub(super) type EncodedChunk = (ChunkBytes, ColumnCloseResult);
 
-pub(super) struct ChunkWriter<'a> {
+pub(super) struct ChunkWriter {
     column: ColumnDescPtr,
     compression: Compression,
-    cache: Option<&'a mut PageCache>,
     pages: StoredPages,
     statistics: ChunkStatistics,
     offsets: OffsetIndexBuilder,
@@ -36,17 +35,15 @@ pub(super) struct ChunkWriter<'a> {
     uncompressed_bytes: usize,
 }
 
-impl<'a> ChunkWriter<'a> {
+impl ChunkWriter {
     pub(super) fn new(
         column: &ColumnDescPtr,
         compression: Compression,
         store: Box<dyn PageStore>,
-        cache: Option<&'a mut PageCache>,
     ) -> Self {
         Self {
             column: Arc::clone(column),
             compression,
-            cache,
             pages: StoredPages {
                 current: Bytes::new(),
                 later: VecDeque::new(),
@@ -60,6 +57,11 @@ impl<'a> ChunkWriter<'a> {
         }
     }
 
+    /// The bytes of the pages so far.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn null_in_required_column(&self) -> EncodeError {
         let name = self.column.name();
         ParquetError::General(format!("the required column `{name}` has a null")).into()
@@ -71,9 +73,10 @@ impl<'a> ChunkWriter<'a> {
         encoding: Encoding,
         summary: &PageSummary,
         bounds: &Bounds<'_, T>,
+        cache: Option<&mut PageCache>,
     ) -> Result<(), EncodeError> {
         let (offset, num_values) = (self.bytes, narrow(summary.rows)?);
-        let page = self.serialize(body, |buf| Page::DataPage {
+        let page = self.serialize(body, cache, |buf| Page::DataPage {
             buf,
             num_values,
             encoding,
@@ -92,10 +95,15 @@ impl<'a> ChunkWriter<'a> {
     }
 
     /// Compresses a page and puts its header before it.
-    fn serialize(&mut self, body: &[u8], page: impl FnOnce(Bytes) -> Page) -> Result<Bytes> {
+    fn serialize(
+        &mut self,
+        body: &[u8],
+        cache: Option<&mut PageCache>,
+        page: impl FnOnce(Bytes) -> Page,
+    ) -> Result<Bytes> {
         let codec = self.compression;
         let compressed = || Ok(compress(codec, body)?.into());
-        let page = page(match &mut self.cache {
+        let page = page(match cache {
             Some(cache) => cache.compressed(body, compressed)?,
             None => compressed()?,
         });
@@ -127,7 +135,7 @@ impl<'a> ChunkWriter<'a> {
         dictionary: Option<(&[u8], u32)>,
     ) -> Result<EncodedChunk, EncodeError> {
         if let Some((body, num_values)) = dictionary {
-            self.pages.current = self.serialize(body, |buf| Page::DictionaryPage {
+            self.pages.current = self.serialize(body, None, |buf| Page::DictionaryPage {
                 buf,
                 num_values,
                 encoding: Encoding::PLAIN,

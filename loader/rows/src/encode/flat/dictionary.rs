@@ -83,7 +83,7 @@ impl Dictionary {
         let (hash, plain) = (hash(&self.hasher, value), &self.plain);
         match self
             .entries
-            .find_mut(hash, |entry| entry.value::<T>(plain) == value)
+            .find_mut(hash, |entry| is_equal(entry.value::<T>(plain), value))
         {
             Some(entry) => {
                 if entry.page != self.pages {
@@ -124,6 +124,11 @@ impl Dictionary {
         u32::try_from(self.entries.len()).unwrap_or(u32::MAX)
     }
 
+    /// The memory of its values and its table.
+    pub(super) fn bytes(&self) -> usize {
+        self.plain.capacity() + self.entries.allocation_size()
+    }
+
     /// The bits of the highest index.
     pub(super) fn bit_width(&self) -> u8 {
         let bits = u32::BITS - self.len().saturating_sub(1).leading_zeros();
@@ -143,4 +148,37 @@ fn hash(state: &RandomState, value: &[u8]) -> u64 {
     let mut hasher = state.build_hasher();
     hasher.write(value);
     hasher.finish()
+}
+
+/// Compares the usual short values by their two ends, without a call of `memcmp`.
+#[inline]
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    fn ends<const N: usize>(value: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
+        (value.first_chunk(), value.last_chunk())
+    }
+    one.len() == other.len()
+        && match one.len() {
+            4..8 => ends::<4>(one) == ends(other),
+            8..16 => ends::<8>(one) == ends(other),
+            16..=32 => ends::<16>(one) == ends(other),
+            _ => one == other,
+        }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_equal;
+
+    #[test]
+    fn values_of_any_length_differ_by_any_byte() {
+        for length in 0..40 {
+            let value = vec![0; length];
+            assert!(is_equal(&value, &value) && !is_equal(&value, &vec![0; length + 1]));
+            for place in 0..length {
+                let mut other = value.clone();
+                other[place] = 1;
+                assert!(!is_equal(&value, &other), "{place} of {length}");
+            }
+        }
+    }
 }

@@ -8,7 +8,7 @@ const MAX_BYTES: usize = 4 << 20;
 
 /// Pages with their compressed forms. All columns of a file have one codec.
 #[derive(Debug, Default)]
-pub(in crate::encode) struct PageCache {
+pub(super) struct PageCache {
     pages: Vec<(Vec<u8>, Bytes)>,
     bytes: usize,
 }

@@ -96,19 +96,20 @@ fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) 
         .map(|start| batch.slice(start, piece_rows.min(batch.num_rows() - start)))
         .collect();
     let mut group = file.next_row_group().unwrap();
-    FlatColumn::new(
-        &Leaf::all(&batch.schema())[0],
+    let (leaf, mut buffers) = (Leaf::all(&batch.schema()).remove(0), PageBuffers::default());
+    assert!(is_flat(&leaf, &schema.column(0), properties));
+    let mut column = FlatColumn::new(
+        &leaf,
         &schema.column(0),
         properties,
-    )
-    .unwrap()
-    .write(
-        &mut &pieces[..],
         Box::new(InMemoryPageStore::default()),
-        &mut PageCache::default(),
-        &mut group,
-    )
-    .unwrap();
+    );
+    column
+        .write_full_pages(&leaf, &mut &pieces[..pieces.len() / 2], &mut buffers)
+        .unwrap();
+    column
+        .finish(&leaf, &mut &pieces[..], &mut buffers, &mut group)
+        .unwrap();
     group.close().unwrap();
     file.into_inner().unwrap()
 }

@@ -382,3 +382,35 @@ fn files_for_hive_3_have_its_types_and_the_same_values() {
             .contains("compatibility")
     );
 }
+
+/// I5: the bytes do not depend on the memory that is left for pages.
+#[test]
+fn pages_that_are_encoded_while_rows_arrive_give_the_same_bytes() {
+    let (all, options) = (rows(70_000, 100), ParquetSettings::default());
+    let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
+    for (columns, max_bytes, gone) in [
+        (&[0, 1, 2][..], usize::MAX, 60_000),
+        (&[0, 1, 2], 1, 0),
+        (&[0, 1, 2, 3], usize::MAX, 0),
+    ] {
+        let batch = all.project(columns).unwrap();
+        let mut encoder = ParquetEncoder::in_memory(batch.schema(), &options).unwrap();
+        let mut start = 0;
+        for end in (7_000..=70_000).step_by(7_000) {
+            let waiting = [batch.slice(start, end - start)];
+            start += encoder
+                .write_full_pages(&mut &waiting[..], &pages, max_bytes)
+                .unwrap();
+        }
+        assert_eq!(start, gone);
+        let mut bytes = encoder
+            .write_batches(&[batch.slice(start, 70_000 - start)])
+            .unwrap();
+        assert_eq!(encoder.pending_bytes(), 0);
+        bytes.extend(encoder.finish().unwrap().0);
+        assert!(
+            bytes == file(&batch, &options, &[usize::MAX]),
+            "{columns:?} in {max_bytes} bytes"
+        );
+    }
+}
