@@ -44,68 +44,103 @@ impl BytesPerOffset {
     }
 }
 
-/// Splits `partitions` (sorted by topic and partition) into tasks of about `task_bytes`. A task covers one
+/// A range and its estimated input bytes.
+type SizedRange = (TaskRange, u64);
+
+/// Splits `partitions` (sorted by topic and partition) into tasks of at most about `task_bytes`. A task covers one
 /// topic, with one range per partition. The result depends only on the arguments.
 pub(super) fn cut(
     partitions: &[PlannedPartition],
     task_bytes: u64,
     bytes_per_offset: &BytesPerOffset,
 ) -> Vec<Task> {
-    let mut packer = TaskPacker {
-        tasks: Vec::new(),
-        open_bytes: 0,
-        task_bytes: task_bytes.max(1),
+    let task_bytes = task_bytes.max(1);
+    let ranges: Vec<_> = partitions
+        .iter()
+        .flat_map(|partition| split(partition, task_bytes, bytes_per_offset.of(partition)))
+        .collect();
+    let topics = ranges.chunk_by(|(one, _), (next, _)| one.topic == next.topic);
+    let task = |(ranges, task): (&[SizedRange], u32)| Task {
+        task,
+        ranges: ranges.iter().map(|(range, _)| range.clone()).collect(),
     };
-    for partition in partitions {
-        let offsets = u64::try_from(partition.end - partition.start).unwrap_or(0);
-        if offsets == 0 {
-            continue;
-        }
-        let bytes = offsets.saturating_mul(bytes_per_offset.of(partition));
-        let pieces = bytes.div_ceil(packer.task_bytes).clamp(1, offsets);
-        for piece in 0..pieces {
-            let at = |piece: u64| {
-                let part = u128::from(offsets) * u128::from(piece) / u128::from(pieces);
-                partition.start + i64::try_from(part).unwrap_or(i64::MAX)
-            };
-            let range = TaskRange {
-                topic: partition.topic.clone(),
-                partition: partition.partition,
-                start: at(piece),
-                end: at(piece + 1),
-                holes_allowed: partition.holes_allowed,
-            };
-            packer.add(range, bytes / pieces);
+    topics
+        .flat_map(|topic| pack_evenly(topic, task_bytes))
+        .zip(0..)
+        .map(task)
+        .collect()
+}
+
+/// Splits a partition into equal ranges of at most about `task_bytes`.
+fn split(
+    partition: &PlannedPartition,
+    task_bytes: u64,
+    bytes_per_offset: u64,
+) -> impl Iterator<Item = SizedRange> {
+    let offsets = u64::try_from(partition.end - partition.start).unwrap_or(0);
+    let bytes = offsets.saturating_mul(bytes_per_offset);
+    let pieces = bytes.div_ceil(task_bytes).min(offsets);
+    let at = move |piece: u64| {
+        let part = u128::from(offsets) * u128::from(piece) / u128::from(pieces);
+        partition.start + i64::try_from(part).unwrap_or(i64::MAX)
+    };
+    (0..pieces).map(move |piece| {
+        let range = TaskRange {
+            topic: partition.topic.clone(),
+            partition: partition.partition,
+            start: at(piece),
+            end: at(piece + 1),
+            holes_allowed: partition.holes_allowed,
+        };
+        (range, bytes / pieces)
+    })
+}
+
+/// Packs a topic's ranges with the lowest limit that needs no more tasks than `task_bytes`, so that its tasks end together.
+fn pack_evenly(ranges: &[SizedRange], task_bytes: u64) -> Vec<&[SizedRange]> {
+    let tasks = pack(ranges, task_bytes).len();
+    let (mut too_low, mut enough) = (0, task_bytes);
+    while enough - too_low > 1 {
+        let middle = too_low + (enough - too_low) / 2;
+        match pack(ranges, middle).len() > tasks {
+            true => too_low = middle,
+            false => enough = middle,
         }
     }
-    packer.tasks
+    pack(ranges, enough)
 }
 
-struct TaskPacker {
-    tasks: Vec<Task>,
-    open_bytes: u64,
-    task_bytes: u64,
+/// Groups consecutive ranges of different partitions while their bytes stay within `limit`.
+fn pack(ranges: &[SizedRange], limit: u64) -> Vec<&[SizedRange]> {
+    let mut sum = None;
+    let fits = |(last, last_bytes): &SizedRange, (next, bytes): &SizedRange| {
+        let total = sum.unwrap_or(*last_bytes).saturating_add(*bytes);
+        sum = (total <= limit && last.partition != next.partition).then_some(total);
+        sum.is_some()
+    };
+    ranges.chunk_by(fits).collect()
 }
 
-impl TaskPacker {
-    fn add(&mut self, range: TaskRange, bytes: u64) {
-        let fits = self.open_bytes.saturating_add(bytes) <= self.task_bytes;
-        if let Some(open) = self.tasks.last_mut()
-            && fits
-            && open
-                .ranges
-                .last()
-                .is_some_and(|last| last.topic == range.topic && last.partition != range.partition)
-        {
-            open.ranges.push(range);
-            self.open_bytes += bytes;
-            return;
-        }
-        let task = u32::try_from(self.tasks.len()).unwrap_or(u32::MAX);
-        self.tasks.push(Task {
-            task,
-            ranges: vec![range],
-        });
-        self.open_bytes = bytes;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_task_of_a_topic_is_no_remainder() {
+        let partitions: Vec<_> = (0..6)
+            .map(|partition| PlannedPartition::new("t".parse().unwrap(), partition, 0..10))
+            .collect();
+        let tasks = cut(
+            &partitions,
+            50 * DEFAULT_BYTES_PER_OFFSET,
+            &BytesPerOffset::default(),
+        );
+        assert_eq!(
+            tasks
+                .iter()
+                .map(|task| task.ranges.len())
+                .collect::<Vec<_>>(),
+            [3, 3]
+        );
     }
 }
