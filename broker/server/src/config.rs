@@ -49,6 +49,10 @@ pub struct BrokerConfig {
     /// Timeout for a new connection's TLS handshake and authentication. Default 10 s. No Kafka property.
     #[serde(with = "text_duration")]
     pub authentication_timeout: Duration,
+    /// In a cluster, the longest time that a fast producer's request waits for further ones, to be replicated with them.
+    /// 0 turns that off. Default 10 ms.
+    #[serde(with = "text_duration")]
+    pub produce_linger: Duration,
     /// Interval at which the files of `tls` and `sasl` are checked, and reloaded if changed. Default 30 s. No
     /// Kafka property: Kafka reloads on request.
     #[serde(with = "text_duration")]
@@ -181,6 +185,7 @@ impl Default for BrokerConfig {
             tls: None,
             sasl: None,
             authentication_timeout: Duration::from_secs(10),
+            produce_linger: Duration::from_millis(10),
             reload_interval: Duration::from_secs(30),
             admin_listen: None,
             admin_hosts: Vec::new(),
@@ -259,6 +264,11 @@ impl BrokerConfig {
                 format!("`{admin}` is not host:port")
             });
         }
+        check(
+            self.produce_linger <= Duration::from_secs(1),
+            "produce_linger",
+            &|| "is above 1s".to_owned(),
+        );
         check(self.node_id >= 0, "node_id", &|| {
             format!("{} is below 0", self.node_id)
         });

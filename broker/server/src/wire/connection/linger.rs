@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A wait ends at this many bytes, after [`LONGEST_WAIT`], or when nothing arrives for [`SILENCE`].
+/// A wait ends at this many bytes, after `produce_linger`, or when nothing arrives for [`SILENCE`].
 pub(super) const TARGET_BYTES: usize = 1024 * 1024;
-pub(super) const LONGEST_WAIT: Duration = Duration::from_millis(10);
 pub(super) const SILENCE: Duration = Duration::from_millis(4);
 
 /// A wait counts as useful only if at least this many requests arrive. Idempotent producers, and Java's by default,

@@ -76,7 +76,7 @@ pub(super) struct ReadBuffer {
     large: Option<OwnedSemaphorePermit>,
     /// Permit for the additional bytes of a buffer of [`WIDE_BUFFER`].
     wide: Option<OwnedSemaphorePermit>,
-    /// Absent on a single broker, where an append is cheap.
+    /// Absent on a single broker, where an append is cheap, and if `produce_linger` is 0.
     linger: Option<Linger>,
     /// In-flight permit for a request that exceeds that size.
     in_flight: Option<OwnedSemaphorePermit>,
@@ -97,7 +97,8 @@ impl ReadBuffer {
             buffer: BytesMut::new(),
             large: None,
             wide: None,
-            linger: shared.member.as_ref().map(|_| Linger::new(Instant::now())),
+            linger: (shared.member.is_some() && !shared.config.produce_linger.is_zero())
+                .then(|| Linger::new(Instant::now())),
             in_flight: None,
             set_aside: None,
             timer: None,
@@ -203,7 +204,7 @@ impl ReadBuffer {
 
     /// Reads on while the client keeps sending, within the limits of [`linger`].
     async fn linger(&mut self, stream: &mut Stream) {
-        let deadline = Instant::now() + linger::LONGEST_WAIT;
+        let deadline = Instant::now() + self.shared.config.produce_linger;
         let mut fell_silent = false;
         while self.buffer.len() < linger::TARGET_BYTES {
             let until = deadline.min(Instant::now() + linger::SILENCE);
