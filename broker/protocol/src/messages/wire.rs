@@ -228,6 +228,8 @@ impl Wire for Bytes {
     #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
         put_length(out, Some(self.len()), form.long())?;
+        // Without room for the last fields, one more byte would move all these again.
+        out.reserve(self.len() + 32);
         out.put_slice(self);
         Ok(())
     }

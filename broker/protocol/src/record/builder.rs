@@ -19,8 +19,8 @@ pub struct BatchBuilder {
     base_timestamp: i64,
     max_timestamp: i64,
     count: i32,
-    /// The records, not yet compressed.
-    records: BytesMut,
+    /// Room for the header, then the records before compression.
+    bytes: BytesMut,
 }
 
 /// Headers in their wire form, for a writer that repeats them in every record.
@@ -47,14 +47,14 @@ impl BatchBuilder {
             base_timestamp: -1,
             max_timestamp: -1,
             count: 0,
-            records: BytesMut::new(),
+            bytes: BytesMut::zeroed(BatchHeader::LEN),
         }
     }
 
     /// Reserves memory for this many bytes of records.
     #[must_use]
     pub fn with_capacity(mut self, bytes: usize) -> Self {
-        self.records.reserve(bytes);
+        self.bytes.reserve(bytes);
         self
     }
 
@@ -128,14 +128,14 @@ impl BatchBuilder {
         let size = record_size(timestamp_delta, self.count, key, value, headers, more);
         let length = i32::try_from(size)
             .ok()
-            .filter(|_| fits(self.records.len(), size))
+            .filter(|_| fits(self.bytes.len() - BatchHeader::LEN, size))
             .filter(|_| self.count < i32::MAX)
             .ok_or(Error::TooLarge {
                 what: "record",
                 size,
             })?;
 
-        let out = &mut self.records;
+        let out = &mut self.bytes;
         out.reserve(size + varint_len(length));
         put_varint(out, length);
         out.put_i8(0);
@@ -161,7 +161,7 @@ impl BatchBuilder {
 
     /// Bytes of the batch if it is not compressed.
     pub fn size_estimate(&self) -> usize {
-        BatchHeader::LEN + self.records.len()
+        self.bytes.len()
     }
 
     /// Records so far.
@@ -179,9 +179,17 @@ impl BatchBuilder {
     /// # Errors
     /// [`Error::Compress`], or [`Error::TooLarge`] when it exceeds 2 GiB after compression.
     pub fn build(self) -> Result<Bytes> {
-        let mut batch = Vec::with_capacity(self.size_estimate());
-        batch.resize(BatchHeader::LEN, 0);
-        compress(self.compression, &self.records, &mut batch)?;
+        let mut batch = Vec::from(self.bytes);
+        if self.compression != Compression::None {
+            let plain = std::mem::take(&mut batch);
+            batch.reserve(plain.len());
+            batch.resize(BatchHeader::LEN, 0);
+            compress(
+                self.compression,
+                plain.get(BatchHeader::LEN..).unwrap_or_default(),
+                &mut batch,
+            )?;
+        }
         let size = batch.len();
         let batch_length = i32::try_from(size - LENGTH_OVERHEAD).map_err(|_| Error::TooLarge {
             what: "batch",
