@@ -70,6 +70,21 @@ sys.exit(status != 0)";
     })
 }
 
+/// Runs the commands in turn, and calls `after` with the name of each. Returns one row of costs for each round.
+pub(crate) fn take_turns(
+    commands: &[(&'static str, Command)],
+    rounds: usize,
+    after: impl Fn(&str) -> Result<()>,
+) -> Result<Vec<Vec<Cost>>> {
+    let measure = |(name, command): &(&str, Command)| {
+        let spent = cost(command)?;
+        after(name).map(|()| spent)
+    };
+    (0..rounds)
+        .map(|_| commands.iter().map(measure).collect())
+        .collect()
+}
+
 /// Runs a command that must succeed, and returns its trimmed output.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let output = command.output()?;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | mirror | sql | tables | tools] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | threads | mirror | sql | tables | tools] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -18,6 +18,7 @@ mod audit;
 mod cluster;
 mod cost;
 mod floor;
+mod java_producer;
 mod load;
 mod loads;
 mod mirror;
@@ -89,6 +90,12 @@ enum Part {
         /// An earlier build of logferry, to compare loads of JSON and Avro with.
         #[arg(long, value_name = "FILE")]
         earlier: Option<PathBuf>,
+    },
+    /// The elapsed time of a load on one thread and on two. Runs only by name.
+    Threads {
+        /// Records in the topic.
+        #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+        records: u64,
     },
     /// `logferry mirror` beside Apache Kafka's own mirror. Runs only by name.
     Mirror {
@@ -167,6 +174,7 @@ fn main() -> Result<()> {
         Part::Formats { records, earlier } => {
             loads::formats::run(records, rounds, earlier.as_deref())
         }
+        Part::Threads { records } => loads::threads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),
         Part::Tables(options) => tables::run(&options, rounds),

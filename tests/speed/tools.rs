@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use test_support::Scratch;
 
-use crate::cost::{Cost, cost, output};
+use crate::cost::{output, take_turns};
 use crate::loads;
 use crate::peers::{Peer, logferry};
 use crate::rounds::Rounds;
@@ -51,8 +51,7 @@ pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result
         ];
         tools
             .extend(earlier.map(|program| ("earlier build", command(Command::new(program), ours))));
-        let costs = (0..rounds).map(|_| tools.iter().map(|(_, tool)| cost(tool)).collect());
-        let costs: Vec<Vec<Cost>> = costs.collect::<Result<_>>()?;
+        let costs = take_turns(&tools, rounds, |_| Ok(()))?;
         let names: Vec<_> = tools.iter().map(|(name, _)| *name).collect();
         Rounds::of(&names, &costs, |cost| cost.per_cpu_second(records))
             .print(title, "records/CPU s")?;

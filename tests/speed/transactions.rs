@@ -13,9 +13,9 @@ use broker_client::protocol::messages::{
 };
 use broker_client::protocol::{ByteString, ErrorCode};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use test_support::jars::KAFKA_CLIENTS;
-use test_support::{compile_java, java};
 
+use crate::cost::output;
+use crate::java_producer;
 use crate::load::{Connection, Load, joined, pause, succeeded};
 use crate::peers::Peer;
 use crate::rounds::Rounds;
@@ -80,30 +80,10 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
 
 /// Like [`round`], with Java's producer.
 fn java_round(peer: &Peer, load: &Load, records: u64) -> Result<f64> {
-    let jars = KAFKA_CLIENTS.fetch()?;
-    let classes = compile_java(
-        "committer",
-        &[("Committer.java", include_str!("Committer.java"))],
-        &jars,
-    )?;
-    let mut command = java(256, &format!("{}:{}/*", classes.display(), jars.display()));
-    let counts = [
-        load.records / records,
-        records,
-        u64::try_from(load.value_bytes)?,
-    ];
-    command
-        .args(["Committer", &peer.address, load.topic])
-        .args(counts.map(|count| count.to_string()));
-    let spent = peer.measure(|| {
-        let output = command.output()?;
-        ensure!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(())
-    })?;
+    let target = (&*peer.address, load.topic);
+    let mut command =
+        java_producer::command(target, load.records / records, records, load.value_bytes)?;
+    let spent = peer.measure(|| output(&mut command).map(drop))?;
     Ok(spent.per_cpu_second(load.records))
 }
 

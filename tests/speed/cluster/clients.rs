@@ -1,4 +1,4 @@
-//! The librdkafka clients: `kcat` for throughput, and `client.py` for times.
+//! The clients: `kcat` and Java's producer for throughput, and `client.py` for times.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -10,18 +10,28 @@ use test_support::process::tail;
 use test_support::{Process, Python, Scratch, wait_until};
 
 use super::{PARTITIONS, PATIENCE};
+use crate::cost::output;
+use crate::java_producer;
 use crate::load::joined;
 
 /// Records per write to `kcat`.
 const BLOCK: u64 = 500;
 
-/// A produce workload of 100-byte records in uncompressed batches of at most 64 KB.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Client {
+    /// librdkafka without idempotence, with these acks and batches of at most 64 KB.
+    Kcat(&'static str),
+    /// Java's producer with its defaults: idempotent, acks=all, batches of at most 16 KB.
+    Java,
+}
+
+/// A produce workload of uncompressed 100-byte records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Writes {
     /// The label in the results table.
     pub name: &'static str,
     pub replicas: i16,
-    pub acks: &'static str,
+    pub client: Client,
     pub producers: u64,
     /// The records of all producers together.
     pub records: u64,
@@ -41,18 +51,31 @@ impl Writes {
     pub(super) fn produce(&self, bootstrap: &str, topic: &str) -> Result<()> {
         thread::scope(|scope| {
             let producers: Vec<_> = (0..self.producers)
-                .map(|_| scope.spawn(|| self.kcat(bootstrap, topic)))
+                .map(|_| scope.spawn(|| self.run_client(bootstrap, topic)))
                 .collect();
             producers.into_iter().try_for_each(joined)
         })
     }
 
-    fn kcat(&self, bootstrap: &str, topic: &str) -> Result<()> {
+    fn run_client(&self, bootstrap: &str, topic: &str) -> Result<()> {
+        match self.client {
+            Client::Kcat(acks) => self.kcat(bootstrap, topic, acks),
+            Client::Java => output(&mut java_producer::command(
+                (bootstrap, topic),
+                0,
+                self.blocks() * BLOCK,
+                100,
+            )?)
+            .map(drop),
+        }
+    }
+
+    fn kcat(&self, bootstrap: &str, topic: &str, acks: &str) -> Result<()> {
         let mut kcat = Command::new("kcat")
             .args(["-P", "-b", bootstrap, "-t", topic])
             .args(["-X", "batch.size=65536", "-X", "linger.ms=5"])
             .args(["-X", "message.timeout.ms=60000"])
-            .args(["-X", &format!("acks={}", self.acks)])
+            .args(["-X", &format!("acks={acks}")])
             .stdin(Stdio::piped())
             .spawn()
             .context("cannot run kcat; tests/packages installs it")?;

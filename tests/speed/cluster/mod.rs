@@ -19,7 +19,7 @@ use crate::peers::Spent;
 use crate::rounds::{Rounds, short};
 use crate::{SINGLE, fill_page_cache, say};
 use brokers::{NODES, wait_for_brokers};
-use clients::Writes;
+use clients::{Client, Writes};
 use side::Side;
 
 const PARTITIONS: i32 = 6;
@@ -46,7 +46,7 @@ pub(crate) struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "cpu,latency,article,failover"
+        default_value = "cpu,java,latency,article,failover"
     )]
     sections: Vec<Section>,
 }
@@ -55,6 +55,8 @@ pub(crate) struct Options {
 enum Section {
     /// Records per CPU second of all servers, with acks=1 and acks=all.
     Cpu,
+    /// The same with one and with three of Java's producers, which have their default settings.
+    Java,
     /// End-to-end latency with acks=all.
     Latency,
     /// The table of the article on two million writes a second, once. Its rows for three replicas are the loads
@@ -74,7 +76,7 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     let writes = |name, replicas, acks, producers, records| Writes {
         name,
         replicas,
-        acks,
+        client: Client::Kcat(acks),
         producers,
         records,
     };
@@ -82,6 +84,11 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         writes("3 replicas, acks=1", 3, "1", 1, options.records),
         writes("3 replicas, acks=all", 3, "all", 1, options.records),
     ];
+    let java =
+        [("Java, 1 producer", 1), ("Java, 3 producers", 3)].map(|(name, producers)| Writes {
+            client: Client::Java,
+            ..writes(name, 3, "all", producers, options.records)
+        });
     let records = options.article_records;
     let article = [
         writes("article: 1 replica", 1, "1", 1, records),
@@ -89,8 +96,11 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
         writes("article: 3, sync", 3, "all", 1, records),
         writes("article: 3 producers", 3, "1", 3, records),
     ];
-    say("librdkafka, 100-byte records, batches of at most 64 KB, 6 partitions")?;
-    let measures_cpu = |section: &Section| matches!(section, Section::Cpu | Section::Article);
+    say(
+        "100-byte records, 6 partitions; librdkafka with batches of at most 64 KB, unless Java is named",
+    )?;
+    let measures_cpu =
+        |section: &Section| matches!(section, Section::Cpu | Section::Java | Section::Article);
     if options.sections.iter().any(measures_cpu) {
         for writes in &replicated {
             bench.once(&Writes {
@@ -102,6 +112,7 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     for section in &options.sections {
         match section {
             Section::Cpu => replicated.iter().try_for_each(|writes| bench.cpu(writes))?,
+            Section::Java => java.iter().try_for_each(|writes| bench.cpu(writes))?,
             Section::Latency => bench.latency()?,
             Section::Article => article.iter().try_for_each(|writes| bench.once(writes))?,
             Section::Failover => bench.failover(options.kills)?,

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::{Workload, script};
-use crate::cost::{Cost, cost, output};
+use crate::cost::{Cost, output, take_turns};
 use crate::fill_page_cache;
 use crate::peers::logferry;
 use crate::rounds::Rounds;
@@ -43,19 +43,19 @@ pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result
             python("load_python.py", &["protobuf", broker]),
         ),
     ];
-    workload.take_turns("load, Protobuf", &protobuf, rounds)?;
+    workload.compare_formats("load, Protobuf", &protobuf, rounds)?;
     let lines = [
         (ACCESS_LOG, workload.access_log_command()?),
         ("JSON", ours("json")?),
     ];
-    workload.take_turns("load, access log", &lines, rounds)?;
+    workload.compare_formats("load, access log", &lines, rounds)?;
     for (format, program) in ["json", "avro"]
         .into_iter()
         .filter_map(|format| Some((format, earlier?)))
     {
         let (today, mut before) = (ours(format)?, Command::new(program));
         before.args(today.get_args());
-        workload.take_turns(
+        workload.compare_formats(
             &format!("load, {format}"),
             &[("this build", today), ("earlier build", before)],
             rounds,
@@ -65,22 +65,16 @@ pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result
 }
 
 impl Workload {
-    fn take_turns(
+    fn compare_formats(
         &self,
         title: &str,
         loaders: &[(&'static str, Command)],
         rounds: usize,
     ) -> Result<()> {
-        let measure = |(name, command): &(&str, Command)| {
-            let spent = cost(command)?;
-            match *name {
-                ACCESS_LOG => self.count_lines_and_remove()?,
-                _ => self.verify_and_remove(name)?,
-            }
-            Ok(spent)
-        };
-        let costs = (0..rounds).map(|_| loaders.iter().map(measure).collect());
-        let costs: Vec<Vec<Cost>> = costs.collect::<Result<_>>()?;
+        let costs = take_turns(loaders, rounds, |name| match name {
+            ACCESS_LOG => self.count_lines_and_remove(),
+            _ => self.verify_and_remove(name),
+        })?;
         let names: Vec<_> = loaders.iter().map(|(name, _)| *name).collect();
         Rounds::of(&names, &costs, |cost| cost.per_cpu_second(self.records))
             .print(title, "records/CPU s")?;

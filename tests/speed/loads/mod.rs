@@ -6,6 +6,7 @@
 
 pub(crate) mod formats;
 mod spark;
+pub(crate) mod threads;
 
 use std::fs;
 use std::path::Path;

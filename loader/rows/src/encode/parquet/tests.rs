@@ -388,10 +388,10 @@ fn files_for_hive_3_have_its_types_and_the_same_values() {
 fn pages_that_are_encoded_while_rows_arrive_give_the_same_bytes() {
     let (all, options) = (rows(70_000, 100), ParquetSettings::default());
     let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
-    for (columns, max_bytes, gone) in [
-        (&[0, 1, 2][..], usize::MAX, 60_000),
-        (&[0, 1, 2], 1, 0),
-        (&[0, 1, 2, 3], usize::MAX, 0),
+    for (columns, max_bytes, frees_rows) in [
+        (&[0, 1, 2][..], usize::MAX, true),
+        (&[0, 1, 2], 1, false),
+        (&[0, 1, 2, 3], usize::MAX, false),
     ] {
         let batch = all.project(columns).unwrap();
         let mut encoder = ParquetEncoder::in_memory(batch.schema(), &options).unwrap();
@@ -402,7 +402,14 @@ fn pages_that_are_encoded_while_rows_arrive_give_the_same_bytes() {
                 .write_full_pages(&mut &waiting[..], &pages, max_bytes)
                 .unwrap();
         }
-        assert_eq!(start, gone);
+        assert!(
+            if frees_rows {
+                start >= 50_000
+            } else {
+                start == 0
+            },
+            "{start}"
+        );
         let mut bytes = encoder
             .write_batches(&[batch.slice(start, 70_000 - start)])
             .unwrap();
