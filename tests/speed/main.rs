@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | threads | mirror | sql | tables | tools] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | file | threads | mirror | sql | tables | tools] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -91,6 +91,8 @@ enum Part {
         #[arg(long, value_name = "FILE")]
         earlier: Option<PathBuf>,
     },
+    /// A file of JSON lines to Parquet, beside an earlier build. Runs only by name.
+    File(loads::files::Options),
     /// The elapsed time of a load on one thread and on two. Runs only by name.
     Threads {
         /// Records in the topic.
@@ -174,6 +176,7 @@ fn main() -> Result<()> {
         Part::Formats { records, earlier } => {
             loads::formats::run(records, rounds, earlier.as_deref())
         }
+        Part::File(options) => loads::files::run(&options, rounds),
         Part::Threads { records } => loads::threads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),
