@@ -28,6 +28,8 @@ pub(super) struct Deliveries {
     produced: u64,
     /// The first failed line.
     failed: Option<(u64, Error)>,
+    /// True if further lines have failed. The cause may then lie in another line of the first one's batch.
+    have_several_failed: bool,
     /// The last line, from the first failed one on, that is or may be in the log.
     doubtful_until: Option<u64>,
 }
@@ -39,6 +41,7 @@ impl Deliveries {
             waiting: VecDeque::new(),
             produced: 0,
             failed: None,
+            have_several_failed: false,
             doubtful_until: None,
         }
     }
@@ -98,6 +101,7 @@ impl Deliveries {
                 if !is_refusal(&error) {
                     self.doubtful_until = Some(line);
                 }
+                self.have_several_failed |= self.has_failed();
                 self.failed.get_or_insert((line, error));
             }
         }
@@ -168,6 +172,9 @@ impl Deliveries {
         };
         Err(match self.doubtful_until {
             None if line == 1 => failure.concerning("stopped at line 1: nothing was produced"),
+            None if self.have_several_failed => failure
+                .concerning(format!("{stopped}, none after it"))
+                .and_then_try(&format!("--skip-lines {} continues at this line", line - 1)),
             None => failure.concerning(format!("{stopped}, none after it")).and_then_try(&format!(
                 "--skip-lines {} continues at this line, --skip-lines {line} after it",
                 line - 1

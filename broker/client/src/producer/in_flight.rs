@@ -79,7 +79,6 @@ impl OpenBatch {
         let Self {
             records,
             mut replies,
-            size,
             created,
             base_sequence,
             in_log,
@@ -91,7 +90,7 @@ impl OpenBatch {
         let half = |records: &[RecordData], replies, base_sequence| Self {
             records: Arc::new(records.to_vec()),
             replies,
-            size: size / 2,
+            size: records.iter().map(RecordData::size).sum(),
             created,
             base_sequence,
             in_log,

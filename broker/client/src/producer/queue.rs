@@ -10,6 +10,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::Instant;
 
 use super::delivery::{DeliveryHandle, DeliverySender};
+use super::record::{encoded_size, length};
 use crate::error::{Error, Result};
 
 /// The parts of a record that go on the wire.
@@ -21,6 +22,16 @@ pub(crate) struct RecordData {
     pub(crate) headers: Vec<(String, Option<Bytes>)>,
     /// Its number for the audit; unused without one.
     pub(crate) sequence: i64,
+}
+
+impl RecordData {
+    /// An upper bound of its size in a batch, without the headers of the audit.
+    pub(super) fn size(&self) -> usize {
+        encoded_size(
+            length(self.key.as_ref()) + length(self.value.as_ref()),
+            &self.headers,
+        )
+    }
 }
 
 /// Records that are sent together.

@@ -73,15 +73,7 @@ impl ProducerRecord {
 
     /// An upper bound of the record's size in a batch, before compression.
     pub(crate) fn size(&self) -> usize {
-        /// The maximum encoded size of the length, attributes, two deltas, and three lengths or counts.
-        const FIXED: usize = 40;
-        /// Two lengths as varints.
-        const PER_HEADER: usize = 10;
-        let headers = self
-            .headers
-            .iter()
-            .map(|(name, value)| PER_HEADER + name.len() + length(value.as_ref()));
-        FIXED + self.payload_bytes() + headers.sum::<usize>()
+        encoded_size(self.payload_bytes(), &self.headers)
     }
 
     /// The size of its key and value.
@@ -90,6 +82,18 @@ impl ProducerRecord {
     }
 }
 
-fn length(bytes: Option<&Bytes>) -> usize {
+/// Returns an upper bound of the size in a batch of a record whose key and value have `payload_bytes`.
+pub(super) fn encoded_size(payload_bytes: usize, headers: &[(String, Option<Bytes>)]) -> usize {
+    /// The maximum encoded size of the length, attributes, two deltas, and three lengths or counts.
+    const FIXED: usize = 40;
+    /// Two lengths as varints.
+    const PER_HEADER: usize = 10;
+    let headers = headers
+        .iter()
+        .map(|(name, value)| PER_HEADER + name.len() + length(value.as_ref()));
+    FIXED + payload_bytes + headers.sum::<usize>()
+}
+
+pub(super) fn length(bytes: Option<&Bytes>) -> usize {
     bytes.map_or(0, Bytes::len)
 }

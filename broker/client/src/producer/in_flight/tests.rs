@@ -236,7 +236,10 @@ fn batch_too_large_is_split_in_two_with_the_same_numbers() {
     let settlement = window.settle(vec![refused(ErrorCode::MessageTooLarge)], Instant::now());
     assert!(settlement.done.is_empty());
     assert_eq!(sent(&window), [(7, 0, 2), (7, 2, 3), (7, 5, 2)]);
-    assert_eq!(window.batches[1].replies.len(), 3);
+    assert_eq!(
+        (window.batches[1].replies.len(), window.batches[1].size),
+        (3, 120)
+    );
 }
 
 #[test]
