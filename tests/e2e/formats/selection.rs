@@ -198,6 +198,11 @@ fn a_backfill_ends_exactly_where_another_dataset_begins() {
         job.load().expect(0);
         assert_eq!(job.select("n"), rows);
     }
+    main.edit(
+        "[output]",
+        &format!("end = 'dataset:{}'\n[output]", main.dataset),
+    );
+    main.load().expect(2).says(&["own dataset"]);
 }
 
 #[test]

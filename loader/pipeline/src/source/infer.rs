@@ -36,7 +36,8 @@ pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan}
 use crate::columns::{CLUSTER, REST, TableSchema};
 use crate::decode::{SchemaBundle, ValueFormat};
 use crate::error::Error;
-use crate::job::{EndAt, JobConfig};
+use crate::job::placeholders::placeholder;
+use crate::job::{EndAt, JobConfig, StartAt};
 use crate::source::connection::planned_source;
 use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot::SourceSnapshot;
@@ -249,10 +250,14 @@ impl<'a> InferenceInput<'a> {
 
     /// Refuses a first run whose past range has no record. It would fix the start, which could then not be corrected.
     fn refuse_empty_range(&self) -> Result<(), Error> {
-        let is_past = self.job.source.end.as_ref().is_some_and(|end| match end {
-            EndAt::Time(time) => *time < jiff::Timestamp::now(),
-            EndAt::Dataset(_) => true,
-        });
+        let source = &self.job.source;
+        let is_past = match &source.end {
+            // One of several topics may well have been idle.
+            _ if placeholder(self.job).is_some() => false,
+            Some(EndAt::Time(time)) => *time < jiff::Timestamp::now(),
+            Some(EndAt::Dataset(_)) => matches!(source.start, StartAt::Time(_)),
+            None => false,
+        };
         let mut logs = self.source.logs();
         match is_past
             && self.pinned.is_none()

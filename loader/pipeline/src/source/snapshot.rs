@@ -391,6 +391,18 @@ impl OffsetLookup<'_> {
             Some(EndAt::Dataset(location)) => {
                 let starts =
                     dataset_start::offsets(self.job, location, self.cluster_id, topic).await?;
+                for own in self.known.of_topic(&topic.name) {
+                    if let Some(start) = starts
+                        .get(&own.key.partition)
+                        .filter(|start| **start < own.end)
+                    {
+                        tracing::warn!(
+                            "{} is at offset {}, but the dataset of `source.end` begins at {start}, so both may have the records in between",
+                            own.key,
+                            own.end
+                        );
+                    }
+                }
                 // That dataset has any other partition from its beginning.
                 partitions
                     .iter()

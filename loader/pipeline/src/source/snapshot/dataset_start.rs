@@ -16,6 +16,9 @@ use crate::job::clients::store_config;
 use crate::job::placeholders::TOPIC;
 use crate::source::known_positions::KnownPositions;
 
+const REMEDY: &str =
+    "name the `output.dataset` of the job that has the later records, and load that job first";
+
 /// Returns the first offset of each partition in the oldest run that has the topic and was not rewound.
 pub(super) async fn offsets(
     job: &JobConfig,
@@ -24,14 +27,33 @@ pub(super) async fn offsets(
     topic: &TopicMetadata,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let location = location.replace(TOPIC, topic.name.as_str());
-    let (store, root) = Stores::new(store_config(job)).open(&location).await?;
-    let place = DatasetLocation {
-        store,
-        layout: Layout::new(root),
+    let stores = Stores::new(store_config(job));
+    let open = async |location: &str| {
+        let (store, root) = stores.open(location).await?;
+        let place = DatasetLocation {
+            store,
+            layout: Layout::new(root),
+        };
+        Ok::<_, Error>((
+            Dataset::read(&place).await?.map(|dataset| dataset.uuid),
+            place,
+        ))
     };
-    let newest = match Dataset::read(&place).await? {
-        Some(_) => latest_number(&place).await?,
+    let (uuid, place) = open(&location).await?;
+    let newest = match uuid {
         None => None,
+        Some(_)
+            if uuid
+                == open(&job.output.dataset.replace(TOPIC, topic.name.as_str()))
+                    .await?
+                    .0 =>
+        {
+            return Err(refused(
+                format!("`source.end` names the job's own dataset, {location}"),
+                REMEDY,
+            ));
+        }
+        Some(_) => latest_number(&place).await?,
     };
     for number in (1..=newest.map_or(0, |run| run.0)).map(RunNumber) {
         let run = read_manifest(&place, number).await?;
@@ -54,6 +76,6 @@ pub(super) async fn offsets(
             "`source.end` names {location}, where no run has loaded {} from this cluster",
             topic.name
         ),
-        "name the `output.dataset` of the job that has the later records, and load that job first",
+        REMEDY,
     ))
 }
