@@ -72,7 +72,7 @@ fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
             "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
         ));
     }
-    let is_partial = report.unjudged > 0 || report.unfinished_loads > 0;
+    let is_partial = report.unjudged > 0 || report.unfinished_loads > 0 || report.other_secrets > 0;
     Ok((execute && is_partial).then_some(Exit::Partial))
 }
 
@@ -162,6 +162,12 @@ impl Erase {
             let loads = counted(report.unfinished_loads, "unfinished load");
             out::line(&format!(
                 "  not searched: the files of {loads}; erase again after the next load, or after engine.lease_timeout"
+            ))?;
+        }
+        if report.other_secrets > 0 {
+            let secrets = counted(report.other_secrets, "other secret");
+            out::line(&format!(
+                "  not searched: the hashes of {secrets}; erase again with each of them in the job"
             ))?;
         }
         if report.unjudged > 0 {

@@ -32,14 +32,40 @@ pub struct ErasureFilter {
 /// A place in a file where one of the fields is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldPlace {
-    /// The column, then one field for each struct on the way. Lists need no step.
+    /// The column, then one field for each struct on the way. Lists and maps need no step.
     pub steps: Vec<FieldRef>,
-    /// The rest of the path, inside a map or inside JSON.
+    /// The key in each map on the way.
+    keys: Vec<String>,
+    /// The rest of the path, inside JSON.
     inside: String,
     is_json: bool,
 }
 
 impl FieldPlace {
+    fn of_column(field: &FieldRef) -> Self {
+        Self {
+            steps: vec![FieldRef::clone(field)],
+            keys: Vec::new(),
+            inside: String::new(),
+            is_json: false,
+        }
+    }
+
+    /// Returns the stored fields of the struct at the last step, within any lists and maps.
+    fn stored_fields(&self) -> Option<&Fields> {
+        let mut outer = self.steps.last()?.data_type();
+        loop {
+            outer = match outer {
+                DataType::List(element) => element.data_type(),
+                DataType::Map(entries, _) if let DataType::Struct(pair) = entries.data_type() => {
+                    pair.last()?.data_type()
+                }
+                DataType::Struct(fields) => return Some(fields),
+                _ => return None,
+            };
+        }
+    }
+
     /// Returns true if the place is a column, or [`ErasureFilter::matches`] has seen its field in some JSON.
     #[must_use]
     pub fn exists(&self, seen: &BTreeSet<String>) -> bool {
@@ -154,7 +180,7 @@ impl ErasureFilter {
                 Some(field) => find(
                     column_type,
                     inner,
-                    vec![FieldRef::clone(field)],
+                    FieldPlace::of_column(field),
                     &mut places,
                 )
                 .map_err(|found| format!("`{path}` has the type {found}")),
@@ -190,6 +216,7 @@ impl ErasureFilter {
             let mut search = Search {
                 filter: self,
                 place,
+                keys: place.keys.iter(),
                 seen: SeenValues::default(),
             };
             let marks = search.fields((rows.schema_ref().fields(), rows.columns()), &place.steps);
@@ -290,52 +317,60 @@ impl ErasureFilter {
     }
 }
 
-/// Adds the places of `path` inside the last of `steps`. An error is a type that cannot be searched.
+/// Adds the places of `path` inside a value at `outer`. An error is a type that cannot be searched.
 fn find(
     column_type: &ColumnType,
     path: &str,
-    steps: Vec<FieldRef>,
+    outer: FieldPlace,
     places: &mut Vec<FieldPlace>,
 ) -> Result<(), String> {
     use ColumnType as C;
     let is_union = matches!(column_type, C::Union(_));
     match (column_type, path) {
-        (C::List(element), _) => return find(&element.column_type, path, steps, places),
-        (C::Struct(_), "") => return Err(column_type.to_string()),
+        (C::List(element), _) => find(&element.column_type, path, outer, places)?,
+        (C::Struct(_) | C::Map(_), "") => return Err(column_type.to_string()),
         (C::Struct(fields) | C::Union(fields), _) => {
-            let mut outer = steps.last().map(|field| field.data_type());
-            while let Some(DataType::List(element)) = outer {
-                outer = Some(element.data_type());
-            }
-            let Some(DataType::Struct(stored)) = outer else {
-                return Ok(());
-            };
-            for (column, field) in fields.iter().zip(stored) {
+            for (column, field) in fields
+                .iter()
+                .zip(outer.stored_fields().into_iter().flatten())
+            {
                 if let Some(inner) = after(path, &column.name).or_else(|| is_union.then_some(path))
                 {
-                    let steps = [&steps[..], std::slice::from_ref(field)].concat();
+                    let mut place = outer.clone();
+                    place.steps.push(FieldRef::clone(field));
                     // A branch of another type cannot hold the values.
-                    find(&column.column_type, inner, steps, places)
+                    find(&column.column_type, inner, place, places)
                         .or_else(|found| is_union.then_some(()).ok_or(found))?;
                 }
             }
-            return Ok(());
+        }
+        // A key may contain dots, so it may end at each of them.
+        (C::Map(value), _) => {
+            let splits = path
+                .match_indices('.')
+                .filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
+            let (known, mut found) = (places.len(), Ok(()));
+            for (key, inner) in splits.chain([(path, "")]) {
+                let mut place = outer.clone();
+                place.keys.push(key.to_owned());
+                found = found.and(find(&value.column_type, inner, place, places));
+            }
+            return if places.len() > known { Ok(()) } else { found };
         }
         (C::Json, _)
         | (
             C::String | C::Binary | C::Int32 | C::Int64 | C::Float64 | C::Decimal { scale: 0, .. },
             "",
-        ) => {}
-        (C::Map(value), key)
-            if !key.is_empty() && matches!(value.column_type, C::String | C::Int32 | C::Int64) => {}
-        (C::Map(_), _) | (_, "") => return Err(column_type.to_string()),
-        _ => return Ok(()),
+        ) => {
+            places.push(FieldPlace {
+                inside: path.to_owned(),
+                is_json: *column_type == C::Json,
+                ..outer
+            });
+        }
+        (_, "") => return Err(column_type.to_string()),
+        _ => {}
     }
-    places.push(FieldPlace {
-        steps,
-        inside: path.to_owned(),
-        is_json: *column_type == C::Json,
-    });
     Ok(())
 }
 
@@ -343,6 +378,8 @@ fn find(
 struct Search<'a> {
     filter: &'a ErasureFilter,
     place: &'a FieldPlace,
+    /// The keys of the maps that it has not entered yet.
+    keys: std::slice::Iter<'a, String>,
     seen: SeenValues,
 }
 
@@ -380,11 +417,12 @@ impl Search<'_> {
                 of_rows(list.value_offsets(), &self.values(list.values(), steps))
             }
             DataType::Map(..) if let Some(keys) = values.as_map().keys().as_string_opt::<i32>() => {
+                let wanted = self.keys.next().map(String::as_str);
                 let entries = self
                     .values(values.as_map().values(), steps)
                     .into_iter()
                     .zip(keys);
-                let named = entries.map(|(verdict, key)| (key == Some(inside)).then_some(verdict));
+                let named = entries.map(|(verdict, key)| (key == wanted).then_some(verdict));
                 of_rows(
                     values.as_map().value_offsets(),
                     &each(named, |verdict| verdict),

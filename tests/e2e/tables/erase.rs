@@ -351,6 +351,49 @@ fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
             .json["rows"],
         1
     );
+    plain
+        .job
+        .set("SECRET", "another secret of sufficient length");
+    let report = plain
+        .run("erase", &erasing("name", "event 4"))
+        .expect(76)
+        .json;
+    assert_eq!(
+        (&report["rows"], &report["other_secrets"]),
+        (&json!(0), &json!(1))
+    );
+    plain.run("erase", &erasing("n", "4")).expect(0);
+}
+
+#[test]
+fn a_path_leads_through_maps_of_any_values() {
+    let columns = "{name='n', type='int64'}, {name='ts', type='timestamp_ms'}, {name='structs', type='map<struct<u: string>>'}, \
+        {name='objects', type='map<json>'}, {name='maps', type='map<map<list<string>>>'}";
+    for kind in ["", TABLE] {
+        let fixture = Fixture::new(&format!("[schema]\ncolumns = [{columns}]\n{kind}"));
+        let mut rows = [
+            json!({"structs": {"a.b": {"u": "x"}}}),
+            json!({"objects": {"a": {"u": "x"}}}),
+            json!({"maps": {"a": {"b": ["y", "x"]}}}),
+            json!({"structs": {"a": {"u": "x"}}, "objects": {"u": "x"}, "maps": {"b": {"a": ["x"]}}}),
+        ];
+        for (row, n) in rows.iter_mut().zip(0..) {
+            (row["n"], row["ts"]) = (json!(n), json!(now_ms()));
+        }
+        fixture.broker.add(&rows);
+        fixture.job.load().expect(0);
+        for field in ["structs.a.b.u", "objects.a.u", "maps.a.b"] {
+            assert_eq!(
+                fixture.run("erase", &erasing(field, "x")).expect(0).json["rows"],
+                1,
+                "{field}"
+            );
+        }
+        assert_eq!(
+            fixture.query(&["--no-tail"], "select n from job"),
+            "{\"n\":3}\n"
+        );
+    }
 }
 
 #[test]

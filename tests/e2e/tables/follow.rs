@@ -394,3 +394,12 @@ fn the_demo_prints_a_program_that_reads_its_table() {
         "_event_time: timestamp[us, tz=UTC]",
     );
 }
+
+#[test]
+fn a_new_table_refuses_a_path_that_is_no_plain_uri() {
+    let mut table = Fixture::new(TABLE);
+    table
+        .job
+        .edit(&table.job.dataset, &format!("{}#1", table.job.dataset));
+    table.add().load().expect(2).says(&["has a `#` or a `?`"]);
+}

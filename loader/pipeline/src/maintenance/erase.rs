@@ -69,7 +69,7 @@ pub struct ErasureReport {
     pub files: usize,
     /// The rows and rejected records that stay because they cannot be judged.
     pub unjudged: u64,
-    /// The first few of those, as `topic-partition@offset`, or else as the URIs of their files.
+    /// The first few of those, as `topic-partition@offset`, or else as rows of files.
     pub unjudged_samples: Vec<String>,
     /// The number of values that no row and no rejected record has.
     pub unmatched_values: usize,
@@ -79,6 +79,8 @@ pub struct ErasureReport {
     pub damaged_files: Vec<String>,
     /// The runs whose directories are missing.
     pub missing_runs: u64,
+    /// The secrets other than the job's with which runs have masked a field. Their hashes were not found.
+    pub other_secrets: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
     /// Set for a table, whose older snapshots keep the old files.

@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::follower::{Access, Follower};
-use crate::error::{Error, config};
+use crate::error::{Error, config, refused};
 use crate::job::clients::metastore_at;
 use crate::job::placeholders::{name_in, placeholder};
 use crate::job::{IcebergConfig, JobConfig};
@@ -92,6 +92,9 @@ impl IcebergContext {
             let catalog = self.connect(&config).await?;
             (config, catalog)
         };
+        if pin.is_none() {
+            refuse_uri_delimiters(place, &config)?;
+        }
         let io = FileIo::new(Arc::clone(&place.store), Arc::clone(&self.stores));
         let name = config.table.as_deref().unwrap_or_default();
         let entry: Box<dyn CatalogEntry> = match catalog {
@@ -226,4 +229,23 @@ async fn credentials(iceberg: &IcebergConfig) -> Result<Credentials, Error> {
             },
         },
     )
+}
+
+/// Refuses a new table whose paths readers would take for a URI with a query or a fragment. It could not be moved later.
+fn refuse_uri_delimiters(place: &DatasetLocation, config: &IcebergConfig) -> Result<(), Error> {
+    let mut paths = config
+        .location
+        .as_deref()
+        .into_iter()
+        .chain([place.layout.root().as_str()]);
+    paths
+        .find(|path| path.contains(['#', '?']))
+        .map_or(Ok(()), |path| {
+            Err(refused(
+                format!(
+                    "the path {path} has a `#` or a `?`, at which some readers of a table cut it"
+                ),
+                "choose an `output.dataset` and an `iceberg.location` without them",
+            ))
+        })
 }

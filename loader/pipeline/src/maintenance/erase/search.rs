@@ -17,9 +17,10 @@ use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict};
 use roaring::RoaringTreemap;
 
 use super::{Erasure, ErasureReport};
-use crate::columns::TableSchema;
+use crate::columns::{KEY, KEY_FIELD, TableSchema};
 use crate::error::{Error, refused};
 use crate::job::{MaskSecret, PrivacyConfig};
+use crate::privacy::MaskKey;
 
 /// The unjudged records that a report names.
 const MAX_SAMPLES: usize = 10;
@@ -73,6 +74,8 @@ pub(super) struct Search {
     seen: BTreeSet<String>,
     /// The last run whose columns are known.
     known: RunNumber,
+    /// The fingerprint of the job's secret.
+    secret_check: Option<String>,
     has_rows: bool,
     erases_unjudged: bool,
     pub(super) report: ErasureReport,
@@ -124,7 +127,6 @@ impl Search {
             .as_ref()
             .and_then(PrivacyConfig::secret);
         let key = MaskSecret::read(secret.as_ref()).await?;
-        let fingerprint = key.as_ref().map(crate::privacy::MaskKey::fingerprint);
         let mut search = Self {
             filter: ErasureFilter::new(
                 erasure.fields.iter().cloned(),
@@ -139,19 +141,12 @@ impl Search {
             columns: Vec::new(),
             seen: BTreeSet::new(),
             known: RunNumber(0),
+            secret_check: key.as_ref().map(MaskKey::fingerprint),
             has_rows: false,
             erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
         };
-        let secrets = search.read_new_columns(place).await?;
-        if secrets
-            .iter()
-            .any(|secret| Some(secret) != fingerprint.as_ref())
-        {
-            tracing::warn!(
-                "some runs were masked with a secret that the job does not have; to find masked values there, erase again with that secret"
-            );
-        }
+        search.read_new_columns(place).await?;
         for column in newest
             .grouping
             .keys
@@ -180,12 +175,9 @@ impl Search {
         Ok(search)
     }
 
-    /// Reads the columns of the runs that are new. Returns the checks of the secrets that masked them.
-    pub(super) async fn read_new_columns(
-        &mut self,
-        place: &DatasetLocation,
-    ) -> Result<BTreeSet<String>, Error> {
-        let (mut runs, mut secrets) = (Runs::of(place).await?, BTreeSet::new());
+    /// Reads the columns of the runs that are new.
+    pub(super) async fn read_new_columns(&mut self, place: &DatasetLocation) -> Result<(), Error> {
+        let mut runs = Runs::of(place).await?;
         let after = self.known;
         while !runs.are_all_pruned()
             && let Some((run, state)) = runs.next_after(after).await?
@@ -197,18 +189,31 @@ impl Search {
                 continue;
             }
             self.filter.learn_names(&run.schema);
-            secrets.extend(
-                run.schema
-                    .privacy
-                    .as_ref()
-                    .and_then(|privacy| privacy.secret_check.clone()),
-            );
             self.columns.push(columns);
         }
         for (field, places) in &mut self.named {
             *places = places_of_field(field, &self.columns)?;
         }
-        Ok(secrets)
+        Ok(())
+    }
+
+    /// Counts the secrets other than the job's with which runs have masked one of the fields.
+    fn other_secrets(&self) -> usize {
+        let rules = self
+            .columns
+            .iter()
+            .filter_map(|(schema, _)| schema.privacy.as_ref());
+        let masking = rules.filter(|rules| {
+            let mut fields = self.filter.fields();
+            fields.any(|field| rules.covers(if field == KEY { KEY_FIELD } else { field }))
+        });
+        let checks: BTreeSet<_> = masking
+            .filter_map(|rules| rules.secret_check.as_ref())
+            .collect();
+        checks
+            .into_iter()
+            .filter(|check| self.secret_check.as_ref() != Some(check))
+            .count()
     }
 
     /// Describes the files of one kind in a run.
@@ -266,7 +271,7 @@ impl Search {
             };
             for (row, verdict) in verdicts.into_iter().enumerate() {
                 if verdict == Verdict::Unknown && !self.erases_unjudged {
-                    self.note_unjudged(coordinates.get(row), file);
+                    self.note_unjudged(coordinates.get(row), file, start + row as u64);
                     continue;
                 } else if verdict == Verdict::Differs {
                     continue;
@@ -305,17 +310,23 @@ impl Search {
         )
     }
 
-    fn note_unjudged(&mut self, coordinates: Option<(&str, i32, i64)>, file: &StoredFile) {
+    fn note_unjudged(
+        &mut self,
+        coordinates: Option<(&str, i32, i64)>,
+        file: &StoredFile,
+        row: u64,
+    ) {
         self.report.unjudged += 1;
         if self.report.unjudged_samples.len() < MAX_SAMPLES {
             self.report.unjudged_samples.push(match coordinates {
                 Some((topic, partition, offset)) => format!("{topic}-{partition}@{offset}"),
-                None => file.store.uri(&file.path),
+                None => format!("row {} of {}", row + 1, file.store.uri(&file.path)),
             });
         }
     }
 
     pub(super) fn into_report(mut self, values: &[String]) -> ErasureReport {
+        self.report.other_secrets = self.other_secrets();
         self.report.unmatched_values = values
             .iter()
             .filter(|value| !self.filter.has_found(value))

@@ -34,7 +34,7 @@ pub struct TableReport {
     pub files: usize,
     /// The rows that readers see.
     pub rows: u64,
-    /// The loaded rows whose event times are before the last expiry.
+    /// The loaded rows that are missing and have event times before the last expiry.
     pub expired_rows: u64,
     /// The other loaded rows that were erased.
     pub erased_rows: u64,
@@ -353,11 +353,13 @@ impl TableRows {
                 self.report.foreign_rows += 1;
                 continue;
             }
-            self.seen += u64::from(
-                coordinates
-                    .event_time_ms(row)
-                    .is_none_or(|ms| ms >= self.since_ms),
-            );
+            match coordinates.event_time_ms(row) {
+                // It has arrived, or was loaded again, since the last expiry.
+                Some(ms) if ms < self.since_ms => {
+                    self.report.expired_rows = self.report.expired_rows.saturating_sub(1)
+                }
+                _ => self.seen += 1,
+            }
         }
         for ((topic, number), mut offsets) in offsets {
             while !offsets.is_empty() {
