@@ -320,8 +320,7 @@ impl Produce {
         if self.format == InputFormat::Lines {
             return Ok(record);
         }
-        let line = record.value.clone().unwrap_or_default();
-        let value = &*line;
+        let value = &*record.value.clone().unwrap_or_default();
         if let Some(encoder) = &self.encoder {
             let bad = |why: String| {
                 BadLine::new(

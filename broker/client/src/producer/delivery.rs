@@ -39,11 +39,14 @@ impl AppendInfo {
     };
 }
 
+/// The partition and the position of an appended batch.
+type BatchOutcome = Result<(i32, AppendInfo)>;
+
 /// The outcomes of the records that were queued as one batch, by their indices in it.
 #[derive(Debug, Default)]
 struct BatchOutcomes {
-    /// One entry for each part into which the batch was split, with its partition.
-    settled: Vec<(Range<usize>, Result<(i32, AppendInfo)>)>,
+    /// One entry for each part into which the batch was split.
+    settled: Vec<(Range<usize>, BatchOutcome)>,
     waiting: BTreeMap<usize, Waker>,
 }
 
@@ -55,7 +58,7 @@ pub(crate) struct DeliverySender {
     records: Range<usize>,
     buffer: Arc<Semaphore>,
     permits: usize,
-    outcome: Option<Result<(i32, AppendInfo)>>,
+    outcome: Option<BatchOutcome>,
 }
 
 impl DeliverySender {
@@ -81,14 +84,15 @@ impl DeliverySender {
         }
     }
 
-    /// Keeps the first `count` records and returns the others, which are settled later and therefore get the permits.
+    /// Keeps the first `count` records and half of the permits, and returns the rest.
     pub(crate) fn split_off(&mut self, count: usize) -> Self {
-        let middle = self.records.start + count;
+        let (middle, permits) = (self.records.start + count, self.permits / 2);
+        self.permits -= permits;
         Self {
             outcomes: Arc::clone(&self.outcomes),
             records: middle..std::mem::replace(&mut self.records.end, middle),
             buffer: Arc::clone(&self.buffer),
-            permits: std::mem::take(&mut self.permits),
+            permits,
             outcome: None,
         }
     }
@@ -158,6 +162,10 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "only a task of its own shows a missing wakeup"
+    )]
     async fn the_parts_of_a_split_batch_wake_and_settle_only_their_own_records() {
         let buffer = Arc::new(Semaphore::new(0));
         let mut front = DeliverySender::new(&buffer);
@@ -168,7 +176,7 @@ mod tests {
         assert!(matches!(first.await.unwrap(), Err(Error::Closed)));
         assert_eq!(
             (second.is_finished(), buffer.available_permits()),
-            (false, 0)
+            (false, 8)
         );
         back.settle(
             3,

@@ -79,6 +79,7 @@ impl OpenBatch {
         let Self {
             records,
             mut replies,
+            size,
             created,
             base_sequence,
             in_log,
@@ -86,11 +87,13 @@ impl OpenBatch {
             ..
         } = self;
         let (front, back) = records.split_at(records.len() / 2);
+        let own_size = |records: &[RecordData]| records.iter().map(RecordData::size).sum::<usize>();
+        let audit_bytes = size.saturating_sub(own_size(&records)) / records.len().max(1);
         let back_replies = replies.split_off(front.len());
         let half = |records: &[RecordData], replies, base_sequence| Self {
             records: Arc::new(records.to_vec()),
             replies,
-            size: records.iter().map(RecordData::size).sum(),
+            size: own_size(records) + records.len() * audit_bytes,
             created,
             base_sequence,
             in_log,
@@ -488,7 +491,7 @@ pub(crate) struct BatchEncoder {
 
 impl BatchEncoder {
     /// Returns true if encoding takes too long for a thread of the runtime.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub(crate) fn needs_blocking_thread(&self) -> bool {
         let is_copied = self.compression == Compression::None;
         self.size
             > if is_copied {

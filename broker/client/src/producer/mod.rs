@@ -77,8 +77,10 @@ struct ProducerState {
 struct TopicState {
     queues: BTreeMap<i32, Arc<PartitionQueue>>,
     sticky: Option<StickyPartitioner>,
-    /// The partitions for records without a key, and the generation of the metadata that they are from.
-    available: (Vec<i32>, Option<u64>),
+    /// The partitions for records without a key.
+    available: Vec<i32>,
+    /// The generation of the metadata that they are from.
+    generation: Option<u64>,
     tally: TopicCounts,
 }
 
@@ -322,16 +324,15 @@ impl Producer {
             let index = partition_for_key(key, partitions.len());
             return partitions.get(index).map(|found| found.partition);
         }
-        let (available, generation) = &mut state.available;
-        if generation.replace(topic.generation) != Some(topic.generation) {
+        if state.generation.replace(topic.generation) != Some(topic.generation) {
             let has_leaders = partitions.iter().any(|found| found.leader.is_some());
             let usable = partitions
                 .iter()
                 .filter(|found| found.leader.is_some() || !has_leaders);
-            *available = usable.map(|found| found.partition).collect();
+            state.available = usable.map(|found| found.partition).collect();
         }
         let sticky = state.sticky.get_or_insert_with(StickyPartitioner::new);
-        sticky.choose(size, self.inner.config.batch_bytes, available)
+        sticky.choose(size, self.inner.config.batch_bytes, &state.available)
     }
 }
 

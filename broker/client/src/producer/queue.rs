@@ -316,7 +316,7 @@ mod tests {
                 queue
                     .push(record(), 10, buffer.try_acquire().unwrap())
                     .unwrap(),
-            )
+            );
         };
         push();
         assert!(queue.take().is_none());

@@ -344,7 +344,7 @@ impl Sender {
             .encoder(index, self.config.compression)
             .ok_or(Error::Closed)?;
         encoder.is_transactional = self.identities.transaction.is_some();
-        let encoded = if encoder.is_slow() {
+        let encoded = if encoder.needs_blocking_thread() {
             let server = self.server.clone();
             let work = move || encoder.encode(server.as_deref());
             self.client

@@ -227,9 +227,10 @@ impl Wire for Bytes {
 
     #[inline(never)]
     fn write(&self, out: &mut BytesMut, form: Form) -> Result<(), EncodeError> {
+        /// Room for the fields after these bytes, so that they cause no reallocation.
+        const TRAILING_BYTES: usize = 32;
         put_length(out, Some(self.len()), form.long())?;
-        // Without room for the last fields, one more byte would move all these again.
-        out.reserve(self.len() + 32);
+        out.reserve(self.len() + TRAILING_BYTES);
         out.put_slice(self);
         Ok(())
     }
