@@ -13,7 +13,7 @@ use arrow_schema::{DataType, TimeUnit};
 use super::{EncodeError, Leaf, LeafSource};
 
 /// The rows of a sample.
-const SAMPLE_ROWS: usize = 8_192;
+pub(super) const SAMPLE_ROWS: usize = 8_192;
 /// A dictionary is worthwhile if at most this percentage of the sampled values is distinct.
 const MAX_DISTINCT_PERCENT: usize = 50;
 

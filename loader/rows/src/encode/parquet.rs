@@ -32,7 +32,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::{ColumnPath, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::dictionary::ColumnSample;
+use super::dictionary::{ColumnSample, SAMPLE_ROWS};
 use super::flat::{FlatColumn, PageBuffers, is_flat};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
 use crate::quantity::in_bytes;
@@ -219,16 +219,16 @@ impl ParquetSettings {
 /// Writes one Parquet file, and returns the bytes of each row group in a `W`.
 ///
 /// Memory: while a row group is encoded, one page, a dictionary of up to 1 MiB, and whatever the page store and `W`
-/// keep; between row groups only the footer's entries.
+/// keep; between row groups the footer's entries, and the [`Self::pending_bytes`].
 pub struct ParquetEncoder<W: Write = Vec<u8>> {
     schema: SchemaRef,
     options: ParquetSettings,
     /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
     /// The columns of the next row group that have begun.
-    begun: Vec<FlatColumn>,
+    open_columns: Vec<FlatColumn>,
     /// True once a column is known to need the library's writer.
-    has_other_columns: bool,
+    needs_library_writer: bool,
     rows: u64,
 }
 
@@ -265,17 +265,18 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             schema,
             options: options.clone(),
             file: None,
-            begun: Vec::new(),
-            has_other_columns: false,
+            open_columns: Vec::new(),
+            needs_library_writer: false,
             rows: 0,
         })
     }
 
-    /// Returns true if [`Self::write_full_pages`] may get rid of some of this many rows. They then also include all rows
-    /// that decide the file's properties.
+    /// Returns true if this many rows fill a page of every column, and [`Self::write_full_pages`] supports the columns.
     #[must_use]
     pub const fn has_full_pages(&self, rows: usize) -> bool {
-        rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT && !self.has_other_columns
+        // The sample that decides the properties must be complete before the first page.
+        const { assert!(SAMPLE_ROWS <= DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT) };
+        rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT && !self.needs_library_writer
     }
 
     /// Encodes the full pages among the first rows of the next row group, and stops after a column that takes
@@ -304,11 +305,11 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .clone()
             .all(|(leaf, column)| is_flat(leaf, column, properties))
         {
-            self.has_other_columns = true;
+            self.needs_library_writer = true;
             return Ok(0);
         }
-        for (leaf, column) in columns.skip(self.begun.len()) {
-            self.begun.push(FlatColumn::new(
+        for (leaf, column) in columns.skip(self.open_columns.len()) {
+            self.open_columns.push(FlatColumn::new(
                 leaf,
                 column,
                 properties,
@@ -316,7 +317,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             ));
         }
         let (mut bytes, mut buffers) = (self.pending_bytes(), PageBuffers::default());
-        for (leaf, column) in leaves.iter().zip(&mut self.begun) {
+        for (leaf, column) in leaves.iter().zip(&mut self.open_columns) {
             bytes -= column.bytes();
             column.write_full_pages(leaf, rows, &mut buffers)?;
             bytes += column.bytes();
@@ -325,12 +326,12 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             }
         }
         let done = self
-            .begun
+            .open_columns
             .iter()
             .map(|column| column.encoded_rows)
             .min()
             .unwrap_or(0);
-        self.begun
+        self.open_columns
             .iter_mut()
             .for_each(|column| column.encoded_rows -= done);
         Ok(done)
@@ -339,7 +340,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// The memory that [`Self::write_full_pages`] has taken since the last row group.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        self.begun.iter().map(FlatColumn::bytes).sum()
+        self.open_columns.iter().map(FlatColumn::bytes).sum()
     }
 
     /// Encodes one row group and returns `output` with the bytes that are ready for the file. The pages of each leaf
@@ -366,13 +367,13 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .into_iter()
             .peekable();
         let (mut group, mut buffers) = (file.next_row_group()?, PageBuffers::default());
-        let mut begun = std::mem::take(&mut self.begun).into_iter();
+        let mut open_columns = std::mem::take(&mut self.open_columns).into_iter();
         for leaf in &leaves {
             if let Some(column) = descriptors
                 .peek()
                 .filter(|column| is_flat(leaf, column, &properties))
             {
-                let flat = match begun.next() {
+                let flat = match open_columns.next() {
                     Some(flat) => flat,
                     None => FlatColumn::new(leaf, column, &properties, new_page_store(pages)?),
                 };

@@ -96,7 +96,8 @@ fn split(
     })
 }
 
-/// Packs a topic's ranges with the lowest limit that needs no more tasks than `task_bytes`, so that its tasks end together.
+/// Packs a topic's ranges with the lowest limit that needs no more tasks than `task_bytes`, so that its largest task is as small as
+/// possible.
 fn pack_evenly(ranges: &[SizedRange], task_bytes: u64) -> Vec<&[SizedRange]> {
     let tasks = pack(ranges, task_bytes).len();
     let (mut too_low, mut enough) = (0, task_bytes);
@@ -112,13 +113,19 @@ fn pack_evenly(ranges: &[SizedRange], task_bytes: u64) -> Vec<&[SizedRange]> {
 
 /// Groups consecutive ranges of different partitions while their bytes stay within `limit`.
 fn pack(ranges: &[SizedRange], limit: u64) -> Vec<&[SizedRange]> {
-    let mut sum = None;
-    let fits = |(last, last_bytes): &SizedRange, (next, bytes): &SizedRange| {
-        let total = sum.unwrap_or(*last_bytes).saturating_add(*bytes);
-        sum = (total <= limit && last.partition != next.partition).then_some(total);
-        sum.is_some()
-    };
-    ranges.chunk_by(fits).collect()
+    let (mut tasks, mut rest) = (Vec::new(), ranges);
+    while let Some((_, first_bytes)) = rest.first() {
+        let (mut count, mut sum) = (1, *first_bytes);
+        for [(last, _), (next, bytes)] in rest.array_windows() {
+            sum = sum.saturating_add(*bytes);
+            if sum > limit || last.partition == next.partition {
+                break;
+            }
+            count += 1;
+        }
+        tasks.extend(rest.split_off(..count));
+    }
+    tasks
 }
 
 #[cfg(test)]
@@ -126,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_task_of_a_topic_is_no_remainder() {
+    fn the_largest_task_is_as_small_as_the_number_of_tasks_allows() {
         let partitions: Vec<_> = (0..6)
             .map(|partition| PlannedPartition::new("t".parse().unwrap(), partition, 0..10))
             .collect();

@@ -31,7 +31,7 @@ pub(super) struct RowBuffer {
     bytes: Arc<AtomicUsize>,
     most_bytes: usize,
     /// The part of the limit that the encoders have taken for the pages of unfinished row groups.
-    pub(super) page_bytes: usize,
+    page_bytes: usize,
     /// The bytes of all batches so far, including those that are gone.
     added_bytes: usize,
     spill: SpillFile,
@@ -100,9 +100,15 @@ impl RowBuffer {
         is_full.then(|| most_bytes.saturating_sub(to_free))
     }
 
-    /// Returns the bytes that further pages may take. They cannot spill, so they get at most half of the limit.
+    /// Returns the bytes that further pages may take. Spilling does not free them, so no column begins a page
+    /// once they have half of the limit.
     pub(super) const fn room_for_pages(&self) -> usize {
         (self.most_bytes / 2).saturating_sub(self.page_bytes)
+    }
+
+    /// Notes that the pages of one file have grown or shrunk from `before` to `after` bytes.
+    pub(super) const fn resize_pages(&mut self, before: usize, after: usize) {
+        self.page_bytes = self.page_bytes + after - before;
     }
 
     /// Returns the bytes spilled to local disk.
@@ -235,8 +241,12 @@ impl WaitingRows {
         self.pieces.push(RowSlice::Memory { batch, rows });
     }
 
-    pub(super) const fn rows(&self) -> usize {
-        self.rows
+    /// Returns the number of rows, or 0 if some are on disk.
+    pub(super) fn rows_in_memory(&self) -> usize {
+        match self.pieces.first() {
+            Some(RowSlice::Memory { .. }) => self.rows,
+            _ => 0,
+        }
     }
 
     /// Returns the rows, unless some are on disk.

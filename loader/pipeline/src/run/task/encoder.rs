@@ -54,7 +54,7 @@ impl Encoder {
     /// Returns true if [`Self::write_full_pages`] is worth calling.
     pub(super) fn has_full_pages(&self, rows: &WaitingRows, held: &RowBuffer) -> bool {
         held.room_for_pages() > 0
-            && matches!(self, Self::Parquet(encoder) if encoder.has_full_pages(rows.rows()))
+            && matches!(self, Self::Parquet(encoder) if encoder.has_full_pages(rows.rows_in_memory()))
     }
 
     /// Replaces the first rows of an unfinished row group by their pages, which are much smaller. Blocks.
@@ -76,7 +76,7 @@ impl Encoder {
             &pages,
             before + held.room_for_pages(),
         )?);
-        held.page_bytes += encoder.pending_bytes() - before;
+        held.resize_pages(before, encoder.pending_bytes());
         Ok(())
     }
 
@@ -92,7 +92,7 @@ impl Encoder {
             Self::Parquet(encoder) => {
                 let mut rows = held.take(rows, schema, memory)?;
                 let limit = spool_limit(memory, rows.read_bytes());
-                held.page_bytes -= encoder.pending_bytes();
+                held.resize_pages(encoder.pending_bytes(), 0);
                 let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
                 encoder.write_leaves(&mut rows, &pages, Spool::new(limit))
             }
