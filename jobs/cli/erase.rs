@@ -35,6 +35,9 @@ pub(super) struct Erase {
     /// A file with one value on each line; - is standard input.
     #[arg(long, value_name = "FILE")]
     values: Option<PathBuf>,
+    /// A file with a secret that `[privacy]` had before its present one. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    earlier_secret: Vec<PathBuf>,
     /// Also remove what cannot be judged: rows with a value inside an object at the end of the path, and rejected records
     /// that are binary or have a value outside the field.
     #[arg(long)]
@@ -57,12 +60,16 @@ struct EraseOutput<'a> {
 /// An erasure succeeds only if it has searched and judged everything.
 fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
     if report.missing_runs > 0 {
-        let error = anyhow::anyhow!(
-            "cannot search {}",
-            counted(report.missing_runs, "missing run")
+        let (runs, files) = (
+            counted(report.missing_runs, "missing run"),
+            counted(report.damaged_files.len(), "missing or damaged file"),
         );
-        return Err(Failure::new(Exit::Data, error).try_this(
-            "all intact files were searched; erase again if you restore what `logferry verify` names",
+        return Err(Failure::new(
+            Exit::Data,
+            anyhow::anyhow!("cannot search {runs} and {files}"),
+        )
+        .try_this(
+            "the other runs were searched; erase again if you restore what `logferry verify` names",
         ));
     }
     if let Some(first) = report.damaged_files.first() {
@@ -90,6 +97,7 @@ impl Erase {
             let bar = StepBar::new(self.json);
             let mut erasure = Erasure::new(&session, (&self.field, &values), &bar, load::now_ms());
             (erasure.execute, erasure.erases_unjudged) = (self.confirmation.execute, self.unjudged);
+            erasure.earlier_secrets = &self.earlier_secret;
             let done = self.one(erasure, (location, place), &bar, form).await;
             unknown.retain(|field| {
                 done.as_ref()
@@ -108,7 +116,7 @@ impl Erase {
                 "no row has the field `{field}`"
             ))
             .try_this(format!(
-                "check --field, also its case; `logferry schema {job}` lists the columns"
+                "check --field, also its case; `logferry schema {job}` lists the columns; if the name is right, add it to `records.rare_fields`"
             ))));
         } else if !self.json && matches!(worst.exit(), None | Some(Exit::Partial)) {
             out::line(match self.confirmation.execute {
@@ -167,7 +175,7 @@ impl Erase {
         if report.other_secrets > 0 {
             let secrets = counted(report.other_secrets, "other secret");
             out::line(&format!(
-                "  not searched: the hashes of {secrets}; erase again with each of them in the job"
+                "  not searched: the hashes of {secrets}; erase again with --earlier-secret for each"
             ))?;
         }
         if report.unjudged > 0 {
@@ -179,10 +187,14 @@ impl Erase {
                 "  cannot judge {records}, such as {samples}; --unjudged removes them too"
             ))?;
         }
-        let Some(RetainedFiles { until_ms, refs, .. }) = report.table.as_ref().filter(|_| execute)
-        else {
+        let Some(RetainedFiles { until_ms, refs, .. }) = &report.table else {
             return Ok(());
         };
+        if !execute {
+            return out::line(
+                "  not searched: older snapshots, which keep erased rows until they expire",
+            );
+        }
         let job = shell_quoted(&self.job.to_string_lossy());
         out::line(&match until_ms {
             Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),

@@ -2,18 +2,20 @@
 //!
 //! A field may be in a column, inside a struct, a list, a map or `json`, and in the rest column. All are searched.
 
+mod columns;
+mod places;
 mod values;
 
 use std::collections::BTreeSet;
 
-use arrow_array::cast::AsArray as _;
-use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
-use arrow_array::{Array, ArrayRef, RecordBatch};
-use arrow_schema::{DataType, FieldRef, Fields};
+use arrow_array::RecordBatch;
+use arrow_schema::Fields;
 
+use self::columns::ColumnSearch;
+pub use self::places::FieldPlace;
+use self::places::{after, find};
 use self::values::WantedValues;
 use crate::columns::{ColumnType, KEY, KEY_FIELD, TableSchema};
-use crate::conform::position_of;
 use crate::decode::json::{checked, elements, members};
 use crate::privacy::MaskKey;
 
@@ -27,50 +29,6 @@ pub struct ErasureFilter {
     /// The fields that records have under another name, which is among them too.
     column_names: BTreeSet<String>,
     values: WantedValues,
-}
-
-/// A place in a file where one of the fields is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FieldPlace {
-    /// The column, then one field for each struct on the way. Lists and maps need no step.
-    pub steps: Vec<FieldRef>,
-    /// The key in each map on the way.
-    keys: Vec<String>,
-    /// The rest of the path, inside JSON.
-    inside: String,
-    is_json: bool,
-}
-
-impl FieldPlace {
-    fn of_column(field: &FieldRef) -> Self {
-        Self {
-            steps: vec![FieldRef::clone(field)],
-            keys: Vec::new(),
-            inside: String::new(),
-            is_json: false,
-        }
-    }
-
-    /// Returns the stored fields of the struct at the last step, within any lists and maps.
-    fn stored_fields(&self) -> Option<&Fields> {
-        let mut outer = self.steps.last()?.data_type();
-        loop {
-            outer = match outer {
-                DataType::List(element) => element.data_type(),
-                DataType::Map(entries, _) if let DataType::Struct(pair) = entries.data_type() => {
-                    pair.last()?.data_type()
-                }
-                DataType::Struct(fields) => return Some(fields),
-                _ => return None,
-            };
-        }
-    }
-
-    /// Returns true if the place is a column, or [`ErasureFilter::matches`] has seen its field in some JSON.
-    #[must_use]
-    pub fn exists(&self, seen: &BTreeSet<String>) -> bool {
-        !self.is_json || seen.contains(&self.inside)
-    }
 }
 
 /// The verdict on a row or a rejected record. Of several verdicts on its parts, the greatest counts.
@@ -108,25 +66,18 @@ struct SeenValues {
     has_object: bool,
 }
 
-/// Returns the part of `path` after the field `name`, if it begins with that field.
-fn after<'a>(path: &'a str, name: &str) -> Option<&'a str> {
-    let rest = path.strip_prefix(name)?;
-    rest.strip_prefix('.')
-        .or_else(|| rest.is_empty().then_some(rest))
-}
-
 impl ErasureFilter {
-    /// With the secret of `[privacy]`, it also finds the hashes of the values.
+    /// It also finds the hashes of the values under each of the `secrets` of `[privacy]`.
     #[must_use]
     pub fn new(
         fields: impl IntoIterator<Item = String>,
         values: &[String],
-        key: Option<&MaskKey>,
+        secrets: &[MaskKey],
     ) -> Self {
         Self {
             fields: fields.into_iter().collect(),
             column_names: BTreeSet::new(),
-            values: WantedValues::new(values, key),
+            values: WantedValues::new(values, secrets),
         }
     }
 
@@ -204,36 +155,31 @@ impl ErasureFilter {
         Ok(places)
     }
 
-    /// Judges each row. Adds the fields that some JSON has to `seen`.
-    pub fn matches(
+    /// Judges each row. Adds the places in maps and in JSON that some row has to `seen`.
+    pub fn judge_rows(
         &self,
         rows: &RecordBatch,
         places: &[FieldPlace],
         seen: &mut BTreeSet<String>,
     ) -> Vec<Verdict> {
-        let mut found = vec![Verdict::Differs; rows.num_rows()];
+        let mut verdicts = vec![Verdict::Differs; rows.num_rows()];
         for place in places {
-            let mut search = Search {
-                filter: self,
-                place,
-                keys: place.keys.iter(),
-                seen: SeenValues::default(),
-            };
-            let marks = search.fields((rows.schema_ref().fields(), rows.columns()), &place.steps);
-            found
-                .iter_mut()
-                .zip(marks)
-                .for_each(|(found, mark)| *found = mark.max(*found));
-            if (search.seen.has_scalar || search.seen.has_object) && !seen.contains(&place.inside) {
-                seen.insert(place.inside.clone());
+            let mut search = ColumnSearch::new(self, place);
+            let of_place =
+                search.fields((rows.schema_ref().fields(), rows.columns()), &place.steps);
+            for (verdict, other) in verdicts.iter_mut().zip(of_place) {
+                *verdict = other.max(*verdict);
+            }
+            if (search.seen.has_scalar || search.seen.has_object) && !place.exists(seen) {
+                seen.insert(place.varying_path());
             }
         }
-        found
+        verdicts
     }
 
     /// Judges a rejected record.
     #[must_use]
-    pub fn judge(&self, key: Option<&[u8]>, value: Option<&[u8]>) -> Verdict {
+    pub fn judge_rejected(&self, key: Option<&[u8]>, value: Option<&[u8]>) -> Verdict {
         let is_whole_key = self.fields.contains(KEY) || self.fields.contains(KEY_FIELD);
         if is_whole_key && key.is_some_and(|key| self.values.find_text(key)) {
             return Verdict::Matches;
@@ -291,7 +237,7 @@ impl ErasureFilter {
             // Inside an object, an equal value may belong to another field, such as an age beside an id.
             (Some(_), "") => {
                 seen.has_object = true;
-                Verdict::of(self.is_anywhere_in(json)).min(Verdict::Unknown)
+                self.judge_any_depth(json).min(Verdict::Unknown)
             }
             (None, "") => {
                 seen.has_scalar = true;
@@ -305,156 +251,18 @@ impl ErasureFilter {
         }
     }
 
-    /// Returns true if a key or a scalar at any depth is one of the values.
-    fn is_anywhere_in(&self, json: &str) -> bool {
+    /// Judges the keys and the scalars at any depth.
+    fn judge_any_depth(&self, json: &str) -> Verdict {
         match (elements(json), members(json.as_bytes())) {
-            (Some(elements), _) => elements.iter().any(|element| self.is_anywhere_in(element)),
-            (_, Some(members)) => members.iter().any(|(key, value)| {
-                self.values.find_text(key.as_bytes()) || self.is_anywhere_in(value)
-            }),
-            _ => self.values.find_scalar(json),
+            (Some(elements), _) => {
+                Verdict::greatest(elements.iter().map(|element| self.judge_any_depth(element)))
+            }
+            (_, Some(members)) => Verdict::greatest(members.iter().map(|(key, value)| {
+                Verdict::of(self.values.find_text(key.as_bytes())).max(self.judge_any_depth(value))
+            })),
+            _ => Verdict::of(self.values.find_scalar(json)),
         }
     }
-}
-
-/// Adds the places of `path` inside a value at `outer`. An error is a type that cannot be searched.
-fn find(
-    column_type: &ColumnType,
-    path: &str,
-    outer: FieldPlace,
-    places: &mut Vec<FieldPlace>,
-) -> Result<(), String> {
-    use ColumnType as C;
-    let is_union = matches!(column_type, C::Union(_));
-    match (column_type, path) {
-        (C::List(element), _) => find(&element.column_type, path, outer, places)?,
-        (C::Struct(_) | C::Map(_), "") => return Err(column_type.to_string()),
-        (C::Struct(fields) | C::Union(fields), _) => {
-            for (column, field) in fields
-                .iter()
-                .zip(outer.stored_fields().into_iter().flatten())
-            {
-                if let Some(inner) = after(path, &column.name).or_else(|| is_union.then_some(path))
-                {
-                    let mut place = outer.clone();
-                    place.steps.push(FieldRef::clone(field));
-                    // A branch of another type cannot hold the values.
-                    find(&column.column_type, inner, place, places)
-                        .or_else(|found| is_union.then_some(()).ok_or(found))?;
-                }
-            }
-        }
-        // A key may contain dots, so it may end at each of them.
-        (C::Map(value), _) => {
-            let splits = path
-                .match_indices('.')
-                .filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
-            let (known, mut found) = (places.len(), Ok(()));
-            for (key, inner) in splits.chain([(path, "")]) {
-                let mut place = outer.clone();
-                place.keys.push(key.to_owned());
-                found = found.and(find(&value.column_type, inner, place, places));
-            }
-            return if places.len() > known { Ok(()) } else { found };
-        }
-        (C::Json, _)
-        | (
-            C::String | C::Binary | C::Int32 | C::Int64 | C::Float64 | C::Decimal { scale: 0, .. },
-            "",
-        ) => {
-            places.push(FieldPlace {
-                inside: path.to_owned(),
-                is_json: *column_type == C::Json,
-                ..outer
-            });
-        }
-        (_, "") => return Err(column_type.to_string()),
-        _ => {}
-    }
-    Ok(())
-}
-
-/// The search of one place in one batch.
-struct Search<'a> {
-    filter: &'a ErasureFilter,
-    place: &'a FieldPlace,
-    /// The keys of the maps that it has not entered yet.
-    keys: std::slice::Iter<'a, String>,
-    seen: SeenValues,
-}
-
-impl Search<'_> {
-    /// Returns a verdict for each row, or none if the rows lack the field.
-    fn fields(
-        &mut self,
-        (fields, columns): (&Fields, &[ArrayRef]),
-        steps: &[FieldRef],
-    ) -> Vec<Verdict> {
-        let found = steps
-            .split_first()
-            .and_then(|(step, rest)| Some((columns.get(position_of(fields, step)?)?, rest)));
-        found
-            .map(|(values, rest)| self.values(values, rest))
-            .unwrap_or_default()
-    }
-
-    fn values(&mut self, values: &ArrayRef, steps: &[FieldRef]) -> Vec<Verdict> {
-        let (filter, inside) = (self.filter, &*self.place.inside);
-        let number = |number: i128| Verdict::of(filter.values.find_number(number));
-        let text = |text: &[u8]| Verdict::of(filter.values.find_text(text));
-        let of_rows = |offsets: &[i32], items: &[Verdict]| {
-            let of_row = |[start, end]: &[i32; 2]| {
-                items.get(start.unsigned_abs() as usize..end.unsigned_abs() as usize)
-            };
-            each(offsets.array_windows().map(of_row), |row| {
-                Verdict::greatest(row.iter().copied())
-            })
-        };
-        match values.data_type() {
-            DataType::Struct(fields) => self.fields((fields, values.as_struct().columns()), steps),
-            DataType::List(_) => {
-                let list = values.as_list::<i32>();
-                of_rows(list.value_offsets(), &self.values(list.values(), steps))
-            }
-            DataType::Map(..) if let Some(keys) = values.as_map().keys().as_string_opt::<i32>() => {
-                let wanted = self.keys.next().map(String::as_str);
-                let entries = self
-                    .values(values.as_map().values(), steps)
-                    .into_iter()
-                    .zip(keys);
-                let named = entries.map(|(verdict, key)| (key == wanted).then_some(verdict));
-                of_rows(
-                    values.as_map().value_offsets(),
-                    &each(named, |verdict| verdict),
-                )
-            }
-            DataType::Utf8 if self.place.is_json => each(values.as_string::<i32>(), |json| {
-                filter.judge_json(json, inside, &mut self.seen)
-            }),
-            DataType::Utf8 => each(values.as_string::<i32>(), |value| text(value.as_bytes())),
-            DataType::Binary => each(values.as_binary::<i32>(), text),
-            DataType::Int32 => each(values.as_primitive::<Int32Type>(), |value| {
-                number(value.into())
-            }),
-            DataType::Int64 => each(values.as_primitive::<Int64Type>(), |value| {
-                number(value.into())
-            }),
-            DataType::Decimal128(..) => each(values.as_primitive::<Decimal128Type>(), number),
-            DataType::Float64 => each(values.as_primitive::<Float64Type>(), |value| {
-                Verdict::of(filter.values.find_float(value))
-            }),
-            _ => Vec::new(),
-        }
-    }
-}
-
-/// Judges each value. A null differs.
-fn each<T>(
-    values: impl IntoIterator<Item = Option<T>>,
-    mut judge: impl FnMut(T) -> Verdict,
-) -> Vec<Verdict> {
-    let verdicts = values.into_iter().map(|value| value.map(&mut judge));
-    verdicts.map(Option::unwrap_or_default).collect()
 }
 
 #[cfg(test)]
@@ -464,7 +272,7 @@ mod tests {
     #[test]
     fn a_rejected_record_that_has_a_value_never_passes() {
         let values = ["42,", "\"jos\u{e9}/x\"", "absent"].map(str::to_owned);
-        let filter = ErasureFilter::new(["id", "@key.id"].map(str::to_owned), &values, None);
+        let filter = ErasureFilter::new(["id", "@key.id"].map(str::to_owned), &values, &[]);
         let cases = [
             ("", r#"{"id": 42.0}"#, Verdict::Matches),
             ("", r#"{"id": 4.2e1}"#, Verdict::Matches),
@@ -482,7 +290,7 @@ mod tests {
         ];
         for (key, value, verdict) in cases {
             assert_eq!(
-                filter.judge(Some(key.as_bytes()), Some(value.as_bytes())),
+                filter.judge_rejected(Some(key.as_bytes()), Some(value.as_bytes())),
                 verdict,
                 "{key} {value}"
             );
@@ -498,18 +306,18 @@ mod tests {
         let filter = ErasureFilter::new(
             ["id", "mail"].map(str::to_owned),
             &["se\"cret".to_owned()],
-            None,
+            &[],
         );
         let record = br#"{"id": 1, "user": {"mail": "se\"cret"}}"#;
-        assert_eq!(filter.judge(None, Some(record)), Verdict::Unknown);
+        assert_eq!(filter.judge_rejected(None, Some(record)), Verdict::Unknown);
     }
 
     #[test]
     fn every_value_of_a_list_is_found_and_no_part_of_a_text() {
         let values = ["a", "b", "ext"].map(str::to_owned);
-        let filter = ErasureFilter::new(["id".to_owned()], &values, None);
+        let filter = ErasureFilter::new(["id".to_owned()], &values, &[]);
         let verdicts = [r#"{"id": ["a", "b"]}"#, "text"]
-            .map(|value| filter.judge(None, Some(value.as_bytes())));
+            .map(|value| filter.judge_rejected(None, Some(value.as_bytes())));
         assert_eq!(verdicts, [Verdict::Matches, Verdict::Unknown]);
         assert_eq!(
             values.map(|value| filter.has_found(&value)),

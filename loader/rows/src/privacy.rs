@@ -98,6 +98,17 @@ impl Privacy {
         self.rules().below(path).is_err()
     }
 
+    /// Returns true if the field with this path is masked, lies inside a masked field, or has a named one inside.
+    #[must_use]
+    pub fn has_hashes_at(&self, path: &str) -> bool {
+        let is_inside = |masked: &String| {
+            masked
+                .strip_prefix(path)
+                .is_some_and(|rest| rest.starts_with('.'))
+        };
+        matches!(self.rules().below(path), Err(Action::Mask)) || self.mask.iter().any(is_inside)
+    }
+
     /// Returns true if a path under which leftovers are counted is excluded, or lies inside a masked field.
     pub(crate) fn hides_name(&self, path: &str) -> bool {
         let path = path.replace("[]", "");

@@ -340,8 +340,11 @@ fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
     );
     assert_eq!(taken.expect(0).json["rejected"], 1);
     assert_eq!(plain.job.verify()["erased_rows"], 2);
+}
 
-    plain = Fixture::new("[privacy]\nmask = ['name']\nsecret_env = 'SECRET'\n");
+#[test]
+fn a_masked_field_is_found_by_its_value_and_its_secret() {
+    let mut plain = Fixture::new("[privacy]\nmask = ['name']\nsecret_env = 'SECRET'\n");
     plain.job.set("SECRET", "a secret of sufficient length");
     plain.load_runs(1);
     assert_eq!(
@@ -362,7 +365,14 @@ fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
         (&report["rows"], &report["other_secrets"]),
         (&json!(0), &json!(1))
     );
-    plain.run("erase", &erasing("n", "4")).expect(0);
+    let earlier = plain.job.dir.path().join("earlier.secret");
+    fs::write(&earlier, "a secret of sufficient length").unwrap();
+    let arguments = [
+        &erasing("name", "event 4")[..],
+        &["--earlier-secret", earlier.to_str().unwrap()],
+    ]
+    .concat();
+    assert_eq!(plain.run("erase", &arguments).expect(0).json["rows"], 1);
 }
 
 #[test]
@@ -382,6 +392,21 @@ fn a_path_leads_through_maps_of_any_values() {
         }
         fixture.broker.add(&rows);
         fixture.job.load().expect(0);
+        for field in [
+            "structs.b.u",
+            "structs.a.typo",
+            "objects.a.typo",
+            "maps.a.typo",
+        ] {
+            let refused = fixture.run("erase", &erasing(field, "x")).expect(2);
+            refused.says(&["no row has the field", "`records.rare_fields`"]);
+            assert_eq!(refused.json["unmatched_values"], 1, "{field}");
+        }
+        fixture.job.edit(
+            "[schema]",
+            "[records]\nrare_fields = ['maps.a.typo']\n[schema]",
+        );
+        fixture.run("erase", &erasing("maps.a.typo", "x")).expect(0);
         for field in ["structs.a.b.u", "objects.a.u", "maps.a.b"] {
             assert_eq!(
                 fixture.run("erase", &erasing(field, "x")).expect(0).json["rows"],

@@ -28,6 +28,15 @@ pub struct RowScope {
     pub hour_ms: Option<i64>,
 }
 
+impl RowScope {
+    /// Returns true if its rows may have event times within these bounds.
+    #[must_use]
+    pub fn may_overlap(&self, (least_ms, greatest_ms): (i64, i64)) -> bool {
+        self.hour_ms
+            .is_none_or(|hour| least_ms < hour.saturating_add(HOUR_MS) && hour <= greatest_ms)
+    }
+}
+
 /// The coordinates of a batch. A column that the rows lack is null.
 #[derive(Debug)]
 pub struct Coordinates {

@@ -58,6 +58,13 @@ impl PrivacyConfig {
 }
 
 impl MaskSecret {
+    pub(crate) fn in_file(file: &std::path::Path) -> Self {
+        Self {
+            file: Some(file.to_owned()),
+            variable: None,
+        }
+    }
+
     /// Reads the secret at `place`, if there is one.
     pub(crate) async fn read(place: Option<&Self>) -> Result<Option<MaskKey>, Error> {
         let source = SecretSource {

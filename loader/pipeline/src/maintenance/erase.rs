@@ -9,6 +9,7 @@ mod runs;
 mod search;
 mod table;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -39,6 +40,8 @@ pub struct Erasure<'a> {
     pub fields: &'a [String],
     /// The values whose rows go.
     pub values: &'a [String],
+    /// The files with the secrets that `[privacy]` had before its present one.
+    pub earlier_secrets: &'a [PathBuf],
     /// Also removes the rows and rejected records that cannot be judged.
     pub erases_unjudged: bool,
     /// False to count only.
@@ -69,7 +72,7 @@ pub struct ErasureReport {
     pub files: usize,
     /// The rows and rejected records that stay because they cannot be judged.
     pub unjudged: u64,
-    /// The first few of those, as `topic-partition@offset`, or else as rows of files.
+    /// The first few of those, as `topic-partition@offset`, or else by their files.
     pub unjudged_samples: Vec<String>,
     /// The number of values that no row and no rejected record has.
     pub unmatched_values: usize,
@@ -79,7 +82,7 @@ pub struct ErasureReport {
     pub damaged_files: Vec<String>,
     /// The runs whose directories are missing.
     pub missing_runs: u64,
-    /// The secrets other than the job's with which runs have masked a field. Their hashes were not found.
+    /// The secrets with which runs have masked a field, and that were not given. Their hashes were not found.
     pub other_secrets: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
@@ -110,6 +113,7 @@ impl<'a> Erasure<'a> {
             session,
             fields,
             values,
+            earlier_secrets: &[],
             erases_unjudged: false,
             execute: false,
             progress,

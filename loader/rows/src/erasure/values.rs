@@ -70,22 +70,25 @@ pub(super) struct WantedValues {
     texts: MarkedSet<Vec<u8>>,
     numbers: MarkedSet<i128>,
     floats: MarkedSet<u64>,
-    key: Option<MaskKey>,
+    secrets: Vec<MaskKey>,
 }
 
-fn texts(spelling: String, key: Option<&MaskKey>) -> impl Iterator<Item = Vec<u8>> {
-    let hash = key.map(|key| key.hash(spelling.as_bytes()));
-    hash.into_iter().chain([spelling]).map(String::into_bytes)
+fn texts(spelling: String, secrets: &[MaskKey]) -> impl Iterator<Item = Vec<u8>> {
+    let hashes: Vec<_> = secrets
+        .iter()
+        .map(|secret| secret.hash(spelling.as_bytes()))
+        .collect();
+    hashes.into_iter().chain([spelling]).map(String::into_bytes)
 }
 
 impl WantedValues {
-    pub(super) fn new(values: &[String], key: Option<&MaskKey>) -> Self {
+    pub(super) fn new(values: &[String], secrets: &[MaskKey]) -> Self {
         let all = || values.iter().flat_map(|value| spellings(value));
         Self {
-            texts: MarkedSet::new(all().flat_map(|text| texts(text, key))),
+            texts: MarkedSet::new(all().flat_map(|text| texts(text, secrets))),
             numbers: MarkedSet::new(all().filter_map(|text| whole_number(&text))),
             floats: MarkedSet::new(all().filter_map(|text| float_bits(&text))),
-            key: key.cloned(),
+            secrets: secrets.to_vec(),
         }
     }
 
@@ -138,7 +141,7 @@ impl WantedValues {
         spellings(value).any(|text| {
             whole_number(&text).is_some_and(|number| self.numbers.was_found(&number))
                 || float_bits(&text).is_some_and(|bits| self.floats.was_found(&bits))
-                || texts(text, self.key.as_ref()).any(|text| self.texts.was_found(&text))
+                || texts(text, &self.secrets).any(|text| self.texts.was_found(&text))
         })
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use arrow_schema::SchemaRef;
 use futures::TryStreamExt as _;
 use loader_dataset::commit::rewind_cleanup::read_run;
-use loader_dataset::data_file::Coordinates;
+use loader_dataset::data_file::{Coordinates, RowScope};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
@@ -24,8 +24,6 @@ use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
 use crate::error::{Error, refused};
-
-const HOUR_MS: i64 = 3_600_000;
 
 /// The rows that a rewind takes out of a table.
 #[derive(Debug)]
@@ -193,19 +191,14 @@ impl RewoundRows {
         rewind: &Rewound,
     ) -> Result<u64, Error> {
         let since_ms = state.position.expired_before_ms.unwrap_or(i64::MIN);
-        let is_moved = |hour: i64| {
-            hour >= since_ms
-                && self
-                    .times
-                    .iter()
-                    .any(|(from, to)| *from < hour.saturating_add(HOUR_MS) && hour <= *to)
+        let is_moved = |scope: RowScope| {
+            scope.hour_ms.is_none_or(|hour| hour >= since_ms)
+                && self.times.iter().any(|times| scope.may_overlap(*times))
         };
         let mut erased = 0;
         Removals::read_visiting(&follower.place, &mut |rows| {
             if rewind.taken_back.iter().any(|run| run.number == rows.run)
-                && rows
-                    .in_table
-                    .is_some_and(|scope| scope.hour_ms.is_none_or(is_moved))
+                && rows.in_table.is_some_and(is_moved)
             {
                 erased += rows.rows;
             }

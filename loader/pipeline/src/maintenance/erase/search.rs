@@ -74,8 +74,10 @@ pub(super) struct Search {
     seen: BTreeSet<String>,
     /// The last run whose columns are known.
     known: RunNumber,
-    /// The fingerprint of the job's secret.
-    secret_check: Option<String>,
+    /// The fingerprints of the secrets that it has.
+    secret_checks: BTreeSet<String>,
+    /// The fields that the job declares no row may have.
+    rare_fields: Vec<String>,
     has_rows: bool,
     erases_unjudged: bool,
     pub(super) report: ErasureReport,
@@ -99,7 +101,7 @@ fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<F
 
 /// Returns the places of a field in any of the runs, under all names that it has in any of them.
 fn places_of_field(field: &str, runs: &[RunColumns]) -> Result<Vec<FieldPlace>, Error> {
-    let mut filter = ErasureFilter::new([field.to_owned()], &[], None);
+    let mut filter = ErasureFilter::new([field.to_owned()], &[], &[]);
     for (schema, _) in runs {
         filter.learn_names(schema);
     }
@@ -120,19 +122,18 @@ impl Search {
         place: &DatasetLocation,
         newest: &Manifest,
     ) -> Result<Self, Error> {
-        let secret = erasure
-            .session
-            .job()
-            .privacy
-            .as_ref()
-            .and_then(PrivacyConfig::secret);
-        let key = MaskSecret::read(secret.as_ref()).await?;
+        let job = erasure.session.job();
+        let own = job.privacy.as_ref().and_then(PrivacyConfig::secret);
+        let earlier = erasure
+            .earlier_secrets
+            .iter()
+            .map(|file| MaskSecret::in_file(file));
+        let mut secrets = Vec::new();
+        for secret in own.into_iter().chain(earlier) {
+            secrets.extend(MaskSecret::read(Some(&secret)).await?);
+        }
         let mut search = Self {
-            filter: ErasureFilter::new(
-                erasure.fields.iter().cloned(),
-                erasure.values,
-                key.as_ref(),
-            ),
+            filter: ErasureFilter::new(erasure.fields.iter().cloned(), erasure.values, &secrets),
             named: erasure
                 .fields
                 .iter()
@@ -141,7 +142,8 @@ impl Search {
             columns: Vec::new(),
             seen: BTreeSet::new(),
             known: RunNumber(0),
-            secret_check: key.as_ref().map(MaskKey::fingerprint),
+            secret_checks: secrets.iter().map(MaskKey::fingerprint).collect(),
+            rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
             erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
@@ -197,7 +199,7 @@ impl Search {
         Ok(())
     }
 
-    /// Counts the secrets other than the job's with which runs have masked one of the fields.
+    /// Counts the secrets with which runs have masked one of the fields, and that it lacks.
     fn other_secrets(&self) -> usize {
         let rules = self
             .columns
@@ -205,14 +207,14 @@ impl Search {
             .filter_map(|(schema, _)| schema.privacy.as_ref());
         let masking = rules.filter(|rules| {
             let mut fields = self.filter.fields();
-            fields.any(|field| rules.covers(if field == KEY { KEY_FIELD } else { field }))
+            fields.any(|field| rules.has_hashes_at(if field == KEY { KEY_FIELD } else { field }))
         });
         let checks: BTreeSet<_> = masking
             .filter_map(|rules| rules.secret_check.as_ref())
             .collect();
         checks
             .into_iter()
-            .filter(|check| self.secret_check.as_ref() != Some(check))
+            .filter(|check| !self.secret_checks.contains(*check))
             .count()
     }
 
@@ -264,14 +266,14 @@ impl Search {
             let coordinates =
                 Coordinates::of(&rows, &columns).map_err(|error| file.invalid(error))?;
             let verdicts = match files.kind {
-                FileKind::Data => self.filter.matches(&rows, &files.places, &mut self.seen),
+                FileKind::Data => self.filter.judge_rows(&rows, &files.places, &mut self.seen),
                 FileKind::Rejected => self
                     .judge_rejected(&rows)
                     .ok_or_else(|| file.invalid("it lacks the columns of rejected records"))?,
             };
             for (row, verdict) in verdicts.into_iter().enumerate() {
                 if verdict == Verdict::Unknown && !self.erases_unjudged {
-                    self.note_unjudged(coordinates.get(row), file, start + row as u64);
+                    self.note_unjudged(coordinates.get(row), file);
                     continue;
                 } else if verdict == Verdict::Differs {
                     continue;
@@ -305,23 +307,20 @@ impl Search {
         let records = column("key")?.iter().zip(column("value")?);
         Some(
             records
-                .map(|(key, value)| self.filter.judge(key, value))
+                .map(|(key, value)| self.filter.judge_rejected(key, value))
                 .collect(),
         )
     }
 
-    fn note_unjudged(
-        &mut self,
-        coordinates: Option<(&str, i32, i64)>,
-        file: &StoredFile,
-        row: u64,
-    ) {
+    fn note_unjudged(&mut self, coordinates: Option<(&str, i32, i64)>, file: &StoredFile) {
         self.report.unjudged += 1;
-        if self.report.unjudged_samples.len() < MAX_SAMPLES {
-            self.report.unjudged_samples.push(match coordinates {
+        let samples = &mut self.report.unjudged_samples;
+        if samples.len() < MAX_SAMPLES {
+            samples.push(match coordinates {
                 Some((topic, partition, offset)) => format!("{topic}-{partition}@{offset}"),
-                None => format!("row {} of {}", row + 1, file.store.uri(&file.path)),
+                None => format!("rows in {}", file.store.uri(&file.path)),
             });
+            samples.dedup();
         }
     }
 
@@ -334,12 +333,13 @@ impl Search {
         let is_unknown = |places: &[FieldPlace]| {
             self.has_rows
                 && self.report.damaged_files.is_empty()
+                && self.report.missing_runs == 0
                 && !places.iter().any(|place| place.exists(&self.seen))
         };
         self.report.unknown_fields = self
             .named
             .iter()
-            .filter(|(_, places)| is_unknown(places))
+            .filter(|(field, places)| is_unknown(places) && !self.rare_fields.contains(field))
             .map(|(field, _)| field.clone())
             .collect();
         self.report

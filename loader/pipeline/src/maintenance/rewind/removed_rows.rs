@@ -77,7 +77,10 @@ pub(super) async fn refuse_untraceable(
     rows.obstacle(&follower).await?.map_or(Ok(()), |obstacle| {
         Err(refused(
             format!("the table has merged rows of these runs, and they cannot be told from others: {obstacle}"),
-            "rewind only runs that are younger than `iceberg.min_age`, or all runs with --to 0, or load into a new dataset; nothing was changed",
+            match rewind.to.0 {
+                0 => "to start over, load into a new dataset; nothing was changed",
+                _ => "rewind only runs that are younger than `iceberg.min_age`, or all runs with --to 0, or load into a new dataset; nothing was changed",
+            },
         ))
     })
 }

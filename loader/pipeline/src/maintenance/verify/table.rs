@@ -356,7 +356,7 @@ impl TableRows {
             match coordinates.event_time_ms(row) {
                 // It has arrived, or was loaded again, since the last expiry.
                 Some(ms) if ms < self.since_ms => {
-                    self.report.expired_rows = self.report.expired_rows.saturating_sub(1)
+                    self.report.expired_rows = self.report.expired_rows.saturating_sub(1);
                 }
                 _ => self.seen += 1,
             }

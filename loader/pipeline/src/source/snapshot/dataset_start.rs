@@ -40,20 +40,16 @@ pub(super) async fn offsets(
         ))
     };
     let (uuid, place) = open(&location).await?;
+    let (own_uuid, _) = open(&job.output.dataset.replace(TOPIC, topic.name.as_str())).await?;
+    if uuid.is_some() && uuid == own_uuid {
+        return Err(refused(
+            format!("`source.end` names the job's own dataset, {location}"),
+            REMEDY,
+        ));
+    }
     let newest = match uuid {
-        None => None,
-        Some(_)
-            if uuid
-                == open(&job.output.dataset.replace(TOPIC, topic.name.as_str()))
-                    .await?
-                    .0 =>
-        {
-            return Err(refused(
-                format!("`source.end` names the job's own dataset, {location}"),
-                REMEDY,
-            ));
-        }
         Some(_) => latest_number(&place).await?,
+        None => None,
     };
     for number in (1..=newest.map_or(0, |run| run.0)).map(RunNumber) {
         let run = read_manifest(&place, number).await?;
