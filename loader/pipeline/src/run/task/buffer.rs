@@ -111,6 +111,31 @@ impl RowBuffer {
         self.page_bytes = self.page_bytes + after - before;
     }
 
+    /// Copies a file's rows in memory if they keep much larger batches alive, whose other rows are soon encoded too.
+    pub(super) fn compact(
+        &mut self,
+        waiting: &mut WaitingRows,
+        schema: &SchemaRef,
+    ) -> Result<(), EncodeError> {
+        let Some(mut slices) = waiting.in_memory() else {
+            return Ok(());
+        };
+        if waiting
+            .pieces
+            .iter()
+            .map(RowSlice::rows_kept_alive)
+            .sum::<usize>()
+            > waiting.rows * 3 / 2
+        {
+            // `concat_batches` copies only if there are two.
+            slices.push(RecordBatch::new_empty(SchemaRef::clone(schema)));
+            let copy = self.hold(concat_batches(schema, &slices)?);
+            *waiting = WaitingRows::default();
+            waiting.push(&copy, 0..copy.rows.num_rows());
+        }
+        Ok(())
+    }
+
     /// Returns the bytes spilled to local disk.
     pub(super) const fn spilled_bytes(&self) -> u64 {
         self.spill.bytes()
@@ -222,6 +247,13 @@ impl RowSlice {
         }
     }
 
+    fn rows_kept_alive(&self) -> usize {
+        match self {
+            Self::Memory { batch, .. } => batch.rows.num_rows(),
+            Self::Disk(_) => 0,
+        }
+    }
+
     fn slice(&self) -> Option<RecordBatch> {
         match self {
             Self::Memory { batch, rows } => Some(batch.rows.slice(rows.start, rows.len())),
@@ -307,5 +339,18 @@ mod tests {
             concat_batches(&schema, &read).unwrap(),
             concat_batches(&schema, &batches).unwrap()
         );
+    }
+
+    #[test]
+    fn the_rows_after_the_last_page_keep_no_large_batch_alive() {
+        let memory = TaskMemory::for_tasks(&EngineConfig::default(), 1, ByteSize::mib(1));
+        let (mut buffer, mut waiting) = (RowBuffer::new(&memory), WaitingRows::default());
+        let numbers = Arc::new(Int64Array::from_iter_values(0..10_000));
+        let rows = RecordBatch::try_from_iter([("n", numbers as _)]).unwrap();
+        waiting.push(&buffer.hold(rows.clone()), 0..10_000);
+        waiting.advance(9_000);
+        buffer.compact(&mut waiting, &rows.schema()).unwrap();
+        assert_eq!(waiting.in_memory(), Some(vec![rows.slice(9_000, 1_000)]));
+        assert!(buffer.bytes.load(Ordering::Relaxed) < 9_000);
     }
 }

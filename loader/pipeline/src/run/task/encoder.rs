@@ -71,13 +71,14 @@ impl Encoder {
         let pages: Arc<dyn PageStoreFactory> =
             Arc::new(spool_limit(memory, memory.max_read_back()));
         let before = encoder.pending_bytes();
-        rows.advance(encoder.write_full_pages(
-            &mut &batches[..],
-            &pages,
-            before + held.room_for_pages(),
-        )?);
+        let encoded =
+            encoder.write_full_pages(&mut &batches[..], &pages, before + held.room_for_pages())?;
         held.resize_pages(before, encoder.pending_bytes());
-        Ok(())
+        rows.advance(encoded);
+        match batches.first().filter(|_| encoded > 0) {
+            Some(batch) => held.compact(rows, batch.schema_ref()),
+            None => Ok(()),
+        }
     }
 
     /// Encodes one row group. Blocks.
