@@ -1,6 +1,7 @@
 //! The command line, with one file per subcommand.
 
 mod acls;
+mod allocator;
 mod audit;
 mod bench;
 mod broker;
@@ -130,12 +131,13 @@ pub fn main() -> ExitCode {
     if matches!(
         cli.command,
         Command::Load(_)
+            | Command::Produce(_)
             | Command::Bench(_)
             | Command::Maintain(_)
             | Command::Convert(_)
             | Command::Erase(_)
     ) {
-        share_one_arena();
+        allocator::tune_for_batches();
     }
     let is_service = match &cli.command {
         Command::Broker(_) | Command::Registry(_) => true,
@@ -198,18 +200,6 @@ fn refuse_arguments(mut error: clap::Error) -> ExitCode {
 /// Writes a warning to standard error, whatever the log's filter is.
 fn warn(text: &str) {
     stderr::line(&format!("warning: {text}"));
-}
-
-/// Limits glibc's allocator to one arena, which keeps a load within its memory bound (I8). By default each
-/// thread has its own arena and cannot reuse memory that another has freed: a load of a thousand columns then
-/// takes nine times the memory.
-#[expect(unsafe_code, reason = "no library offers it in safe code")]
-fn share_one_arena() {
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: the call only sets an allocator parameter, and no other thread has started yet.
-    unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, 1);
-    }
 }
 
 /// Raises the open-file limit to its maximum: a broker needs three files per segment, a task one per
