@@ -284,7 +284,7 @@ fn the_files_of_a_killed_first_load_are_named_until_its_lease_expires() {
 fn keys_masks_and_unreadable_records_are_erased_and_mistakes_are_named() {
     let more = "[grouping]\nevent_time = ['ts']\nkeys = [{name='number', column='n'}]\n\
         [records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
-    let mut plain = Fixture::new(more);
+    let plain = Fixture::new(more);
     let keyed = [
         json!({"n": 1, "name": "a", "id": "k"}),
         json!({"n": 1, "name": "b", "id": "l"}),
