@@ -47,7 +47,7 @@ impl ChunkWriter {
             pages: StoredPages {
                 current: Bytes::new(),
                 later: VecDeque::new(),
-                store,
+                store: Mutex::new(store),
             },
             statistics: ChunkStatistics::new(Arc::clone(column)),
             offsets: OffsetIndexBuilder::new(),
@@ -90,7 +90,8 @@ impl ChunkWriter {
             .append_offset_and_size(signed(offset), narrow(page.len())?);
         self.offsets
             .append_unencoded_byte_array_data_bytes(summary.string_bytes.map(signed));
-        self.pages.later.push_back(self.pages.store.put(page)?);
+        let key = self.pages.store.lock().put(page)?;
+        self.pages.later.push_back(key);
         Ok(())
     }
 
@@ -193,7 +194,8 @@ fn compress(compression: Compression, body: &[u8]) -> Result<Vec<u8>> {
 pub(super) struct StoredPages {
     current: Bytes,
     later: VecDeque<PageKey>,
-    store: Box<dyn PageStore>,
+    /// The lock only keeps an encoder `Sync`.
+    store: Mutex<Box<dyn PageStore>>,
 }
 
 impl Read for StoredPages {
@@ -201,7 +203,7 @@ impl Read for StoredPages {
         if self.current.is_empty()
             && let Some(key) = self.later.pop_front()
         {
-            self.current = self.store.take(key)?;
+            self.current = self.store.lock().take(key)?;
         }
         (&mut self.current).reader().read(out)
     }
