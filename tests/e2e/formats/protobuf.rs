@@ -86,6 +86,55 @@ fn a_proto_file_serves_produce_cat_sql_init_and_load() {
     );
 }
 
+#[test]
+fn a_list_that_the_reader_takes_for_a_single_field_is_kept_and_counted() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    send(
+        &broker,
+        &[
+            vec![0x08, 1, 0x08, 2, 0x12, 1, b'x'],
+            vec![0x12, 1, b'x', 0x08, 3, 0x12, 1, b'y'],
+        ],
+    );
+    let job = job(&broker, "format = 'protobuf'\nschema_file = 'FILE'");
+    job.edit("FILE", &save(&job, "node.proto", &NODE));
+    assert_has(&job.load().expect(0).json.to_string(), "#2");
+    assert_eq!(
+        job.select("id, name, _rest"),
+        json!([
+            [2, "x", r##"{"#1":[1,2]}"##],
+            [3, "y", r##"{"#2":["eA==","eQ=="]}"##]
+        ])
+    );
+}
+
+#[test]
+fn produce_warns_only_if_a_zero_loses_its_sign() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let schema = "syntax = 'proto3'; message M { double plain = 1; optional double kept = 2; }";
+    let job = job(&broker, "");
+    let options = [
+        "--format",
+        "json",
+        "--framing",
+        "bare",
+        "--schema",
+        &save(&job, "m.proto", &schema),
+    ];
+    for (field, warns) in [("plain", true), ("kept", false)] {
+        let output = produce(
+            &broker.address,
+            "t",
+            &options,
+            &[json!({field: -0.0}).to_string()],
+        );
+        assert_success(&output);
+        assert_eq!(stderr(&output).contains("-0.0 is written as 0"), warns);
+    }
+}
+
 fn nested(depth: usize) -> Vec<u8> {
     let mut reversed = Vec::new();
     for _ in 0..depth {

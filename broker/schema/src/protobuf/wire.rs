@@ -1,7 +1,8 @@
 //! Reads the fields of a message in the order of the schema, whatever their order in the bytes.
 //!
 //! Opening a message lists its fields' occurrences and sorts them. That gives Protobuf's rules for repetition: the last
-//! scalar counts, messages merge, lists join, and a member of a `oneof` clears the others.
+//! scalar counts, messages merge, lists join, and a member of a `oneof` clears the others. A single field that occurs
+//! several times may be a writer's list, so its occurrences are also returned like those of an unknown field.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -220,6 +221,14 @@ const fn wire_type(kind: Kind) -> u32 {
     }
 }
 
+#[inline]
+fn is_single(message: &Message, position: u32) -> bool {
+    message
+        .fields
+        .get(position as usize)
+        .is_some_and(Field::is_single)
+}
+
 /// Returns true if an occurrence holds several numbers of a list.
 #[inline]
 const fn is_packed(field: &Field, tag: u32) -> bool {
@@ -281,15 +290,19 @@ impl<'a> Reader<'a> {
             return Err(Malformed::TooDeep);
         }
         self.depth += 1;
-        let (start, mut previous, mut is_sorted) = (self.occurrences.len(), 0, true);
+        let (start, is_one_part) = (self.occurrences.len(), parts.len() == 1);
+        // True while the positions ascend, and only lists repeat.
+        let (mut next, mut is_plain) = (0, true);
         for part in parts {
             let mut cursor = Cursor::within(self.bytes, self.get(part).span());
             while !cursor.is_at_end() {
                 let tag = cursor.tag()?;
                 let bits = cursor.value(tag, self.depth)?;
                 let position = self.position(message, tag)?;
-                is_sorted &= previous <= position && position != UNKNOWN;
-                previous = position;
+                is_plain &= position != UNKNOWN
+                    && (next <= position
+                        || (next == position + 1 && !is_single(message, position)));
+                next = position.wrapping_add(1);
                 self.occurrences.push(Occurrence {
                     position,
                     tag,
@@ -300,13 +313,42 @@ impl<'a> Reader<'a> {
         if message.has_oneof {
             self.drop_cleared_members(message, start);
         }
-        if !is_sorted && let Some(own) = self.occurrences.get_mut(start..) {
-            own.sort_by_key(|found| (found.position, found.number()));
+        if !is_plain {
+            self.sort(start);
+            // The repetition in a merged message shows in the field that holds it.
+            if is_one_part && message.meaning.is_none() && !message.is_map_entry {
+                self.add_repeated_singles(message, start);
+            }
         }
         Ok(OpenMessage {
             all: start..self.occurrences.len(),
             next: start,
         })
+    }
+
+    fn sort(&mut self, start: usize) {
+        if let Some(own) = self.occurrences.get_mut(start..) {
+            own.sort_by_key(|found| (found.position, found.number()));
+        }
+    }
+
+    /// Lists the occurrences of each single field that has several once more, as an unknown field.
+    fn add_repeated_singles(&mut self, message: &Message, start: usize) {
+        let own = self.occurrences.get(start..).unwrap_or_default();
+        let fields = own.chunk_by(|one, next| one.position == next.position);
+        let repeated = fields
+            .filter(|all| matches!(all, [first, _, ..] if is_single(message, first.position)));
+        let copies: Vec<_> = repeated
+            .flatten()
+            .map(|found| Occurrence {
+                position: UNKNOWN,
+                ..*found
+            })
+            .collect();
+        if !copies.is_empty() {
+            self.occurrences.extend(copies);
+            self.sort(start);
+        }
     }
 
     /// Ends the reading of the message that was opened last.

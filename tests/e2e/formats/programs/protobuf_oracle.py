@@ -44,6 +44,7 @@ RANGES = {
     Field.CPPTYPE_UINT64: (0, 2**64 - 1),
 }
 MESSAGES = 60
+PAIRS = MESSAGES // 3
 
 
 def declaration(rng: random.Random, is_proto2: bool, name: str, number: int, types: list[str]) -> str:
@@ -207,7 +208,7 @@ def records(rng: random.Random, kind: Any) -> list[bytes]:
         message = kind()
         fill(rng, message, 0)
         found.append(message.SerializeToString())
-    pairs = [rng.choice(found) + rng.choice(found) for _ in range(MESSAGES // 3)]
+    pairs = [rng.choice(found) + rng.choice(found) for _ in range(PAIRS)]
     return found + pairs + [whole[: rng.randint(0, len(whole))] for whole in found[:10]]
 
 
@@ -239,7 +240,9 @@ def check(seed: int, logferry: str, brokers: str, directory: Path, comparison: C
     assert sorted(rows) == sorted(expected), "the libraries reject different records"
     for offset, message in expected.items():
         comparison.message(message, rows[offset], table.schema)
-        assert has_known_fields_only(message) == (rows[offset]["_rest"] is None)
+        # A pair also has a rest if it repeats a single field.
+        is_pair, is_whole = MESSAGES <= offset < MESSAGES + PAIRS, has_known_fields_only(message)
+        assert is_whole == (rows[offset]["_rest"] is None) or (is_pair and is_whole)
 
 
 def main() -> None:
