@@ -183,9 +183,14 @@ fn a_backfill_ends_exactly_where_another_dataset_begins() {
     let [main, backfill] = [(); 2].map(|()| job(&broker, ""));
     let start = jiff::Timestamp::from_millisecond(now).unwrap();
     main.edit("[output]", &format!("start = '{start}'\n[output]"));
+    let links = main.dir.path();
+    std::os::unix::fs::symlink(&main.dataset, links.join("of-t")).unwrap();
     backfill.edit(
         "[output]",
-        &format!("end = 'dataset:{}'\n[output]", main.dataset),
+        &format!(
+            "end = 'dataset:{}/of-{{original}}'\n[output]",
+            links.display()
+        ),
     );
     backfill
         .load()

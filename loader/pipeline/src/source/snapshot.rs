@@ -390,7 +390,8 @@ impl OffsetLookup<'_> {
             }
             Some(EndAt::Dataset(location)) => {
                 let starts =
-                    dataset_start::offsets(self.job, location, self.cluster_id, topic).await?;
+                    dataset_start::offsets(self.client, self.job, location, self.cluster_id, topic)
+                        .await?;
                 for own in self.known.of_topic(&topic.name) {
                     if let Some(start) = starts
                         .get(&own.key.partition)

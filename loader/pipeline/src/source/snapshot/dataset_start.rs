@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::TopicMetadata;
+use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, TopicMetadata, TopicOrigin};
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_number, read_manifest};
@@ -13,7 +14,7 @@ use loader_store::Stores;
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
 use crate::job::clients::store_config;
-use crate::job::placeholders::TOPIC;
+use crate::job::placeholders::{ORIGINAL, TOPIC};
 use crate::source::known_positions::KnownPositions;
 
 const REMEDY: &str =
@@ -21,12 +22,21 @@ const REMEDY: &str =
 
 /// Returns the first offset of each partition in the oldest run that has the topic and was not rewound.
 pub(super) async fn offsets(
+    client: &Client,
     job: &JobConfig,
     location: &str,
     cluster_id: &str,
     topic: &TopicMetadata,
 ) -> Result<BTreeMap<i32, i64>, Error> {
-    let location = location.replace(TOPIC, topic.name.as_str());
+    let templates = [location, &job.output.dataset];
+    let original = match templates.iter().any(|path| path.contains(ORIGINAL)) {
+        true => original_name(client, &topic.name).await?,
+        false => topic.name.clone(),
+    };
+    let [location, own] = templates.map(|path| {
+        path.replace(TOPIC, topic.name.as_str())
+            .replace(ORIGINAL, original.as_str())
+    });
     let stores = Stores::new(store_config(job));
     let open = async |location: &str| {
         let (store, root) = stores.open(location).await?;
@@ -40,7 +50,7 @@ pub(super) async fn offsets(
         ))
     };
     let (uuid, place) = open(&location).await?;
-    let (own_uuid, _) = open(&job.output.dataset.replace(TOPIC, topic.name.as_str())).await?;
+    let (own_uuid, _) = open(&own).await?;
     if uuid.is_some() && uuid == own_uuid {
         return Err(refused(
             format!("`source.end` names the job's own dataset, {location}"),
@@ -74,4 +84,17 @@ pub(super) async fn offsets(
         ),
         REMEDY,
     ))
+}
+
+async fn original_name(client: &Client, topic: &TopicName) -> Result<TopicName, Error> {
+    let answers = client
+        .settings_of_topics(std::slice::from_ref(topic))
+        .await?;
+    let settings = answers
+        .into_iter()
+        .next()
+        .map(|(_, settings)| settings)
+        .transpose()?;
+    let origin = TopicOrigin::of_copy(topic, &settings.unwrap_or_default());
+    Ok(origin.map_or_else(|| topic.clone(), |origin| origin.topic))
 }
