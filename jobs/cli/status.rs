@@ -199,7 +199,7 @@ fn print_partitions(status: &Status) -> std::io::Result<()> {
         ))?;
     }
     if let Some(error) = &status.source_error {
-        out::line(&format!("the source does not respond: {error}"))?;
+        out::line(&format!("the lag is unknown: {error}"))?;
     }
     Ok(())
 }
