@@ -69,7 +69,7 @@ fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
             anyhow::anyhow!("cannot search {runs} and {files}"),
         )
         .try_this(
-            "the other runs were searched; erase again if you restore what `logferry verify` names",
+            "the other runs were searched; restore what `logferry verify` names, or give it up with `logferry prune JOB --missing`, then erase again",
         ));
     }
     if let Some(first) = report.damaged_files.first() {

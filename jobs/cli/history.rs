@@ -40,6 +40,7 @@ struct RunRow<'a> {
     accepted_gaps: usize,
     /// The last run that a rewind kept.
     rewind_to: Option<RunNumber>,
+    given_up: bool,
 }
 
 impl History {
@@ -87,6 +88,7 @@ impl<'a> RunRow<'a> {
             left_out: manifest.left_out.len(),
             accepted_gaps: manifest.accepted_gaps.len(),
             rewind_to: manifest.rewind.map(|rewind| rewind.to),
+            given_up: manifest.placeholder,
             job: manifest.job,
         }
     }
@@ -116,6 +118,7 @@ impl<'a> RunRow<'a> {
                 self.counts.skipped > 0,
                 counted(self.counts.skipped, "skipped offset"),
             ),
+            (self.given_up, "lost and given up".to_owned()),
             (self.state == RunState::Pruned, "pruned".to_owned()),
             (self.state == RunState::Rewound, "rewound".to_owned()),
         ];

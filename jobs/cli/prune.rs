@@ -6,7 +6,9 @@ use clap::{ArgGroup, Args};
 use jiff::civil::Date;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport, prune};
+use loader_dataset::layout::RunNumber;
 use loader_pipeline::followers::hive;
+use loader_pipeline::maintenance::missing_runs::{MissingRuns, give_up};
 use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
@@ -20,7 +22,7 @@ use crate::text::counted;
 
 /// Delete the data of old runs, or of old days; the manifests stay, and loads continue as before.
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than", "before"]))]
+#[command(group = ArgGroup::new("keep").required(true).args(["keep_runs", "older_than", "before", "missing"]))]
 pub(super) struct Prune {
     #[command(flatten)]
     datasets: DatasetArgs,
@@ -33,7 +35,10 @@ pub(super) struct Prune {
     /// Delete the files whose event times are all before this day, such as 2026-01-01, in the grouping's zone.
     #[arg(long, value_name = "DATE", value_parser = day)]
     before: Option<Date>,
-    /// Confirm --before, which otherwise only shows what it would delete.
+    /// Give up the runs whose directories are lost, so that the other commands accept the dataset again.
+    #[arg(long, conflicts_with = "dataset")]
+    missing: bool,
+    /// Confirm --before or --missing, which otherwise only show what they would do.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "dry_run"])]
     execute: bool,
     /// List the runs that would be pruned, and delete nothing.
@@ -73,6 +78,16 @@ impl Prune {
         place: &DatasetLocation,
         form: ReportFormat,
     ) -> Outcome {
+        if let Some(session) = session.filter(|_| self.missing) {
+            let report = &give_up(session, place, self.execute).await?;
+            let given_up = PruneOutput {
+                dataset: location,
+                dry_run: !self.execute,
+                report,
+            };
+            form.print(&given_up, || print_missing(location, report, self.execute))?;
+            return Ok(None);
+        }
         if let Some(before) = self.before {
             let execute_at_ms = self.execute.then(load::now_ms);
             let report =
@@ -112,18 +127,47 @@ impl Prune {
     }
 }
 
-fn print(location: &str, report: &PruneReport, dry_run: bool) -> std::io::Result<()> {
-    let done = if dry_run { "would be pruned" } else { "pruned" };
-    let which = match report.runs[..] {
+/// Names some runs by their number, the first and the last.
+fn span(runs: &[RunNumber]) -> String {
+    match runs {
         [] => "no run".to_owned(),
         [one] => one.directory(),
         [first, .., last] => format!(
             "{} runs, {} to {}",
-            report.runs.len(),
+            runs.len(),
             first.directory(),
             last.directory()
         ),
-    };
+    }
+}
+
+fn print_missing(location: &str, report: &MissingRuns, execute: bool) -> std::io::Result<()> {
+    if report.runs.is_empty() {
+        return out::line(&format!("{location}: no run is missing"));
+    }
+    let done = if execute { "gave up" } else { "would give up" };
+    let stretches = report.runs.chunk_by(|run, next| run.next() == *next);
+    out::line(&format!(
+        "{location}: {done} {}",
+        stretches.map(span).collect::<Vec<_>>().join("; ")
+    ))?;
+    out::line(&match report.continues_from {
+        Some(newest) => format!(
+            "  the next load reads the records after {} again, if the source still has them; a table drops their rows",
+            newest.directory()
+        ),
+        None => "  to load their records again, `logferry rewind` to an earlier run afterwards"
+            .to_owned(),
+    })?;
+    match execute {
+        true => Ok(()),
+        false => out::line("nothing has changed; add --execute to do it"),
+    }
+}
+
+fn print(location: &str, report: &PruneReport, dry_run: bool) -> std::io::Result<()> {
+    let done = if dry_run { "would be pruned" } else { "pruned" };
+    let which = span(&report.runs);
     out::line(&format!(
         "{location}: {which} {done}, {} of {} bytes; {} kept, {} pruned before",
         counted(report.files, "file"),

@@ -169,6 +169,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     let table = report.table.clone().unwrap_or_default();
     let exceptions = [
         (report.pruned_files as u64, "file", "pruned by date"),
+        (report.given_up_runs as u64, "lost run", "given up"),
         (table.expired_rows, "row", "that expired"),
         (
             report.removed_before_conversion,

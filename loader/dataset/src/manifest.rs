@@ -491,6 +491,9 @@ pub struct Manifest {
     /// Set if `logferry convert` made this run. Since version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub converted: Option<ConversionOrigin>,
+    /// True if this stands for a run that was lost and given up. Its offsets are unknown. Since version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub placeholder: bool,
 }
 
 impl Document for Manifest {
@@ -499,7 +502,7 @@ impl Document for Manifest {
 
     fn version(&self) -> u32 {
         let own = match self.file_format {
-            _ if self.table.is_some() => 6,
+            _ if self.table.is_some() || self.placeholder => 6,
             _ if self.untaken.total(Kind::RoundedTimes) > 0 => 5,
             _ if !self.compatibility.is_standard() => 4,
             FileFormat::Avro => 3,
@@ -540,6 +543,19 @@ impl Manifest {
             compatibility: Compatibility::Standard,
             table: None,
             converted: None,
+            placeholder: false,
+        }
+    }
+
+    /// Returns the manifest of a run without data that has this run's columns, file format and table.
+    #[must_use]
+    pub fn without_data(&self, run: RunRef) -> Self {
+        Self {
+            cluster_id: self.cluster_id.clone(),
+            file_format: self.file_format,
+            compatibility: self.compatibility,
+            table: self.table.clone(),
+            ..Self::new(run, self.schema.clone(), self.grouping.clone())
         }
     }
 

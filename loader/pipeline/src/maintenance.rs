@@ -1,10 +1,12 @@
 //! The commands that work on a dataset between its loads.
 //!
-//! [`convert`], [`erase`], [`maintain`], [`prune_days`] and [`steps`] are internal to logferry and may change in any release.
+//! [`convert`], [`erase`], [`maintain`], [`missing_runs`], [`prune_days`] and [`steps`] are internal to logferry and
+//! may change in any release.
 
 pub mod convert;
 pub mod erase;
 pub mod maintain;
+pub mod missing_runs;
 pub mod prune_days;
 pub mod rewind;
 pub mod status;

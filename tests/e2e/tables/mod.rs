@@ -7,6 +7,7 @@ mod convert;
 mod erase;
 mod follow;
 mod maintain;
+mod missing_runs;
 mod types;
 
 use std::path::Path;
@@ -36,7 +37,8 @@ const ERASE_STEPS: &[&str] = &["erase.alone", "erase.recorded"];
 const REPLACE_STEPS: &[&str] = &["erase.written", "erase.replaced"];
 const CONVERT_STEPS: &[&str] = &["convert.written", "convert.published"];
 const PRUNE_STEPS: &[&str] = &["prune.days_recorded"];
-pub(crate) const STEPS: [&[&str]; 7] = [
+const PLACEHOLDER_STEP: &str = "prune.placeholder";
+pub(crate) const STEPS: [&[&str]; 8] = [
     COMMIT_STEPS,
     LOAD_STEPS,
     MAINTAIN_STEPS,
@@ -44,6 +46,7 @@ pub(crate) const STEPS: [&[&str]; 7] = [
     REPLACE_STEPS,
     CONVERT_STEPS,
     PRUNE_STEPS,
+    &[PLACEHOLDER_STEP],
 ];
 
 /// A lease that a killed command loses almost at once.

@@ -15,6 +15,10 @@ use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 use crate::store_ops;
 
+/// The advice for a run that is missing, or has lost its manifest.
+pub const WITHOUT_BACKUP: &str =
+    "Without a backup, remove what is left of the run, then see `logferry prune JOB --missing`";
+
 /// The contents of a dataset's directory.
 #[derive(Debug, Default)]
 pub struct RunListing {
@@ -104,7 +108,7 @@ pub fn missing_run_error(
             path: location.layout.run(last),
             problem: format!(
                 "this run was published but is missing; the newest remaining run is {}. Restore the missing \
-                 run before the next load, or its records would be loaded twice",
+                 run before the next load, or its records would be loaded twice. {WITHOUT_BACKUP}",
                 newest.map_or_else(|| "none".to_owned(), RunNumber::directory)
             ),
         })
@@ -169,7 +173,7 @@ pub(crate) async fn read_manifest_file(
     match store_ops::with_retries(&*location.store, || location.store.read(path)).await {
         Err(loader_store::Error::NotFound { .. }) => Err(Error::Inconsistent {
             path: path.clone(),
-            problem: "the run has no manifest".to_owned(),
+            problem: format!("the run has no manifest. {WITHOUT_BACKUP}"),
         }),
         read => Ok(read?),
     }

@@ -201,6 +201,15 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
     })
 }
 
+/// Marks a run without data as pruned.
+pub async fn mark_pruned(location: &DatasetLocation, run: &Manifest) -> Result<(), Error> {
+    let marker = envelope::encode(&PrunedRun::of(run))?;
+    RemovableRun::look(location, run.number)
+        .await?
+        .mark(PRUNED, marker)
+        .await
+}
+
 /// Fails with [`Error::IsTable`] if the newest run belongs to a table.
 pub fn refuse_table(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
     match newest.table {

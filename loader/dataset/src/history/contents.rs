@@ -36,6 +36,8 @@ pub struct RunContents<'a> {
     pub event_time_from: Vec<u64>,
     /// Set if the data files belong to a table.
     pub table: Option<TablePin>,
+    /// True if the run was lost and given up.
+    pub placeholder: bool,
     pub(super) rewind: Option<Rewound>,
 }
 
@@ -91,6 +93,8 @@ struct StoredRun<'a> {
     #[serde(default)]
     file_format: FileFormat,
     table: Option<TablePin>,
+    #[serde(default)]
+    placeholder: bool,
 }
 
 #[derive(Deserialize)]
@@ -123,6 +127,7 @@ impl ContentsDecoder {
             accepted_gaps: run.accepted_gaps.len(),
             event_time_from: run.event_time_from,
             table: run.table,
+            placeholder: run.placeholder,
             rewind: run.rewind,
         })
     }

@@ -297,6 +297,12 @@ impl<'a> Conversion<'a> {
             .and_then(|run| run.converted.as_ref())
             .map(|origin| origin.through.number);
         let (mut runs, mut left, mut bytes) = (Runs::of(self.from).await?, Vec::new(), 0);
+        if runs.missing() > 0 {
+            return Err(refused(
+                "runs of the old dataset are missing; `logferry verify` names them",
+                "restore them, or give them up with `logferry prune OLD_JOB --missing`",
+            ));
+        }
         let mut warned = BTreeSet::new();
         while let Some((run, state)) = runs.next_after(through.unwrap_or(RunNumber(0))).await? {
             let has_rows = state == RunState::Published && run.counts().rows > 0;

@@ -18,10 +18,9 @@ use loader_dataset::commit::publish::publish_as;
 use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, PartitionKey, Rewound, RunRef};
+use loader_dataset::manifest::{Manifest, PartitionKey};
 use loader_dataset::{DatasetLocation, failpoint};
 use serde::Serialize;
-use uuid::Uuid;
 
 use self::history::RewindHistory;
 use self::source::RewindSource;
@@ -112,7 +111,8 @@ impl Rewind {
                 make_directories(place).await?;
                 rewind_cleanup::finish(place, &newest).await?;
             }
-            let mut manifest = self.compose(&history, &newest);
+            let mut manifest = history.manifest(&newest, self.forget);
+            (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
             let mut report = report(&history, &newest, &manifest);
             if report.partitions.is_empty()
                 && history.taken_back.iter().all(|run| run.rewind.is_some())
@@ -154,31 +154,6 @@ impl Rewind {
             report.published = Some(manifest.number);
             Ok(report)
         })
-    }
-
-    /// Builds the manifest of the rewind, a run without data. Publishing assigns its uuid.
-    fn compose(&self, history: &RewindHistory, newest: &Manifest) -> Manifest {
-        let target = history.target.as_ref();
-        let pins = target.unwrap_or(newest);
-        let run = RunRef {
-            number: newest.number.next(),
-            uuid: Uuid::nil(),
-        };
-        let mut manifest = Manifest::new(run, pins.schema.clone(), pins.grouping.clone());
-        manifest.previous = Some(newest.run_ref());
-        manifest.job.clone_from(&self.job.name);
-        manifest.planned_at_ms = self.now_ms;
-        manifest.partitions = history.positions(self.forget);
-        manifest.cluster_id.clone_from(&newest.cluster_id);
-        manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
-        manifest.file_format = pins.file_format;
-        manifest.compatibility = pins.compatibility;
-        manifest.table.clone_from(&pins.table);
-        manifest.rewind = Some(Rewound {
-            to: target.map_or(RunNumber(0), |run| run.number),
-            taken_back: history.runs(),
-        });
-        manifest
     }
 
     async fn publish(

@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{
-    RunListing, invalid_run_name, missing_run_error, read_last, read_manifest,
+    RunListing, WITHOUT_BACKUP, invalid_run_name, missing_run_error, read_last, read_manifest,
 };
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, OffsetCounts};
@@ -83,6 +83,8 @@ pub struct VerifyReport {
     pub pruned_runs: usize,
     /// Rewound runs. Nothing else in this report counts them.
     pub rewound_runs: usize,
+    /// The runs that were lost and given up, and not rewound since.
+    pub given_up_runs: usize,
     /// The untaken data of the checked runs.
     pub untaken: Untaken,
     /// The data and reject files checked.
@@ -267,7 +269,10 @@ impl Verifier<'_> {
                         last.directory()
                     ),
                 };
-                let problem = format!("{many}: {} was published after it", number.directory());
+                let problem = format!(
+                    "{many}: {} was published after it. {WITHOUT_BACKUP}",
+                    number.directory()
+                );
                 self.add(&self.place.layout.run(expected), problem);
             }
             expected = RunNumber(number.0.saturating_add(1));
@@ -277,6 +282,8 @@ impl Verifier<'_> {
     /// Checks one run: its place in the chain, its counts and its files.
     async fn run(&mut self, manifest: &Manifest, before: Option<&Manifest>) -> Result<(), Error> {
         let path = self.place.layout.manifest(manifest.number);
+        // The offsets of a lost run are unknown, so nothing continues across it.
+        let before = before.filter(|before| !before.placeholder && !manifest.placeholder);
         for problem in check_chain(manifest, before) {
             self.add(&path, problem);
         }
@@ -287,6 +294,7 @@ impl Verifier<'_> {
             self.report.rewound_runs += 1;
             return Ok(());
         }
+        self.report.given_up_runs += usize::from(manifest.placeholder);
         self.report.counts.add(&manifest.counts());
         self.report.accepted_gaps += manifest.accepted_gaps.len();
         for gap in &manifest.accepted_gaps {

@@ -49,6 +49,7 @@ pub(crate) struct Archive {
 struct Absences {
     pruned_runs: u64,
     missing_runs: u64,
+    given_up_runs: u64,
     pruned_files: u64,
     gaps: u64,
     counts: OffsetCounts,
@@ -67,6 +68,11 @@ impl Absences {
                 "runs that are missing, with their rows",
                 self.missing_runs,
                 "`logferry verify` names them; restore them from a backup",
+            ),
+            (
+                "runs that were lost and given up",
+                self.given_up_runs,
+                history,
             ),
             (
                 "files that were pruned by date",
@@ -117,6 +123,7 @@ impl Archive {
         runs.visit_published(|run| {
             newest.get_or_insert(run.number);
             absent.counts.add(&run.counts);
+            absent.given_up_runs += u64::from(run.placeholder);
             absent.gaps += run.accepted_gaps as u64;
             if run.counts.rows == 0 {
                 return;

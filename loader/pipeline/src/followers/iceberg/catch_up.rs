@@ -50,14 +50,14 @@ impl Follower {
             return Ok(None);
         };
         match read_manifest(&self.place, state.position.run).await {
-            Ok(run) if run.uuid == uuid => Ok(Some(run)),
+            Ok(run) if run.uuid == uuid || run.placeholder => Ok(Some(run)),
             Ok(_) | Err(DatasetError::Inconsistent { .. }) => Err(refused(
                 format!(
                     "the table {} has a {} that the dataset lacks",
                     self.name(),
                     state.position.run.directory()
                 ),
-                "restore the dataset's newest runs, or load into a new dataset",
+                "restore the dataset's newest runs, give them up with `logferry prune JOB --missing`, or load into a new dataset",
             )),
             Err(error) => Err(error.into()),
         }
@@ -118,7 +118,7 @@ impl TableChange for CatchUp {
         };
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
-            let rows = RewoundRows::find(follower, state, rewind).await?;
+            let rows = RewoundRows::find(follower, state, &run, rewind).await?;
             change = rows
                 .removal(
                     follower,

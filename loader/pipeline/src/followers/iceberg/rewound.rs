@@ -10,7 +10,7 @@ use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::{Coordinates, RowScope};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
+use loader_dataset::manifest::{FileKind, Manifest, PartitionState, PublishedFile, Rewound};
 use loader_dataset::removals::Removals;
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
@@ -33,6 +33,8 @@ pub(crate) struct RewoundRows {
     whole: BTreeMap<String, Arc<LiveFile>>,
     /// The ranges of the runs whose other files were merged, rewritten or removed.
     moved: BTreeMap<String, Vec<(i32, Range<i64>)>>,
+    /// The positions after the rewind, if it takes back a lost run, which may have loaded all offsets from there on.
+    restored: Option<BTreeMap<String, BTreeMap<i32, i64>>>,
     /// The least and the greatest event time of those files, in milliseconds.
     times: Vec<(i64, i64)>,
     /// The columns with the offsets of those rows; `None` if some have none.
@@ -69,6 +71,7 @@ impl RewoundRows {
     pub(crate) async fn find(
         follower: &Follower,
         state: &TableState,
+        manifest: &Manifest,
         rewind: &Rewound,
     ) -> Result<Self, Error> {
         let files = follower.list(state).await?;
@@ -81,6 +84,7 @@ impl RewoundRows {
             files,
             whole: BTreeMap::new(),
             moved: BTreeMap::new(),
+            restored: None,
             times: Vec::new(),
             coordinates: None,
             target: rewind.to,
@@ -106,6 +110,9 @@ impl RewoundRows {
                     }
                 }
             }
+            if run.placeholder {
+                rows.add_lost_run(follower, run.number, manifest);
+            }
             if rows.times.len() > known {
                 has_coordinates &= run.schema.coordinates;
                 rows.coordinates =
@@ -127,11 +134,37 @@ impl RewoundRows {
         Ok(rows)
     }
 
+    /// Adds the rows of a run whose files, times and ranges are unknown.
+    fn add_lost_run(&mut self, follower: &Follower, run: RunNumber, rewind: &Manifest) {
+        let own = self
+            .files
+            .data
+            .iter()
+            .filter(|(uri, _)| run_of(&follower.place, uri) == Some(run));
+        self.whole
+            .extend(own.map(|(_, live)| (live.uri.clone(), Arc::clone(live))));
+        self.times.push((i64::MIN, i64::MAX));
+        let restored = self.restored.insert(BTreeMap::new());
+        for PartitionState { key, end, .. } in &rewind.partitions {
+            let least = restored
+                .entry(key.topic.to_string())
+                .or_default()
+                .entry(key.partition)
+                .or_insert(*end);
+            *least = (*least).min(*end);
+        }
+    }
+
     fn overlaps(&self, topic: &str, partition: i32, offsets: &Range<i64>) -> bool {
+        let is_after_position = self.restored.as_ref().is_some_and(|restored| {
+            let position = restored.get(topic).and_then(|ends| ends.get(&partition));
+            position.is_none_or(|position| *position < offsets.end)
+        });
         let mut ranges = self.moved.get(topic).into_iter().flatten();
-        ranges.any(|(number, moved)| {
-            *number == partition && moved.start < offsets.end && offsets.start < moved.end
-        })
+        is_after_position
+            || ranges.any(|(number, moved)| {
+                *number == partition && moved.start < offsets.end && offsets.start < moved.end
+            })
     }
 
     /// Returns the merged and rewritten files that may have some of the rows.
@@ -215,14 +248,14 @@ impl RewoundRows {
         {
             self.whole
                 .extend(merged.into_iter().map(|live| (live.uri.clone(), live)));
-            self.moved.clear();
+            (self.moved, self.restored) = (BTreeMap::new(), None);
         }
         Ok(())
     }
 
     /// Returns the reason that the rows in other files cannot be found, if there is one.
     pub(crate) async fn obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
-        if self.moved.is_empty() {
+        if self.moved.is_empty() && self.restored.is_none() {
             return Ok(None);
         }
         if self.coordinates.is_none() {

@@ -3,14 +3,15 @@
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, PartitionState, RunRef};
+use loader_dataset::manifest::{Manifest, PartitionState, Rewound, RunRef};
+use uuid::Uuid;
 
 use crate::error::Error;
 
 /// The part of a dataset's history that a rewind concerns.
 #[derive(Debug)]
 pub(crate) struct RewindHistory {
-    /// The last run to keep; never a rewind.
+    /// The last run to keep; never a rewind or a placeholder.
     pub(crate) target: Option<Manifest>,
     /// The runs after it that still count, oldest first, without their lists of files.
     pub(crate) taken_back: Vec<Manifest>,
@@ -37,11 +38,11 @@ impl RewindHistory {
                 .as_ref()
                 .map_or(previous, |rewind| rewind.to.min(previous));
             if number == to {
-                if run.rewind.is_none() {
+                if run.rewind.is_none() && !run.placeholder {
                     history.target = Some(run);
                     break;
                 }
-                // A rewind stands for the run that it went back to.
+                // A rewind stands for the run that it went back to, and a placeholder for the run before it.
                 to = before;
             }
             history.taken_back.push(run);
@@ -62,6 +63,24 @@ impl RewindHistory {
         }
         history.taken_back.reverse();
         Ok(history)
+    }
+
+    /// Builds the manifest of the rewind after `newest`, except for its uuid, job and time.
+    pub(crate) fn manifest(&self, newest: &Manifest, forget: bool) -> Manifest {
+        let target = self.target.as_ref();
+        let mut manifest = target.unwrap_or(newest).without_data(RunRef {
+            number: newest.number.next(),
+            uuid: Uuid::nil(),
+        });
+        manifest.previous = Some(newest.run_ref());
+        manifest.partitions = self.positions(forget);
+        manifest.cluster_id.clone_from(&newest.cluster_id);
+        manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
+        manifest.rewind = Some(Rewound {
+            to: target.map_or(RunNumber(0), |run| run.number),
+            taken_back: self.runs(),
+        });
+        manifest
     }
 
     /// The runs that a rewind lists.

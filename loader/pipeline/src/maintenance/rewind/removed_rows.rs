@@ -58,15 +58,15 @@ pub(super) async fn refuse_untraceable(
     context: &IcebergContext,
     place: &DatasetLocation,
     newest: &Manifest,
-    rewind: &Manifest,
+    manifest: &Manifest,
 ) -> Result<(), Error> {
     let (Some(follower), Some(rewind)) = (
         context.follower(place, Some(newest), Access::Read).await?,
-        &rewind.rewind,
+        &manifest.rewind,
     ) else {
         return Ok(());
     };
-    let rows = RewoundRows::find(&follower, &follower.open().await?, rewind).await?;
+    let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
     let lost = rows.lost_files(&follower).await?;
     if let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await? {
         tracing::warn!(

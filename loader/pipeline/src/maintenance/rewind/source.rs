@@ -29,7 +29,7 @@ pub(super) struct RewindSource {
 /// A range that a run loaded, and the current position of its partition.
 struct RewoundRange<'a> {
     run: &'a Manifest,
-    range: &'a LoadedRange,
+    range: LoadedRange,
     now: &'a PartitionState,
 }
 
@@ -46,12 +46,7 @@ pub(super) async fn prove_reloadable(
             let problem = format!("{name} accepted a gap in {}-{}", gap.topic, gap.partition);
             return Err(Error::NotReloadable { problem });
         }
-        for range in &run.ranges {
-            let key = PartitionKey {
-                cluster_id: run.cluster_id.clone(),
-                topic: range.topic.clone(),
-                partition: range.partition,
-            };
+        for (key, range) in ranges_of(run) {
             let now = run
                 .partition(&key)
                 .and_then(|then| newest.counterpart(then, run));
@@ -84,13 +79,39 @@ pub(super) async fn prove_reloadable(
     Ok(())
 }
 
+/// Returns the ranges that a run has loaded. A table may still have rows of a lost run, so the log must reach back to
+/// the positions of its placeholder.
+fn ranges_of(run: &Manifest) -> Vec<(PartitionKey, LoadedRange)> {
+    if run.placeholder && run.table.is_some() {
+        let from_position = |PartitionState { key, end, .. }: &PartitionState| {
+            (
+                key.clone(),
+                LoadedRange::new(key.topic.clone(), key.partition, *end..*end),
+            )
+        };
+        return run.partitions.iter().map(from_position).collect();
+    }
+    let with_key = |range: &LoadedRange| {
+        let key = PartitionKey {
+            cluster_id: run.cluster_id.clone(),
+            topic: range.topic.clone(),
+            partition: range.partition,
+        };
+        (key, range.clone())
+    };
+    run.ranges.iter().map(with_key).collect()
+}
+
 impl RewoundRange<'_> {
     fn lost(&self, cause: &str) -> Error {
-        let (run, range) = (self.run.number.directory(), self.range);
+        let (run, range) = (self.run.number.directory(), &self.range);
+        let end = (!self.run.placeholder).then(|| range.end.to_string());
         Error::NotReloadable {
             problem: format!(
                 "{run} holds offsets {}..{} of {}, and {cause}",
-                range.start, range.end, self.now.key
+                range.start,
+                end.unwrap_or_default(),
+                self.now.key
             ),
         }
     }
@@ -176,7 +197,7 @@ impl RewindSource {
 
     /// Counts the records in a range, except at the offsets that its run skipped.
     async fn count(&self, loaded: &RewoundRange<'_>) -> Result<u64, Error> {
-        let (source, range) = (&self.job.source, loaded.range);
+        let (source, range) = (&self.job.source, &loaded.range);
         let skips = loaded.run.skips();
         let options = FetchOptions {
             isolation: isolation(source.isolation),

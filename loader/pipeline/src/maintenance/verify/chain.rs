@@ -11,8 +11,8 @@ use loader_dataset::manifest::{
 use crate::columns::{check_change, check_change_ignoring_case};
 use crate::untaken::Kind;
 
-/// Checks one manifest, and that it continues the previous one. `before` is `None` for the first run and
-/// after a missing or unreadable run, which is reported separately.
+/// Checks one manifest, and that it continues the previous one. `before` is `None` for the first run,
+/// beside a placeholder, and after a missing or unreadable run, which is reported separately.
 pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec<String> {
     let ranges = manifest.ranges.iter();
     let mut check = ChainCheck {

@@ -39,6 +39,7 @@ impl Verifier<'_> {
         )
         .await
         {
+            Ok(history) if history.taken_back.iter().any(|run| run.placeholder) => true,
             Ok(history) => {
                 let restored = offsets_only(manifest.partitions.clone());
                 let restores = |forget| offsets_only(history.positions(forget)) == restored;

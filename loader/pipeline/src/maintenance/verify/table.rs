@@ -7,7 +7,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::data_file::{Coordinates, RowScope};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::manifest::{FileKind, Manifest, PartitionState};
 use loader_dataset::removals::{ErasedRows, Removals};
 use loader_iceberg::listing::LiveFiles;
 use roaring::RoaringTreemap;
@@ -81,6 +81,8 @@ fn offsets_of(range: Range<i64>) -> RoaringTreemap {
 struct PartitionRows {
     loaded: OffsetCounts,
     seen: OffsetCounts,
+    /// The offsets of the runs that were given up. Merged files may still have their rows.
+    given_up: RoaringTreemap,
     /// The ranges of the rewound runs, whose erased rows may have been loaded again. Each has the run numbers from
     /// its own to that of its rewind.
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
@@ -265,7 +267,7 @@ impl TableRows {
 
     /// Reads the manifests up to the table's position, and the records of erasures.
     async fn read_expected(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
-        let mut rewinds = HashMap::new();
+        let (mut rewinds, mut later) = (HashMap::new(), Vec::new());
         self.has_coordinates = true;
         for number in (1..=last.0).rev().map(RunNumber) {
             let run = read_manifest(&follower.place, number).await?;
@@ -294,9 +296,26 @@ impl TableRows {
                     &mut self.loaded
                 }) += file.rows;
             }
+            if run.placeholder {
+                self.add_given_up(&run, &later);
+            }
+            later = run.partitions;
+        }
+        for partition in self.partitions.values_mut().flat_map(BTreeMap::values_mut) {
+            if let Some(loaded) = partition.loaded.0.first() {
+                partition.given_up -= loaded;
+            }
         }
         Removals::read_visiting(&follower.place, &mut |rows| self.add_erased(rows)).await?;
         Ok(())
+    }
+
+    /// Adds the offsets between a placeholder and the starts of the run after it.
+    fn add_given_up(&mut self, placeholder: &Manifest, later: &[PartitionState]) {
+        for PartitionState { key, start, .. } in later {
+            let from = placeholder.partition(key).map_or(0, |state| state.end);
+            self.partition(key.topic.as_str(), key.partition).given_up |= offsets_of(from..*start);
+        }
     }
 
     fn add_erased(&mut self, rows: ErasedRows) {
@@ -324,6 +343,7 @@ impl TableRows {
                 .into_iter()
                 .filter(|offset| !is_rewound(offset))
                 .map(i64::cast_unsigned)
+                .filter(|offset| !partition.given_up.contains(*offset))
                 .collect();
             partition.any_erased |= &offsets;
             *partition.erased.entry(place).or_default() |= offsets;
@@ -339,6 +359,9 @@ impl TableRows {
                 .and_then(|(topic, number, _)| self.partitions.get_mut(topic)?.get_mut(&number));
             if let Some(((topic, number, offset), partition)) = found.zip(partition) {
                 let offset = offset.cast_unsigned();
+                if partition.given_up.contains(offset) {
+                    continue;
+                }
                 offsets.entry((topic, number)).or_default().push(offset);
                 let erased = partition
                     .any_erased

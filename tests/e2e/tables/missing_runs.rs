@@ -1,0 +1,148 @@
+//! `logferry prune --missing` makes a dataset that has lost runs usable again, whichever runs they were.
+
+use std::ops::Range;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::{Fixture, PLACEHOLDER_STEP, SHORT_LEASE, TABLE};
+use crate::harness::{Job, assert_has};
+
+const GIVE_UP: [&str; 2] = ["--missing", "--execute"];
+
+/// A plain dataset, a table, and a table whose runs are merged before they are lost.
+fn each_kind(test: impl Fn(Fixture, bool)) {
+    for (table, merges) in [("", false), (TABLE, false), (TABLE, true)] {
+        test(Fixture::new(&format!("{SHORT_LEASE}{table}")), merges);
+    }
+}
+
+impl Fixture {
+    fn lose(&self, merges: bool, runs: &[u64]) {
+        if merges {
+            self.run("maintain", &[]).expect(0);
+        }
+        for run in runs {
+            std::fs::remove_dir_all(Path::new(&self.job.dataset).join(format!("run={run:06}")))
+                .unwrap();
+        }
+        assert_has(
+            &self.run("verify", &[]).expect(65).json.to_string(),
+            "prune JOB --missing",
+        );
+    }
+
+    fn stored_numbers(&self) -> Vec<u64> {
+        let rows = self.query(&["--no-tail"], "select n from job order by n");
+        let number = |row| {
+            serde_json::from_str::<Value>(row).unwrap()["n"]
+                .as_u64()
+                .unwrap()
+        };
+        rows.lines().map(number).collect()
+    }
+
+    #[track_caller]
+    fn holds(&self, numbers: Range<u64>, given_up_runs: u64) {
+        assert_eq!(self.job.verify()["given_up_runs"], given_up_runs);
+        assert_eq!(self.stored_numbers(), Vec::from_iter(numbers));
+    }
+}
+
+#[test]
+fn older_runs_are_given_up_once_it_is_confirmed_and_a_rewind_loads_them_again() {
+    each_kind(|mut fixture, merges| {
+        fixture.load_runs(6);
+        fixture.lose(merges, &[1, 3, 4]);
+        let erasure = ["--field", "n", "--value", "35", "--execute"];
+        fixture
+            .run("erase", &erasure)
+            .expect(65)
+            .says(&["prune JOB --missing"]);
+        let shown = fixture.run("prune", &["--missing"]).expect(0).json;
+        assert_eq!(shown["runs"], json!([1, 3, 4]));
+        fixture.run("verify", &[]).expect(65);
+
+        fixture.kill_at(PLACEHOLDER_STEP, "prune", &GIVE_UP);
+        fixture.run("prune", &GIVE_UP).expect(0);
+        assert_eq!(fixture.job.verify()["given_up_runs"], 3);
+        fixture.run("erase", &erasure).expect(0);
+        let left = fixture.stored_numbers();
+        assert!((6..12).chain(24..35).all(|n| left.contains(&n)), "{left:?}");
+        assert_eq!(left.len() > 17, merges, "{left:?}");
+
+        fixture
+            .run("rewind", &["--to", "4", "--allow-erased"])
+            .expect(0);
+        fixture.load_runs(1);
+        fixture.holds(if merges { 0..42 } else { 6..42 }, 1);
+    });
+}
+
+#[test]
+fn the_newest_runs_are_loaded_again_after_a_kill_at_any_step() {
+    each_kind(|mut fixture, merges| {
+        fixture.load_runs(4);
+        fixture.lose(merges, &[3, 4]);
+        fixture.job.load().expect(1).says(&["prune JOB --missing"]);
+        for _ in 0..2 {
+            fixture.kill_at(PLACEHOLDER_STEP, "prune", &GIVE_UP);
+            fixture.job.load().expect(1);
+        }
+        fixture.kill_at("rewind.confirmed", "prune", &GIVE_UP);
+        fixture.load_runs(1);
+        fixture.holds(0..30, 0);
+    });
+}
+
+#[test]
+fn a_lost_rewind_and_a_lost_rewound_run_keep_their_effect() {
+    for (lost, later_runs) in [
+        (&[4][..], 0),
+        (&[4], 1),
+        (&[2], 1),
+        (&[3, 4], 0),
+        (&[2, 4], 1),
+    ] {
+        each_kind(|mut fixture, merges| {
+            fixture.load_runs(3);
+            fixture.run("rewind", &["--to", "1"]).expect(0);
+            fixture.load_runs(later_runs);
+            fixture.lose(merges, lost);
+            fixture.run("prune", &GIVE_UP).expect(0);
+            fixture.load_runs(1);
+            fixture.job.verify();
+            assert_eq!(
+                fixture.stored_numbers(),
+                Vec::from_iter(0..fixture.records),
+                "{lost:?}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_dataset_whose_oldest_runs_were_deleted_by_hand_is_pruned_and_converted() {
+    let mut old = Fixture::new("");
+    old.load_runs(6);
+    old.run("prune", &["--keep-runs", "3"]).expect(0);
+    old.lose(false, &[1, 2, 5]);
+    let new = Job::new(&old.broker.address, "t", TABLE);
+    let convert = || -> crate::harness::Loaded {
+        let mut command = new.command("convert");
+        command
+            .args(["--from", &old.job.dataset, "--json"])
+            .output()
+            .unwrap()
+            .into()
+    };
+    convert().expect(2).says(&["--missing"]);
+    old.run("prune", &GIVE_UP).expect(0);
+    assert_eq!(old.job.verify_report().1["pruned_runs"], 3);
+    convert().expect(0);
+    let verified = new.verify();
+    assert_eq!(
+        [&verified["given_up_runs"], &verified["table"]["rows"]],
+        [3, 12]
+    );
+}
