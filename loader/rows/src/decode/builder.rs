@@ -90,7 +90,11 @@ pub(crate) struct MapBuilder {
 #[derive(Debug)]
 pub(crate) struct StructBuilder {
     fields: Fields,
-    pub(super) object: ObjectBuilder,
+    object: ObjectBuilder,
+    /// The last rows, if they are null. The columns get them in one step, because a struct may have thousands.
+    pending_nulls: usize,
+    /// The bytes that each of those will take.
+    null_bytes: usize,
 }
 
 /// The validity of each row. The bitmap is allocated at the first null.
@@ -118,15 +122,21 @@ impl Validity {
     }
 
     fn push_bit(&mut self, valid: bool) {
-        if self.bits.is_none() {
+        self.bitmap().append(valid);
+        self.len += 1;
+    }
+
+    fn push_nulls(&mut self, count: usize) {
+        self.bitmap().append_n(count, false);
+        self.len += count;
+    }
+
+    fn bitmap(&mut self) -> &mut BooleanBufferBuilder {
+        self.bits.get_or_insert_with(|| {
             let mut bits = BooleanBufferBuilder::new(self.len + 1);
             bits.append_n(self.len, true);
-            self.bits = Some(bits);
-        }
-        if let Some(bits) = &mut self.bits {
-            bits.append(valid);
-        }
-        self.len += 1;
+            bits
+        })
     }
 
     fn truncate(&mut self, len: usize) {
@@ -167,10 +177,6 @@ impl VarBytes {
 
     pub(crate) const fn data_mut(&mut self) -> &mut Vec<u8> {
         &mut self.data
-    }
-
-    fn push_empty(&mut self) {
-        self.offsets.push(end_of(&self.offsets));
     }
 
     fn truncate(&mut self, len: usize) {
@@ -221,6 +227,36 @@ fn offset_buffer(offsets: Vec<i32>) -> OffsetBuffer<i32> {
 
 fn end_of(offsets: &[i32]) -> i32 {
     offsets.last().copied().unwrap_or(0)
+}
+
+/// Appends `count` empty strings or lists.
+#[inline(always)]
+fn push_empty(offsets: &mut Vec<i32>, count: usize) {
+    offsets.resize(offsets.len() + count, end_of(offsets));
+}
+
+#[inline(always)]
+fn push_zeros<T: Clone + Default>(values: &mut Vec<T>, count: usize) {
+    values.resize(values.len() + count, T::default());
+}
+
+impl StructBuilder {
+    /// Returns the columns, with all finished rows.
+    #[inline]
+    pub(super) fn object(&mut self) -> &mut ObjectBuilder {
+        if self.pending_nulls > 0 {
+            self.object
+                .push_nulls(std::mem::take(&mut self.pending_nulls));
+        }
+        &mut self.object
+    }
+
+    fn truncate(&mut self, len: usize) {
+        self.pending_nulls = self
+            .pending_nulls
+            .min(len.saturating_sub(self.object.len()));
+        self.object.truncate(len);
+    }
 }
 
 impl ListBuilder {
@@ -358,6 +394,8 @@ impl ColumnBuilder {
                 Values::Struct(Box::new(StructBuilder {
                     fields: struct_fields(fields),
                     object: ObjectBuilder::new(fields, format!("{path}.")),
+                    pending_nulls: 0,
+                    null_bytes: slot_bytes(column_type),
                 }))
             }
             ColumnType::Json => Values::Json(VarBytes::new()),
@@ -425,26 +463,37 @@ impl ColumnBuilder {
 
     pub(crate) fn push_null(&mut self) {
         self.validity.push(false);
+        self.fill_slots(1);
+    }
+
+    pub(super) fn push_nulls(&mut self, count: usize) {
+        self.validity.push_nulls(count);
+        self.fill_slots(count);
+    }
+
+    /// Appends the slots of `count` nulls.
+    #[inline(always)]
+    fn fill_slots(&mut self, count: usize) {
         match &mut self.values {
-            Values::Boolean(values) => values.append(false),
-            Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => values.push(0),
+            Values::Boolean(values) => values.append_n(count, false),
+            Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => {
+                push_zeros(values, count)
+            }
             Values::Int64(values)
             | Values::TimestampMs(values)
             | Values::TimestampUs(values)
             | Values::TimeUs(values)
             | Values::LocalTimestamp(values, _)
-            | Values::TimestampNs(values) => {
-                values.push(0);
-            }
-            Values::Float64(values) => values.push(0.0),
-            Values::Decimal { values, .. } => values.push(0),
+            | Values::TimestampNs(values) => push_zeros(values, count),
+            Values::Float64(values) => push_zeros(values, count),
+            Values::Decimal { values, .. } => push_zeros(values, count),
             Values::String(values) | Values::Json(values) | Values::Binary(values) => {
-                values.push_empty();
+                push_empty(&mut values.offsets, count)
             }
-            Values::List(list) => list.offsets.push(end_of(&list.offsets)),
-            Values::Struct(nested) => nested.object.push_nulls(),
-            Values::Float32(values) => values.push(0.0),
-            Values::Map(map) => map.list.offsets.push(end_of(&map.list.offsets)),
+            Values::List(list) => push_empty(&mut list.offsets, count),
+            Values::Struct(nested) => nested.pending_nulls += count,
+            Values::Float32(values) => push_zeros(values, count),
+            Values::Map(map) => push_empty(&mut map.list.offsets, count),
         }
     }
 
@@ -483,7 +532,7 @@ impl ColumnBuilder {
                 values.truncate(len);
             }
             Values::List(list) => list.truncate(len),
-            Values::Struct(nested) => nested.object.truncate(len),
+            Values::Struct(nested) => nested.truncate(len),
             Values::Float32(values) => values.truncate(len),
             Values::Map(map) => {
                 map.list.truncate(len);
@@ -513,7 +562,9 @@ impl ColumnBuilder {
             Values::List(list) => list.bytes(),
             Values::Float32(values) => size_of_val(values.as_slice()),
             Values::Map(map) => map.keys.bytes() + map.list.bytes(),
-            Values::Struct(nested) => nested.object.bytes(),
+            Values::Struct(nested) => {
+                nested.object.bytes() + nested.pending_nulls * nested.null_bytes
+            }
         };
         values + self.validity.bits.as_ref().map_or(0, |bits| bits.len() / 8)
     }
@@ -559,7 +610,7 @@ impl ColumnBuilder {
                 Unit::Nanos => Arc::new(primitive::<TimestampNanosecondType>(values, nulls)?),
             },
             Values::Struct(nested) => {
-                let columns = nested.object.finish()?;
+                let columns = nested.object().finish()?;
                 let fields = nested.fields.clone();
                 Arc::new(StructArray::try_new_with_length(
                     fields, columns, nulls, rows,

@@ -341,7 +341,7 @@ impl Decoder {
     /// Like [`Self::push_nulls`], with the row's decoded key.
     pub(crate) fn push_tombstone(&mut self) -> Result<u64, Refusal> {
         let appended = self.rows.append(0, |columns, _| {
-            columns.push_nulls();
+            columns.push_nulls(1);
             Ok(())
         });
         appended.map_err(|reject| {

@@ -323,13 +323,13 @@ impl ObjectBuilder {
         self.len += 1;
     }
 
-    /// Appends a row of nulls, even to required columns. Either the enclosing row is null, or the caller has
+    /// Appends rows of nulls, even to required columns. Either the enclosing rows are null, or the caller has
     /// checked that no column is required.
-    pub(crate) fn push_nulls(&mut self) {
+    pub(crate) fn push_nulls(&mut self, count: usize) {
         for field in &mut self.fields {
-            field.column.push_null();
+            field.column.push_nulls(count);
         }
-        self.len += 1;
+        self.len += count;
     }
 
     pub(crate) fn truncate(&mut self, len: usize) {

@@ -163,7 +163,7 @@ impl RowBuilder {
 
     pub(super) fn push_nulls(&mut self) {
         self.scratch.start_record(0);
-        self.columns.push_nulls();
+        self.columns.push_nulls(1);
         if let Some(column) = &mut self.rest {
             column.push_null();
         }

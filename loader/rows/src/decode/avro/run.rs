@@ -279,9 +279,9 @@ fn uncommon(
     scratch: &mut Scratch,
 ) -> DatumResult {
     match (op, values) {
-        (Op::Record(op), Values::Struct(inner)) => record(op, &mut inner.object, from, scratch)?,
+        (Op::Record(op), Values::Struct(inner)) => record(op, inner.object(), from, scratch)?,
         (Op::Member(target), Values::Struct(inner)) => {
-            branch(target, &mut inner.object, from, scratch)?;
+            branch(target, inner.object(), from, scratch)?;
         }
         (Op::Array(op), Values::List(list)) => array(op, list, from, scratch)?,
         (Op::Map(op), Values::Map(entries)) => map(op, entries, from, scratch)?,
@@ -328,7 +328,7 @@ fn uncommon(
         }
         (Op::Duration, Values::Struct(inner)) => {
             for (field, part) in inner
-                .object
+                .object()
                 .fields
                 .iter_mut()
                 .zip(duration_parts(from.fixed(12)?))
@@ -336,7 +336,7 @@ fn uncommon(
                 integer(part.into(), &mut field.column.values, scratch)?;
                 field.column.mark_valid();
             }
-            inner.object.end_row();
+            inner.object().end_row();
         }
         (Op::Refuse(why), _) => return Err(DatumError::Misfit(Arc::clone(why))),
         _ => return Err(other_column()),

@@ -497,3 +497,27 @@ pub(super) fn every_type() -> TableSchema {
     schema.rest_column = Some("rest".to_owned());
     schema
 }
+
+#[test]
+fn null_structs_keep_their_rows_around_a_bad_record() {
+    let mut decoder = Decoder::for_json(&schema(&[
+        ("s", "struct<t: struct<x: int64>>"),
+        ("a", "int64"),
+    ]));
+    for record in [
+        r#"{"a":0}"#,
+        r#"{"s":null,"a":"bad"}"#,
+        r#"{"s":{}}"#,
+        r#"{"a":2}"#,
+        r#"{"s":{"t":{"x":9}},"a":"bad"}"#,
+        r#"{"s":{"t":{"x":3}}}"#,
+        r#"{"a":4}"#,
+    ] {
+        let decoded = decoder.decode_json(record.as_bytes());
+        assert_eq!(decoded.is_err(), record.contains("bad"));
+    }
+    let columns = decoder.finish().unwrap();
+    let inner = columns[0].as_struct().column(0).as_struct().column(0);
+    let values: Vec<_> = inner.as_primitive::<Int64Type>().iter().collect();
+    assert_eq!(values, [None, None, None, Some(3), None]);
+}
