@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 
 use arrow_array::RecordBatch;
 use arrow_schema::Fields;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 
 use self::columns::ColumnSearch;
 pub use self::places::FieldPlace;
@@ -17,7 +19,7 @@ use self::places::{after, find};
 use self::values::WantedValues;
 use crate::columns::{ColumnType, KEY, KEY_FIELD, TableSchema};
 use crate::decode::json::{checked, elements, members};
-use crate::privacy::MaskKey;
+use crate::privacy::{MaskKey, is_field_number};
 
 const AVRO_BRANCHES: [&str; 6] = ["string", "bytes", "int", "long", "double", "array"];
 
@@ -245,10 +247,25 @@ impl ErasureFilter {
             }
             (members, _) => {
                 Verdict::greatest(members.into_iter().flatten().filter_map(|(key, value)| {
-                    Some(self.judge_json(value, after(path, key)?, seen))
+                    match after(path, key) {
+                        Some(inner) => Some(self.judge_json(value, inner, seen)),
+                        None => is_field_number(key).then(|| self.judge_unnamed(value)),
+                    }
                 }))
             }
         }
+    }
+
+    /// Judges the numbers, or the bytes in base64, of a Protobuf field without a name. It may be the searched field.
+    fn judge_unnamed(&self, json: &str) -> Verdict {
+        let has_value = |element: &&str| match STANDARD.decode(element.trim_matches('"')) {
+            Ok(bytes) if element.starts_with('"') => {
+                self.values.is_mentioned(&String::from_utf8_lossy(&bytes))
+            }
+            _ => self.values.find_scalar(element),
+        };
+        Verdict::of(elements(json).is_some_and(|all| all.iter().any(has_value)))
+            .min(Verdict::Unknown)
     }
 
     /// Judges the keys and the scalars at any depth.

@@ -15,6 +15,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::redact::Redactor;
+pub(crate) use self::rules::is_field_number;
 use self::rules::{Action, Rules};
 use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, ColumnType, KEY_FIELD, TableSchema};

@@ -99,7 +99,10 @@ fn a_list_that_the_reader_takes_for_a_single_field_is_kept_and_counted() {
     );
     let job = job(&broker, "format = 'protobuf'\nschema_file = 'FILE'");
     job.edit("FILE", &save(&job, "node.proto", &NODE));
-    assert_has(&job.load().expect(0).json.to_string(), "#2");
+    assert_has(
+        &job.load().expect(0).json.to_string(),
+        "#2 (several values of name)",
+    );
     assert_eq!(
         job.select("id, name, _rest"),
         json!([
@@ -107,6 +110,8 @@ fn a_list_that_the_reader_takes_for_a_single_field_is_kept_and_counted() {
             [3, "y", r##"{"#2":["eA==","eQ=="]}"##]
         ])
     );
+    let erased = job.prints("erase", &["--field", "name", "--value", "x"]);
+    assert_has(&erased, "cannot judge 1 record, such as t-0@1");
 }
 
 #[test]

@@ -385,7 +385,7 @@ impl Schema {
             && negative_zeros(json) > negative_zeros(&written)
         {
             SIGN_WARNING.call_once(|| {
-                tracing::warn!("-0.0 is written as 0, except in a Protobuf list, a `oneof` or an `optional` field");
+                tracing::warn!("-0.0 is written as 0 in a message `{}`; declare the field `optional` to keep the sign", self.message(id).name);
             });
         }
         out.extend(bytes);

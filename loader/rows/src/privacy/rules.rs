@@ -125,7 +125,8 @@ impl<'a> Rules<'a> {
     }
 }
 
-fn is_field_number(key: &str) -> bool {
+/// Returns true for a key such as `#9`.
+pub(crate) fn is_field_number(key: &str) -> bool {
     key.strip_prefix('#')
         .is_some_and(|number| number.parse::<u32>().is_ok())
 }

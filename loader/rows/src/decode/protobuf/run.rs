@@ -91,9 +91,17 @@ pub(super) fn message(
     while let Some((number, occurrences)) = from.unknown_field(&mut open) {
         let (name, leftover) = (format!("#{number}"), scratch.rest.len());
         let is_kept = scratch.rest.is_kept && !scratch.withholds_data;
-        let counter = scratch
-            .counters
-            .of_field(leftover_kind(is_kept), &op.prefix, &name);
+        let repeated = message
+            .fields
+            .binary_search_by_key(&number, |field| field.number)
+            .ok()
+            .and_then(|at| message.fields.get(at));
+        let label = repeated.map(|field| format!("{name} (several values of {})", field.name));
+        let counter = scratch.counters.of_field(
+            leftover_kind(is_kept),
+            &op.prefix,
+            label.as_ref().unwrap_or(&name),
+        );
         leave(counter, scratch, |out| match is_kept {
             true => to_json::unknown_field(from, occurrences, out),
             false => Ok(()),
