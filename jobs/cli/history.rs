@@ -88,7 +88,7 @@ impl<'a> RunRow<'a> {
             left_out: manifest.left_out.len(),
             accepted_gaps: manifest.accepted_gaps.len(),
             rewind_to: manifest.rewind.map(|rewind| rewind.to),
-            given_up: manifest.placeholder,
+            given_up: manifest.given_up,
             job: manifest.job,
         }
     }

@@ -8,7 +8,7 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport, prune};
 use loader_dataset::layout::RunNumber;
 use loader_pipeline::followers::hive;
-use loader_pipeline::maintenance::missing_runs::{MissingRuns, give_up};
+use loader_pipeline::maintenance::missing_runs::{MissingRuns, RunLoss};
 use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
@@ -38,6 +38,12 @@ pub(super) struct Prune {
     /// Give up the runs whose directories are lost, so that the other commands accept the dataset again.
     #[arg(long, conflicts_with = "dataset")]
     missing: bool,
+    /// With --missing: let the next load store rows again that were erased from the newest runs.
+    #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
+    allow_erased: bool,
+    /// With --missing: let a table drop its rows of the newest runs even if the source lacks them.
+    #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
+    accept_gap: bool,
     /// Confirm --before or --missing, which otherwise only show what they would do.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "dry_run"])]
     execute: bool,
@@ -79,7 +85,10 @@ impl Prune {
         form: ReportFormat,
     ) -> Outcome {
         if let Some(session) = session.filter(|_| self.missing) {
-            let report = &give_up(session, place, self.execute).await?;
+            let mut loss = RunLoss::new(session, load::now_ms());
+            (loss.allow_erased, loss.accept_gap, loss.execute) =
+                (self.allow_erased, self.accept_gap, self.execute);
+            let report = &loss.accept(place).await?;
             let given_up = PruneOutput {
                 dataset: location,
                 dry_run: !self.execute,
@@ -142,23 +151,28 @@ fn span(runs: &[RunNumber]) -> String {
 }
 
 fn print_missing(location: &str, report: &MissingRuns, execute: bool) -> std::io::Result<()> {
-    if report.runs.is_empty() {
+    let Some(first) = report.runs.first() else {
         return out::line(&format!("{location}: no run is missing"));
-    }
+    };
     let done = if execute { "gave up" } else { "would give up" };
     let stretches = report.runs.chunk_by(|run, next| run.next() == *next);
     out::line(&format!(
         "{location}: {done} {}",
         stretches.map(span).collect::<Vec<_>>().join("; ")
     ))?;
-    out::line(&match report.continues_from {
-        Some(newest) => format!(
-            "  the next load reads the records after {} again, if the source still has them; a table drops their rows",
-            newest.directory()
-        ),
-        None => "  to load their records again, `logferry rewind` to an earlier run afterwards"
-            .to_owned(),
-    })?;
+    if report.continues_from.is_none_or(|kept| *first < kept) {
+        out::line(&format!(
+            "  to load the records of {} again, run `logferry rewind JOB --to {}` afterwards",
+            first.directory(),
+            first.0.saturating_sub(1)
+        ))?;
+    }
+    if let Some(kept) = report.continues_from {
+        out::line(&format!(
+            "  the next load reads the records after {} again",
+            kept.directory()
+        ))?;
+    }
     match execute {
         true => Ok(()),
         false => out::line("nothing has changed; add --execute to do it"),

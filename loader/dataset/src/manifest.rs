@@ -491,9 +491,9 @@ pub struct Manifest {
     /// Set if `logferry convert` made this run. Since version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub converted: Option<ConversionOrigin>,
-    /// True if this stands for a run that was lost and given up. Its offsets are unknown. Since version 6.
+    /// True if this is the placeholder of a lost run, whose offsets are unknown. Since version 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub placeholder: bool,
+    pub given_up: bool,
 }
 
 impl Document for Manifest {
@@ -502,7 +502,7 @@ impl Document for Manifest {
 
     fn version(&self) -> u32 {
         let own = match self.file_format {
-            _ if self.table.is_some() || self.placeholder => 6,
+            _ if self.table.is_some() || self.given_up => 6,
             _ if self.untaken.total(Kind::RoundedTimes) > 0 => 5,
             _ if !self.compatibility.is_standard() => 4,
             FileFormat::Avro => 3,
@@ -543,7 +543,7 @@ impl Manifest {
             compatibility: Compatibility::Standard,
             table: None,
             converted: None,
-            placeholder: false,
+            given_up: false,
         }
     }
 

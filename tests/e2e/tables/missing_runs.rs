@@ -76,6 +76,11 @@ fn older_runs_are_given_up_once_it_is_confirmed_and_a_rewind_loads_them_again() 
             .expect(0);
         fixture.load_runs(1);
         fixture.holds(if merges { 0..42 } else { 6..42 }, 1);
+        fixture
+            .run("rewind", &["--to", "0", "--allow-erased"])
+            .expect(0);
+        fixture.job.load().expect(0);
+        fixture.holds(0..42, 0);
     });
 }
 
@@ -102,6 +107,7 @@ fn a_lost_rewind_and_a_lost_rewound_run_keep_their_effect() {
         (&[4], 1),
         (&[2], 1),
         (&[3, 4], 0),
+        (&[2, 4], 0),
         (&[2, 4], 1),
     ] {
         each_kind(|mut fixture, merges| {
@@ -145,4 +151,50 @@ fn a_dataset_whose_oldest_runs_were_deleted_by_hand_is_pruned_and_converted() {
         [&verified["given_up_runs"], &verified["table"]["rows"]],
         [3, 12]
     );
+}
+
+#[test]
+fn erased_rows_return_only_if_that_is_allowed() {
+    each_kind(|mut fixture, merges| {
+        fixture.load_runs(3);
+        fixture
+            .run("erase", &["--field", "n", "--value", "13", "--execute"])
+            .expect(0);
+        fixture.lose(merges, &[3]);
+        fixture
+            .run("prune", &["--missing"])
+            .expect(2)
+            .says(&["erased", "--allow-erased"]);
+        fixture
+            .run("prune", &["--missing", "--execute", "--allow-erased"])
+            .expect(0);
+        fixture.job.load().expect(0);
+        fixture.holds(0..18, 0);
+    });
+}
+
+#[test]
+fn a_table_drops_the_only_copy_of_rows_only_if_that_is_accepted() {
+    let mut fixture = Fixture::new(TABLE);
+    fixture.load_runs(3);
+    fixture.lose(true, &[3]);
+    let mut delete = crate::harness::logferry();
+    delete.args([
+        "topics",
+        "--brokers",
+        &fixture.broker.address,
+        "delete",
+        "t",
+    ]);
+    crate::harness::assert_success(&delete.output().unwrap());
+    fixture.broker.create_topic("t", 1, &[]);
+    fixture
+        .run("prune", &GIVE_UP)
+        .expect(66)
+        .says(&["recreated", "--accept-gap"]);
+    assert_eq!(fixture.numbers(), Vec::from_iter(0..18));
+    fixture
+        .run("prune", &["--missing", "--execute", "--accept-gap"])
+        .expect(0);
+    fixture.holds(0..12, 0);
 }

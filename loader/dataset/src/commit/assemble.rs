@@ -170,7 +170,7 @@ pub fn compose(
         compatibility: plan.parquet.compatibility,
         table: plan.table.clone(),
         converted: None,
-        placeholder: false,
+        given_up: false,
     }
 }
 

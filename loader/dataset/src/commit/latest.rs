@@ -16,8 +16,7 @@ use crate::manifest::Manifest;
 use crate::store_ops;
 
 /// The advice for a run that is missing, or has lost its manifest.
-pub const WITHOUT_BACKUP: &str =
-    "Without a backup, remove what is left of the run, then see `logferry prune JOB --missing`";
+pub const WITHOUT_BACKUP: &str = "Without a backup, move the rest of the run out of the dataset, then see `logferry prune JOB --missing`";
 
 /// The contents of a dataset's directory.
 #[derive(Debug, Default)]

@@ -1,7 +1,9 @@
 //! Advisory files for schedulers and for `status`. No load reads them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use loader_store::StorePath;
+use loader_store::{Entry, StorePath};
 
 use super::rewind_cleanup::is_rewound;
 use super::trash::trash;
@@ -9,6 +11,7 @@ use crate::DatasetLocation;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
+use crate::store_ops;
 
 /// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
 /// manifest holds them.
@@ -58,6 +61,38 @@ pub(super) async fn unmark_complete_hours(
             },
         )
         .await?;
+    }
+    Ok(())
+}
+
+/// Removes the copies of the claims of lost runs, whose hours are unknown.
+pub async fn unmark_runs(
+    location: &DatasetLocation,
+    runs: &BTreeSet<RunNumber>,
+) -> Result<(), Error> {
+    let mut open = vec![location.layout.complete()];
+    while let Some(directory) = open.pop() {
+        let entries = store_ops::list_if_any(&*location.store, &directory).await?;
+        let is_lost = |entry: &&Entry| {
+            entry
+                .name()
+                .parse()
+                .is_ok_and(|run| runs.contains(&RunNumber(run)))
+        };
+        let lost: Vec<_> = entries.iter().filter(is_lost).collect();
+        if !lost.is_empty() && lost.len() == entries.len() {
+            trash(location, &directory).await?;
+            continue;
+        }
+        for claim in lost {
+            trash(location, &claim.path).await?;
+        }
+        open.extend(
+            entries
+                .into_iter()
+                .filter(Entry::is_directory)
+                .map(|entry| entry.path),
+        );
     }
     Ok(())
 }

@@ -11,6 +11,7 @@
 //! ```
 
 use loader_rows::columns::{SchemaChange, check_change_ignoring_case};
+use uuid::Uuid;
 
 use super::assemble::{CompletedTasks, assemble, compose};
 use super::dataset::is_same_grouping;
@@ -71,7 +72,11 @@ pub async fn publish_as(
     manifest: Manifest,
 ) -> Result<Option<Manifest>, Error> {
     assemble(location, staging, completed, &manifest).await?;
-    let publisher = Publisher { location, staging };
+    let publisher = Publisher {
+        location,
+        staging,
+        uuid: manifest.uuid,
+    };
     for round in 0..MAX_RENAMES {
         match publisher.rename(manifest.number).await? {
             RenameOutcome::Taken => return Ok(None),
@@ -119,6 +124,7 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
 struct Publisher<'a> {
     location: &'a DatasetLocation,
     staging: &'a Staging,
+    uuid: Uuid,
 }
 
 /// The result of one rename.
@@ -181,7 +187,7 @@ impl Publisher<'_> {
     /// and only the uuid in the manifest can show that.
     async fn check_target_owner(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         let theirs = read_manifest(self.location, number).await?;
-        Ok(if theirs.uuid == self.staging.run() {
+        Ok(if theirs.uuid == self.uuid {
             RenameOutcome::Published
         } else {
             RenameOutcome::Taken

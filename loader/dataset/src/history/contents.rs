@@ -37,7 +37,7 @@ pub struct RunContents<'a> {
     /// Set if the data files belong to a table.
     pub table: Option<TablePin>,
     /// True if the run was lost and given up.
-    pub placeholder: bool,
+    pub given_up: bool,
     pub(super) rewind: Option<Rewound>,
 }
 
@@ -94,7 +94,7 @@ struct StoredRun<'a> {
     file_format: FileFormat,
     table: Option<TablePin>,
     #[serde(default)]
-    placeholder: bool,
+    given_up: bool,
 }
 
 #[derive(Deserialize)]
@@ -127,7 +127,7 @@ impl ContentsDecoder {
             accepted_gaps: run.accepted_gaps.len(),
             event_time_from: run.event_time_from,
             table: run.table,
-            placeholder: run.placeholder,
+            given_up: run.given_up,
             rewind: run.rewind,
         })
     }

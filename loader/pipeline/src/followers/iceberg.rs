@@ -3,6 +3,7 @@
 //! ```text
 //! context ─► follower: read the table, check its position, decide, commit, and read again
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
+//!               ├─ lost_runs                      │
 //!               └─ rewrite ─► rows                └─ contents: for queries
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
@@ -13,6 +14,7 @@ mod columns;
 mod contents;
 mod context;
 pub(crate) mod follower;
+pub(crate) mod lost_runs;
 mod partitions;
 mod position;
 pub(crate) mod rewound;

@@ -23,7 +23,8 @@ use loader_dataset::{DatasetLocation, failpoint};
 use serde::Serialize;
 
 use self::history::RewindHistory;
-use self::source::RewindSource;
+pub(super) use self::removed_rows::refuse_erased;
+pub(super) use self::source::{RewindSource, prove_reloadable};
 use crate::error::Error;
 use crate::followers::hive::RegisteredRuns;
 use crate::job::JobConfig;
@@ -121,7 +122,7 @@ impl Rewind {
             }
             let session = Session::new(&self.job, place.store.patience());
             if !self.allow_erased {
-                removed_rows::refuse_erased(place, &history).await?;
+                refuse_erased(place, &history).await?;
             }
             removed_rows::refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
             let own = RewindSource::connect(&self.job).await?;
@@ -129,7 +130,7 @@ impl Rewind {
             for job in &self.other_jobs {
                 sources.push(RewindSource::connect(job).await?);
             }
-            source::prove_reloadable(&sources, &history, &newest).await?;
+            prove_reloadable(&sources, &history, &newest, &manifest.partitions).await?;
             if self.dry_run {
                 return Ok(report);
             }

@@ -264,10 +264,7 @@ impl Verifier<'_> {
                 let last = RunNumber(number.0 - 1);
                 let many = match last == expected {
                     true => "is missing".to_owned(),
-                    false => format!(
-                        "and the following runs up to {} are missing",
-                        last.directory()
-                    ),
+                    false => format!("is missing, as are the runs up to {}", last.directory()),
                 };
                 let problem = format!(
                     "{many}: {} was published after it. {WITHOUT_BACKUP}",
@@ -283,7 +280,7 @@ impl Verifier<'_> {
     async fn run(&mut self, manifest: &Manifest, before: Option<&Manifest>) -> Result<(), Error> {
         let path = self.place.layout.manifest(manifest.number);
         // The offsets of a lost run are unknown, so nothing continues across it.
-        let before = before.filter(|before| !before.placeholder && !manifest.placeholder);
+        let before = before.filter(|before| !before.given_up && !manifest.given_up);
         for problem in check_chain(manifest, before) {
             self.add(&path, problem);
         }
@@ -294,7 +291,7 @@ impl Verifier<'_> {
             self.report.rewound_runs += 1;
             return Ok(());
         }
-        self.report.given_up_runs += usize::from(manifest.placeholder);
+        self.report.given_up_runs += usize::from(manifest.given_up);
         self.report.counts.add(&manifest.counts());
         self.report.accepted_gaps += manifest.accepted_gaps.len();
         for gap in &manifest.accepted_gaps {

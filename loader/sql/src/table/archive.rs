@@ -123,7 +123,7 @@ impl Archive {
         runs.visit_published(|run| {
             newest.get_or_insert(run.number);
             absent.counts.add(&run.counts);
-            absent.given_up_runs += u64::from(run.placeholder);
+            absent.given_up_runs += u64::from(run.given_up);
             absent.gaps += run.accepted_gaps as u64;
             if run.counts.rows == 0 {
                 return;

@@ -50,7 +50,7 @@ impl Follower {
             return Ok(None);
         };
         match read_manifest(&self.place, state.position.run).await {
-            Ok(run) if run.uuid == uuid || run.placeholder => Ok(Some(run)),
+            Ok(run) if run.uuid == uuid || run.given_up => Ok(Some(run)),
             Ok(_) | Err(DatasetError::Inconsistent { .. }) => Err(refused(
                 format!(
                     "the table {} has a {} that the dataset lacks",

@@ -110,7 +110,7 @@ impl RewoundRows {
                     }
                 }
             }
-            if run.placeholder {
+            if run.given_up {
                 rows.add_lost_run(follower, run.number, manifest);
             }
             if rows.times.len() > known {

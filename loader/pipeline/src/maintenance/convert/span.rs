@@ -137,7 +137,7 @@ fn continues(run: &Manifest, before: &Manifest) -> bool {
         .collect();
     run.cluster_id == before.cluster_id
         && run.accepted_gaps.is_empty()
-        && !(run.placeholder || before.placeholder)
+        && !(run.given_up || before.given_up)
         && run.schema == before.schema
         && before
             .partitions

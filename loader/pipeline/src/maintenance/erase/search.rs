@@ -180,12 +180,22 @@ impl Search {
     /// Reads the columns of the runs that are new.
     pub(super) async fn read_new_columns(&mut self, place: &DatasetLocation) -> Result<(), Error> {
         let mut runs = Runs::of(place).await?;
-        let after = self.known;
+        let (after, mut has_warned) = (self.known, false);
         while !runs.are_all_pruned()
             && let Some((run, state)) = runs.next_after(after).await?
         {
             self.known = self.known.max(run.number);
             self.has_rows |= state == RunState::Published && run.counts().rows > 0;
+            let is_in_table = state == RunState::Published && run.given_up && run.table.is_some();
+            if is_in_table
+                && !self.secret_checks.is_empty()
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::warn!(
+                    "the table may have rows of the lost {}; if `[privacy]` had another secret then, add --earlier-secret",
+                    run.number.directory()
+                );
+            }
             let columns = columns_of(&run);
             if state != RunState::Published || self.columns.contains(&columns) {
                 continue;

@@ -38,7 +38,7 @@ impl RewindHistory {
                 .as_ref()
                 .map_or(previous, |rewind| rewind.to.min(previous));
             if number == to {
-                if run.rewind.is_none() && !run.placeholder {
+                if run.rewind.is_none() && !run.given_up {
                     history.target = Some(run);
                     break;
                 }
@@ -89,7 +89,7 @@ impl RewindHistory {
     }
 
     /// The positions after the rewind. A partition that the target does not know goes back to the
-    /// offset at which it was first loaded, or is left out if `forget` is set.
+    /// offset at which it was first loaded, or to 0 if a lost run may have loaded it, or is left out if `forget` is set.
     pub(crate) fn positions(&self, forget: bool) -> Vec<PartitionState> {
         let Some(newest) = self.taken_back.last().or(self.target.as_ref()) else {
             return Vec::new();
@@ -100,8 +100,14 @@ impl RewindHistory {
                 Some(then) => then,
                 None if forget => return None,
                 None => {
-                    let first = self.taken_back.iter().find_map(state_in)?;
-                    PartitionState::new(now.key.clone(), first.start)
+                    let mut runs = self.taken_back.iter().enumerate();
+                    let (at, first) = runs.find_map(|(at, run)| Some((at, state_in(run)?)))?;
+                    let before = at.checked_sub(1).and_then(|at| self.taken_back.get(at));
+                    let is_after_loss = before.is_some_and(|run| run.given_up);
+                    PartitionState::new(
+                        now.key.clone(),
+                        if is_after_loss { 0 } else { first.start },
+                    )
                 }
             };
             if restored.key != now.key {

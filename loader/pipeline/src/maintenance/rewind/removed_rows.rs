@@ -11,7 +11,7 @@ use crate::followers::iceberg::follower::Access;
 use crate::followers::iceberg::rewound::RewoundRows;
 
 /// Refuses to rewind a run that has lost rows to an erasure, because the next load would store them again.
-pub(super) async fn refuse_erased(
+pub(crate) async fn refuse_erased(
     place: &DatasetLocation,
     history: &RewindHistory,
 ) -> Result<(), Error> {
@@ -28,7 +28,9 @@ pub(super) async fn refuse_erased(
             None => run.number == rows.run,
             Some(_) => {
                 run.number <= rows.run
-                    && (has_offsets || (rows.offsets.is_empty() && !run.schema.coordinates))
+                    && (has_offsets
+                        || run.given_up
+                        || (rows.offsets.is_empty() && !run.schema.coordinates))
             }
         }
     };

@@ -20,7 +20,7 @@ use crate::source::snapshot;
 
 /// A cluster, and the job that reaches it.
 #[derive(Clone)]
-pub(super) struct RewindSource {
+pub(crate) struct RewindSource {
     job: JobConfig,
     pub(super) client: Client,
     pub(super) cluster_id: String,
@@ -33,11 +33,12 @@ struct RewoundRange<'a> {
     now: &'a PartitionState,
 }
 
-/// Fails unless every range of the rewound runs can be loaded again.
-pub(super) async fn prove_reloadable(
+/// Fails unless every range of the rewound runs can be loaded again. `restored` has the positions after the rewind.
+pub(crate) async fn prove_reloadable(
     sources: &[RewindSource],
     history: &RewindHistory,
     newest: &Manifest,
+    restored: &[PartitionState],
 ) -> Result<(), Error> {
     let mut by_cluster: BTreeMap<&str, Vec<RewoundRange<'_>>> = BTreeMap::new();
     for run in &history.taken_back {
@@ -46,7 +47,12 @@ pub(super) async fn prove_reloadable(
             let problem = format!("{name} accepted a gap in {}-{}", gap.topic, gap.partition);
             return Err(Error::NotReloadable { problem });
         }
-        for (key, range) in ranges_of(run) {
+        for range in run.ranges.iter().cloned() {
+            let key = PartitionKey {
+                cluster_id: run.cluster_id.clone(),
+                topic: range.topic.clone(),
+                partition: range.partition,
+            };
             let now = run
                 .partition(&key)
                 .and_then(|then| newest.counterpart(then, run));
@@ -57,6 +63,20 @@ pub(super) async fn prove_reloadable(
                 .entry(&now.key.cluster_id)
                 .or_default()
                 .push(RewoundRange { run, range, now });
+        }
+    }
+    // A table may still have rows of a lost run, so the logs must reach back to the restored positions.
+    if let Some(run) = history
+        .taken_back
+        .iter()
+        .find(|run| run.given_up && run.table.is_some())
+    {
+        for PartitionState { key, end, .. } in restored {
+            let range = LoadedRange::new(key.topic.clone(), key.partition, *end..*end);
+            let now = newest
+                .partition(key)
+                .map(|now| RewoundRange { run, range, now });
+            by_cluster.entry(&key.cluster_id).or_default().extend(now);
         }
     }
     for (cluster, ranges) in by_cluster {
@@ -79,33 +99,10 @@ pub(super) async fn prove_reloadable(
     Ok(())
 }
 
-/// Returns the ranges that a run has loaded. A table may still have rows of a lost run, so the log must reach back to
-/// the positions of its placeholder.
-fn ranges_of(run: &Manifest) -> Vec<(PartitionKey, LoadedRange)> {
-    if run.placeholder && run.table.is_some() {
-        let from_position = |PartitionState { key, end, .. }: &PartitionState| {
-            (
-                key.clone(),
-                LoadedRange::new(key.topic.clone(), key.partition, *end..*end),
-            )
-        };
-        return run.partitions.iter().map(from_position).collect();
-    }
-    let with_key = |range: &LoadedRange| {
-        let key = PartitionKey {
-            cluster_id: run.cluster_id.clone(),
-            topic: range.topic.clone(),
-            partition: range.partition,
-        };
-        (key, range.clone())
-    };
-    run.ranges.iter().map(with_key).collect()
-}
-
 impl RewoundRange<'_> {
     fn lost(&self, cause: &str) -> Error {
         let (run, range) = (self.run.number.directory(), &self.range);
-        let end = (!self.run.placeholder).then(|| range.end.to_string());
+        let end = (!self.run.given_up).then(|| range.end.to_string());
         Error::NotReloadable {
             problem: format!(
                 "{run} holds offsets {}..{} of {}, and {cause}",
@@ -118,7 +115,7 @@ impl RewoundRange<'_> {
 }
 
 impl RewindSource {
-    pub(super) async fn connect(job: &JobConfig) -> Result<Self, Error> {
+    pub(crate) async fn connect(job: &JobConfig) -> Result<Self, Error> {
         let client = Client::connect(client_config(job)).await?;
         let cluster_id = client.cluster().await?.cluster_id.unwrap_or_default();
         let mut job = job.clone();

@@ -39,7 +39,16 @@ impl Verifier<'_> {
         )
         .await
         {
-            Ok(history) if history.taken_back.iter().any(|run| run.placeholder) => true,
+            // The offsets of lost runs are unknown, so only the target's positions can be compared.
+            Ok(history) if history.taken_back.iter().any(|run| run.given_up) => {
+                let target = history.target.filter(|target| target.number == rewind.to);
+                manifest.partitions.iter().all(|now| {
+                    let then = target
+                        .as_ref()
+                        .and_then(|target| target.counterpart(now, manifest));
+                    then.is_none_or(|then| then.end == now.end)
+                })
+            }
             Ok(history) => {
                 let restored = offsets_only(manifest.partitions.clone());
                 let restores = |forget| offsets_only(history.positions(forget)) == restored;

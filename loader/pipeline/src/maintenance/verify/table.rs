@@ -98,6 +98,8 @@ struct PartitionRows {
 struct TableRows {
     since_ms: i64,
     partitions: HashMap<String, BTreeMap<i32, PartitionRows>>,
+    /// The lost runs that were rewound: the numbers up to the rewind, and the positions from which they may have loaded.
+    rewound_losses: Vec<(Range<RunNumber>, Vec<PartitionState>)>,
     has_coordinates: bool,
     loaded: u64,
     erased: u64,
@@ -296,15 +298,14 @@ impl TableRows {
                     &mut self.loaded
                 }) += file.rows;
             }
-            if run.placeholder {
-                self.add_given_up(&run, &later);
+            match rewind {
+                Some(rewind) if run.given_up => self
+                    .rewound_losses
+                    .push((number..rewind, run.partitions.clone())),
+                None if run.given_up => self.add_given_up(&run, &later),
+                _ => {}
             }
             later = run.partitions;
-        }
-        for partition in self.partitions.values_mut().flat_map(BTreeMap::values_mut) {
-            if let Some(loaded) = partition.loaded.0.first() {
-                partition.given_up -= loaded;
-            }
         }
         Removals::read_visiting(&follower.place, &mut |rows| self.add_erased(rows)).await?;
         Ok(())
@@ -312,8 +313,18 @@ impl TableRows {
 
     /// Adds the offsets between a placeholder and the starts of the run after it.
     fn add_given_up(&mut self, placeholder: &Manifest, later: &[PartitionState]) {
-        for PartitionState { key, start, .. } in later {
-            let from = placeholder.partition(key).map_or(0, |state| state.end);
+        for PartitionState {
+            key,
+            start,
+            topic_id,
+            ..
+        } in later
+        {
+            // The lost run may have accepted a gap that went back.
+            let before = placeholder
+                .partition(key)
+                .filter(|state| state.end <= *start && !state.is_of_other_topic(*topic_id));
+            let from = before.map_or(0, |state| state.end);
             self.partition(key.topic.as_str(), key.partition).given_up |= offsets_of(from..*start);
         }
     }
@@ -332,11 +343,26 @@ impl TableRows {
             .get_mut(&rows.topic)
             .and_then(|of_topic| of_topic.get_mut(&rows.partition))
         {
+            let losses = self
+                .rewound_losses
+                .iter()
+                .filter(|(runs, _)| runs.contains(&rows.run));
+            let reloaded_from = losses
+                .map(|(_, states)| {
+                    let mut keys = states.iter();
+                    keys.find(|state| {
+                        state.key.topic.as_str() == rows.topic
+                            && state.key.partition == rows.partition
+                    })
+                    .map_or(0, |state| state.end)
+                })
+                .min();
             let is_rewound = |offset: &i64| {
-                partition
-                    .rewound
-                    .iter()
-                    .any(|(runs, range)| runs.contains(&rows.run) && range.contains(offset))
+                reloaded_from.is_some_and(|from| *offset >= from)
+                    || partition
+                        .rewound
+                        .iter()
+                        .any(|(runs, range)| runs.contains(&rows.run) && range.contains(offset))
             };
             let offsets: RoaringTreemap = rows
                 .offsets
@@ -359,9 +385,6 @@ impl TableRows {
                 .and_then(|(topic, number, _)| self.partitions.get_mut(topic)?.get_mut(&number));
             if let Some(((topic, number, offset), partition)) = found.zip(partition) {
                 let offset = offset.cast_unsigned();
-                if partition.given_up.contains(offset) {
-                    continue;
-                }
                 offsets.entry((topic, number)).or_default().push(offset);
                 let erased = partition
                     .any_erased
@@ -395,8 +418,13 @@ impl TableRows {
 
     fn compare(&mut self, has_foreign_deletes: bool) {
         let (mut excess, mut problems) = (0, Vec::new());
-        for (topic, of_topic) in &self.partitions {
+        for (topic, of_topic) in &mut self.partitions {
             for (number, partition) in of_topic {
+                let (outside, twice) = partition.seen.excess(&partition.loaded);
+                excess += outside + twice;
+                partition
+                    .loaded
+                    .add(std::mem::take(&mut partition.given_up));
                 let (outside, twice) = partition.seen.excess(&partition.loaded);
                 let findings = [
                     (outside, "are in no run that the table has (T1)"),
@@ -408,7 +436,6 @@ impl TableRows {
                     findings
                         .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
                 );
-                excess += outside + twice;
                 self.erased += partition
                     .erased
                     .values()

@@ -1,0 +1,36 @@
+//! Takes the files of lost runs out of a table. The rows that it has merged stay.
+
+use std::collections::BTreeSet;
+
+use loader_dataset::layout::RunNumber;
+use loader_iceberg::commit::Commit;
+use loader_iceberg::snapshot::SnapshotChange;
+
+use super::checksums::run_of;
+use super::follower::{Follower, TableChange, TableState};
+use crate::error::Error;
+
+/// Removes the files in the directories of these runs from a table.
+pub(crate) struct LostFileRemoval(pub(crate) BTreeSet<RunNumber>);
+
+impl TableChange for LostFileRemoval {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let is_lost =
+            |uri: &str| run_of(&follower.place, uri).is_some_and(|run| self.0.contains(&run));
+        let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());
+        change
+            .removed
+            .extend(files.data.into_values().filter(|live| is_lost(&live.uri)));
+        if change.removed.is_empty() {
+            return Ok(None);
+        }
+        follower
+            .snapshot(state, change, state.position.clone())
+            .await
+            .map(Some)
+    }
+}
