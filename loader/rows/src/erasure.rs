@@ -260,7 +260,8 @@ impl ErasureFilter {
     fn judge_unnamed(&self, json: &str) -> Verdict {
         let has_value = |element: &&str| match STANDARD.decode(element.trim_matches('"')) {
             Ok(bytes) if element.starts_with('"') => {
-                self.values.is_mentioned(&String::from_utf8_lossy(&bytes))
+                self.values.find_text(&bytes)
+                    || self.values.is_mentioned(&String::from_utf8_lossy(&bytes))
             }
             _ => self.values.find_scalar(element),
         };

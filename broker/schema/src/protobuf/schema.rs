@@ -429,7 +429,8 @@ fn negative_zeros(json: &str) -> usize {
             Value::Array(elements) => open.extend(elements),
             Value::Object(members) => open.extend(members.into_values()),
             other => {
-                count += usize::from(other.as_f64().map(f64::to_bits) == Some((-0.0_f64).to_bits()))
+                count +=
+                    usize::from(other.as_f64().map(f64::to_bits) == Some((-0.0_f64).to_bits()));
             }
         }
     }

@@ -168,7 +168,7 @@ impl<'a> RunLoss<'a> {
                         "the table would drop its rows of the newest runs, which may not be loaded again: {problem}"
                     ),
                     remedy:
-                        "copy those rows from the table if you need them, then add --accept-gap"
+                        "copy those rows from the table if you need them; if these runs have loaded a recreated or truncated log, also delete those rows, whose offsets older runs have too; then add --accept-gap"
                             .to_owned(),
                 })
             }

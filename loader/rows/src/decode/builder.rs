@@ -477,7 +477,7 @@ impl ColumnBuilder {
         match &mut self.values {
             Values::Boolean(values) => values.append_n(count, false),
             Values::Int32(values) | Values::Date(values) | Values::TimeMs(values) => {
-                push_zeros(values, count)
+                push_zeros(values, count);
             }
             Values::Int64(values)
             | Values::TimestampMs(values)
@@ -488,7 +488,7 @@ impl ColumnBuilder {
             Values::Float64(values) => push_zeros(values, count),
             Values::Decimal { values, .. } => push_zeros(values, count),
             Values::String(values) | Values::Json(values) | Values::Binary(values) => {
-                push_empty(&mut values.offsets, count)
+                push_empty(&mut values.offsets, count);
             }
             Values::List(list) => push_empty(&mut list.offsets, count),
             Values::Struct(nested) => nested.pending_nulls += count,

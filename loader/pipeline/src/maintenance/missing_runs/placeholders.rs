@@ -49,9 +49,8 @@ impl RunReferences {
             let named = taken_back.chain(run.previous).chain(rewound_by);
             found.uuids.extend(named.map(|run| (run.number, run.uuid)));
             if let Some(by) = rewound_by {
-                let before = run
-                    .rewind
-                    .map_or(RunNumber(number.0.saturating_sub(1)), |rewind| rewind.to);
+                let previous = RunNumber(number.0.saturating_sub(1));
+                let before = run.rewind.map_or(previous, |rewind| rewind.to);
                 found.targets.entry(by.number).or_insert(before);
             } else if !run.given_up {
                 found.newest_kept = Some(run);
