@@ -174,6 +174,13 @@ fn runs_leave_the_table_before_their_data_goes(metastore: &Metastore) {
     .expect(0);
     assert_eq!(shown.job.load().expect(0).json["hive"]["dropped"], 9);
     shown.assert_in_step(3);
+
+    let lost = shown.add().load().expect(0).json["run"].as_u64().unwrap();
+    shown.add().load().expect(0);
+    fs::remove_dir_all(Path::new(&shown.job.dataset).join(format!("run={lost:06}"))).unwrap();
+    shown.job.prints("prune", &["--missing", "--execute"]);
+    shown.assert_in_step(6);
+    assert_eq!(shown.job.load().expect(0).json["hive"]["added"], 0);
 }
 
 fn columns_are_added_and_other_shapes_refused(metastore: &Metastore) {
