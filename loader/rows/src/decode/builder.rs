@@ -97,7 +97,7 @@ pub(crate) struct StructBuilder {
     null_bytes: usize,
 }
 
-/// The validity of each row. The bitmap is allocated at the first null.
+/// The validity of each row. The bitmap is allocated at the first null, and lacks the nulls after the last valid row.
 #[derive(Debug, Default)]
 struct Validity {
     len: usize,
@@ -113,30 +113,17 @@ pub(crate) struct VarBytes {
 
 impl Validity {
     #[inline(always)]
-    fn push(&mut self, valid: bool) {
-        if valid && self.bits.is_none() {
-            self.len += 1;
-        } else {
-            self.push_bit(valid);
+    fn push_valid(&mut self) {
+        if let Some(bits) = &mut self.bits {
+            append_valid(bits, self.len);
         }
-    }
-
-    fn push_bit(&mut self, valid: bool) {
-        self.bitmap().append(valid);
         self.len += 1;
     }
 
+    #[inline(always)]
     fn push_nulls(&mut self, count: usize) {
-        self.bitmap().append_n(count, false);
+        self.bits.get_or_insert_with(|| all_valid(self.len));
         self.len += count;
-    }
-
-    fn bitmap(&mut self) -> &mut BooleanBufferBuilder {
-        self.bits.get_or_insert_with(|| {
-            let mut bits = BooleanBufferBuilder::new(self.len + 1);
-            bits.append_n(self.len, true);
-            bits
-        })
     }
 
     fn truncate(&mut self, len: usize) {
@@ -147,10 +134,24 @@ impl Validity {
     }
 
     fn finish(&mut self) -> Option<NullBuffer> {
-        self.len = 0;
-        let nulls = NullBuffer::new(self.bits.take()?.finish());
+        let (len, mut bits) = (std::mem::take(&mut self.len), self.bits.take()?);
+        bits.resize(len);
+        let nulls = NullBuffer::new(bits.finish());
         (nulls.null_count() > 0).then_some(nulls)
     }
+}
+
+#[cold]
+fn all_valid(rows: usize) -> BooleanBufferBuilder {
+    let mut bits = BooleanBufferBuilder::new(rows + 1);
+    bits.append_n(rows, true);
+    bits
+}
+
+/// Appends a valid row after `rows` others, of which the bitmap may lack the last nulls.
+fn append_valid(bits: &mut BooleanBufferBuilder, rows: usize) {
+    bits.advance(rows - bits.len());
+    bits.append(true);
 }
 
 impl VarBytes {
@@ -232,12 +233,21 @@ fn end_of(offsets: &[i32]) -> i32 {
 /// Appends `count` empty strings or lists.
 #[inline(always)]
 fn push_empty(offsets: &mut Vec<i32>, count: usize) {
-    offsets.resize(offsets.len() + count, end_of(offsets));
+    let end = end_of(offsets);
+    push_copies(offsets, end, count);
 }
 
 #[inline(always)]
 fn push_zeros<T: Clone + Default>(values: &mut Vec<T>, count: usize) {
-    values.resize(values.len() + count, T::default());
+    push_copies(values, T::default(), count);
+}
+
+#[inline(always)]
+fn push_copies<T: Clone>(values: &mut Vec<T>, value: T, count: usize) {
+    match count {
+        1 => values.push(value),
+        _ => values.resize(values.len() + count, value),
+    }
 }
 
 impl StructBuilder {
@@ -458,11 +468,11 @@ impl ColumnBuilder {
     /// Ends a row whose value was appended to `values`.
     #[inline]
     pub(crate) fn mark_valid(&mut self) {
-        self.validity.push(true);
+        self.validity.push_valid();
     }
 
     pub(crate) fn push_null(&mut self) {
-        self.validity.push(false);
+        self.validity.push_nulls(1);
         self.fill_slots(1);
     }
 
@@ -566,7 +576,12 @@ impl ColumnBuilder {
                 nested.object.bytes() + nested.pending_nulls * nested.null_bytes
             }
         };
-        values + self.validity.bits.as_ref().map_or(0, |bits| bits.len() / 8)
+        values
+            + self
+                .validity
+                .bits
+                .as_ref()
+                .map_or(0, |_| self.validity.len / 8)
     }
 
     /// Returns the rows as an array and resets the builder.

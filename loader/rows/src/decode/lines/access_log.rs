@@ -106,11 +106,20 @@ impl Cursor<'_> {
 
 /// Splits a request into method, path and protocol. Anything else, such as the start of a TLS handshake, is all path.
 fn request(text: &str, span: Span) -> [Option<Span>; 3] {
-    match text.split_once(' ').zip(text.rsplit_once(' ')) {
-        Some(((method, _), (before, protocol)))
-            if method.len() < before.len() && protocol.starts_with("HTTP/") =>
+    // Both spaces are near the ends, where a plain loop is the quickest search.
+    let is_space = |byte: u8| byte == b' ';
+    match text
+        .bytes()
+        .position(is_space)
+        .zip(text.bytes().rposition(is_space))
+    {
+        Some((first, last))
+            if first < last
+                && text
+                    .get(last + 1..)
+                    .is_some_and(|protocol| protocol.starts_with("HTTP/")) =>
         {
-            let (path_start, path_end) = (span.start + method.len() + 1, span.start + before.len());
+            let (path_start, path_end) = (span.start + first + 1, span.start + last);
             [
                 Some(span.start..path_start - 1),
                 Some(path_start..path_end),

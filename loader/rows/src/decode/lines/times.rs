@@ -67,7 +67,17 @@ pub(super) fn of_access_log(text: &str, out: &mut String) -> Option<Range<usize>
         text.get(offset..offset + 3)?,
         text.get(offset + 3..)?,
     );
-    out.extend([year, "-", month, "-", day, "T", clock, hours, ":", minutes]);
+    // Separate calls let the compiler copy the parts of a known length inline.
+    out.push_str(year);
+    out.push('-');
+    out.push_str(month.get(..2)?);
+    out.push('-');
+    out.push_str(day);
+    out.push('T');
+    out.push_str(clock);
+    out.push_str(hours);
+    out.push(':');
+    out.push_str(minutes.get(..2)?);
     Some(start..out.len())
 }
 
