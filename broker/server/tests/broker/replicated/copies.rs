@@ -61,11 +61,15 @@ impl Writer {
         let client = Client::connect(ClientConfig::new(&broker.address.to_string()))
             .await
             .unwrap();
-        let begun = client
-            .mirror_begin(&source(None), false)
-            .await
-            .unwrap()
-            .unwrap();
+        // A broker learns of a demotion a moment after the one that made it.
+        let begun = eventually("the begin of a copy", async || {
+            client
+                .mirror_begin(&source(None), false)
+                .await
+                .unwrap()
+                .ok()
+        })
+        .await;
         Self {
             client,
             mirror_epoch: begun.mirror_epoch,
