@@ -264,7 +264,10 @@ impl Verifier<'_> {
                 let last = RunNumber(number.0 - 1);
                 let many = match last == expected {
                     true => "is missing".to_owned(),
-                    false => format!("is missing, as are the runs up to {}", last.directory()),
+                    false => format!(
+                        "is missing, and the following runs up to {} are missing",
+                        last.directory()
+                    ),
                 };
                 let problem = format!(
                     "{many}: {} was published after it. {WITHOUT_BACKUP}",
