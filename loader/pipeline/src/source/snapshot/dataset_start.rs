@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, TopicMetadata, TopicOrigin};
+use broker_client::{Client, TopicMetadata};
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_number, read_manifest};
@@ -29,10 +28,11 @@ pub(super) async fn offsets(
     topic: &TopicMetadata,
 ) -> Result<BTreeMap<i32, i64>, Error> {
     let templates = [location, &job.output.dataset];
-    let original = match templates.iter().any(|path| path.contains(ORIGINAL)) {
-        true => original_name(client, &topic.name).await?,
-        false => topic.name.clone(),
+    let origin = match templates.iter().any(|path| path.contains(ORIGINAL)) {
+        true => client.topic_origin(&topic.name).await?,
+        false => None,
     };
+    let original = origin.as_ref().map_or(&topic.name, |origin| &origin.topic);
     let [location, own] = templates.map(|path| {
         path.replace(TOPIC, topic.name.as_str())
             .replace(ORIGINAL, original.as_str())
@@ -84,17 +84,4 @@ pub(super) async fn offsets(
         ),
         REMEDY,
     ))
-}
-
-async fn original_name(client: &Client, topic: &TopicName) -> Result<TopicName, Error> {
-    let answers = client
-        .settings_of_topics(std::slice::from_ref(topic))
-        .await?;
-    let settings = answers
-        .into_iter()
-        .next()
-        .map(|(_, settings)| settings)
-        .transpose()?;
-    let origin = TopicOrigin::of_copy(topic, &settings.unwrap_or_default());
-    Ok(origin.map_or_else(|| topic.clone(), |origin| origin.topic))
 }
