@@ -2,7 +2,7 @@
 //!
 //! Opening a message lists its fields' occurrences and sorts them. That gives Protobuf's rules for repetition: the last
 //! scalar counts, messages merge, lists join, and a member of a `oneof` clears the others. A single field that occurs
-//! several times may be a writer's list, so its occurrences are also returned like those of an unknown field.
+//! several times may be a writer's list, so the reader returns its occurrences a second time, as an unknown field.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
