@@ -183,7 +183,9 @@ const groupAdmin = () => withAdmin(async (admin) => {
 
 const topics = () => withAdmin(async (admin) => {
   const made = [MADE, GONE].map((topic) => ({ topic, numPartitions: 2, configEntries: [{ name: 'retention.ms', value: '3600000' }] }));
-  same(await admin.createTopics({ topics: made }), true, 'created');
+  // The client's own wait fails if the broker has not yet heard of the topics from its controller.
+  same(await admin.createTopics({ topics: made, waitForLeaders: false }), true, 'created');
+  await until(async () => (await admin.listTopics()).filter((topic) => [MADE, GONE].includes(topic)).length === 2, 'creation');
   same(await admin.createTopics({ topics: made }), false, 'created again');
   await admin.createPartitions({ topicPartitions: [{ topic: MADE, count: 3 }] });
   await until(async () => (await admin.fetchTopicMetadata({ topics: [MADE] })).topics[0].partitions.length === 3, 'partitions');
