@@ -7,6 +7,7 @@ use parquet::schema::types::ColumnDescriptor;
 
 use crate::manifest::{DataFile, Metrics};
 use crate::partition::Datum;
+use crate::schema::HIDDEN_FIELD_ID;
 
 /// The columns that get metrics, besides those whose names begin with `_`. Iceberg's own default is the same.
 const MAX_COLUMNS: usize = 100;
@@ -41,7 +42,11 @@ impl DataFile {
             let info = column.self_type().get_basic_info();
             let is_wanted = at < MAX_COLUMNS
                 || matches!(column.path().parts(), [name] if name.starts_with('_'));
-            if is_wanted && info.has_id() && column.max_rep_level() == 0 {
+            if is_wanted
+                && info.has_id()
+                && info.id() != HIDDEN_FIELD_ID
+                && column.max_rep_level() == 0
+            {
                 let chunks: Vec<_> = groups
                     .iter()
                     .filter_map(|group| group.columns().get(at))

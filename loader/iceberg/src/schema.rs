@@ -9,6 +9,9 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+/// The id of a column that only data files have. No table counts its ids this far, and Iceberg's reserved ones lie above.
+pub const HIDDEN_FIELD_ID: i32 = 2_147_483_000;
+
 /// One version of a table's columns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

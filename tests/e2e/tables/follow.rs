@@ -193,30 +193,6 @@ fn a_rewind_takes_its_rows_out_of_young_and_of_merged_files() {
 }
 
 #[test]
-fn merged_rows_without_coordinates_are_rewound_only_as_whole_files() {
-    let mut table = Fixture::new(TABLE);
-    table.job.edit("[schema]", "[schema]\ncoordinates = false");
-    table.load_runs(2);
-    table.run("maintain", &[]).expect(0);
-    table
-        .run("rewind", &["--to", "1"])
-        .expect(2)
-        .says(&["no coordinate columns", "`iceberg.min_age`"]);
-    let (code, report) = table.job.verify_report();
-    assert_eq!(
-        (code, &report["offsets_proved"], &report["table"]["rows"]),
-        (0, &json!(false), &json!(12))
-    );
-    table
-        .run("erase", &["--field", "n", "--value", "1", "--execute"])
-        .expect(0);
-    table
-        .run("rewind", &["--to", "0", "--allow-erased"])
-        .expect(0);
-    assert_eq!(table.job.verify_report().1["table"]["rows"], 0);
-}
-
-#[test]
 fn a_lost_file_stops_the_follower_until_a_rewind_and_verify_names_damage() {
     let mut table = Fixture::new(&format!("{SHORT_LEASE}{TABLE}"));
     table.load_runs(1);

@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
+use test_support::RestCatalog;
 
 use super::{Fixture, PLACEHOLDER_STEP, SHORT_LEASE, TABLE};
-use crate::harness::{Job, assert_has};
+use crate::harness::{Job, Loaded, assert_has};
 
 const GIVE_UP: [&str; 2] = ["--missing", "--execute"];
 
@@ -30,16 +31,6 @@ impl Fixture {
             &self.run("verify", &[]).expect(65).json.to_string(),
             "prune JOB --missing",
         );
-    }
-
-    fn stored_numbers(&self) -> Vec<u64> {
-        let rows = self.query(&["--no-tail"], "select n from job order by n");
-        let number = |row| {
-            serde_json::from_str::<Value>(row).unwrap()["n"]
-                .as_u64()
-                .unwrap()
-        };
-        rows.lines().map(number).collect()
     }
 
     #[track_caller]
@@ -134,7 +125,7 @@ fn a_dataset_whose_oldest_runs_were_deleted_by_hand_is_pruned_and_converted() {
     old.run("prune", &["--keep-runs", "3"]).expect(0);
     old.lose(false, &[1, 2, 5]);
     let new = Job::new(&old.broker.address, "t", TABLE);
-    let convert = || -> crate::harness::Loaded {
+    let convert = || -> Loaded {
         let mut command = new.command("convert");
         command
             .args(["--from", &old.job.dataset, "--json"])
@@ -178,16 +169,7 @@ fn a_table_drops_the_only_copy_of_rows_only_if_that_is_accepted() {
     let mut fixture = Fixture::new(TABLE);
     fixture.load_runs(3);
     fixture.lose(true, &[3]);
-    let mut delete = crate::harness::logferry();
-    delete.args([
-        "topics",
-        "--brokers",
-        &fixture.broker.address,
-        "delete",
-        "t",
-    ]);
-    crate::harness::assert_success(&delete.output().unwrap());
-    fixture.broker.create_topic("t", 1, &[]);
+    fixture.recreate_topic();
     fixture
         .run("prune", &GIVE_UP)
         .expect(66)
@@ -197,4 +179,99 @@ fn a_table_drops_the_only_copy_of_rows_only_if_that_is_accepted() {
         .run("prune", &["--missing", "--execute", "--accept-gap"])
         .expect(0);
     fixture.holds(0..12, 0);
+}
+
+#[test]
+fn the_merged_rows_of_the_newest_runs_are_loaded_once_without_coordinates() {
+    let mut fixture = Fixture::new(TABLE).without_coordinates();
+    fixture.load_runs(4);
+    fixture.lose(true, &[3, 4]);
+    fixture.run("prune", &GIVE_UP).expect(0);
+    assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..12));
+    fixture.job.load().expect(0);
+    assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..24));
+    assert_eq!(fixture.job.verify_report().0, 0);
+}
+
+/// Loads a recreated topic as the second run, whose offsets the first run has too.
+fn load_two_logs(fixture: &mut Fixture) {
+    fixture.load_runs(1);
+    fixture.recreate_topic();
+    fixture.add();
+    fixture.add().load_with(&["--accept-gap"]).expect(0);
+}
+
+#[test]
+fn the_merged_rows_of_a_recreated_topic_are_loaded_once() {
+    let mut fixture = Fixture::new(TABLE);
+    load_two_logs(&mut fixture);
+    fixture.lose(true, &[2]);
+    fixture
+        .run("prune", &["--missing", "--execute", "--accept-gap"])
+        .expect(0);
+    fixture.holds(0..6, 0);
+    fixture.job.load_with(&["--accept-gap"]).expect(0);
+    fixture.holds(0..18, 0);
+}
+
+#[test]
+fn rows_that_another_writer_has_mixed_up_are_refused_before_anything_changes() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut logs = Fixture::in_catalog(&catalog.url(), "db.logs", "");
+    load_two_logs(&mut logs);
+    let mut bare = Fixture::in_catalog(&catalog.url(), "db.bare", "").without_coordinates();
+    bare.load_runs(2);
+    for (fixture, cause) in [
+        (logs, "the offsets of older runs"),
+        (bare, "no coordinate columns"),
+    ] {
+        fixture.ask(&json!(["compact"]));
+        let run = Path::new(&fixture.job.dataset).join("run=000002");
+        std::fs::remove_dir_all(&run).unwrap();
+        let accepted = ["--missing", "--execute", "--accept-gap"];
+        fixture
+            .run("prune", &accepted)
+            .expect(2)
+            .says(&[cause, "roll the table back"]);
+        assert!(!run.exists());
+        fixture.ask(&json!(["rollback", 1]));
+        fixture.run("prune", &accepted).expect(0);
+        fixture.job.load_with(&["--accept-gap"]).expect(0);
+        assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..fixture.records));
+    }
+}
+
+#[test]
+fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
+    let secret = |run: u64| format!("the secret of run {run}, of sufficient length");
+    let mut fixture = Fixture::new(&format!(
+        "{TABLE}[privacy]\nmask = ['name']\nsecret_env = 'SECRET'\n"
+    ));
+    let mut accepted = "[privacy]\n".to_owned();
+    for run in 1..=3 {
+        fixture.job.set("SECRET", &secret(run));
+        if run > 1 {
+            let refusal = fixture.job.load().expect(2).stderr;
+            let (_, value) = refusal.split_once("new_secret = ").unwrap();
+            let setting = format!("[privacy]\nnew_secret = {}\n", &value[..14]);
+            fixture
+                .job
+                .edit(&std::mem::replace(&mut accepted, setting.clone()), &setting);
+        }
+        fixture.load_runs(1);
+    }
+    fixture.lose(true, &[2]);
+    fixture.run("prune", &GIVE_UP).expect(0);
+    let mut erase = fixture.command("erase", &["--field=name", "--value=event 7", "--execute"]);
+    for (run, exit, rows) in [(1, 76, 0), (2, 0, 1)] {
+        let file = fixture.job.dir.path().join(format!("{run}.secret"));
+        std::fs::write(&file, secret(run)).unwrap();
+        let erased: Loaded = erase
+            .arg("--earlier-secret")
+            .arg(file)
+            .output()
+            .unwrap()
+            .into();
+        assert_eq!(erased.expect(exit).json["rows"], rows);
+    }
 }

@@ -8,6 +8,7 @@ mod erase;
 mod follow;
 mod maintain;
 mod missing_runs;
+mod rewind;
 mod types;
 
 use std::path::Path;
@@ -144,6 +145,29 @@ impl Fixture {
             .iter()
             .filter_map(|row| row[0].as_u64())
             .collect()
+    }
+
+    /// The column `n` as `logferry sql` reads it, ascending.
+    fn stored_numbers(&self) -> Vec<u64> {
+        let rows = self.query(&["--no-tail"], "select n from job order by n");
+        let number = |row| {
+            serde_json::from_str::<Value>(row).unwrap()["n"]
+                .as_u64()
+                .unwrap()
+        };
+        rows.lines().map(number).collect()
+    }
+
+    fn without_coordinates(self) -> Self {
+        self.job.edit("[schema]", "[schema]\ncoordinates = false");
+        self
+    }
+
+    fn recreate_topic(&self) {
+        let mut delete = crate::harness::logferry();
+        delete.args(["topics", "--brokers", &self.broker.address, "delete", "t"]);
+        crate::harness::assert_success(&delete.output().unwrap());
+        self.broker.create_topic("t", 1, &[]);
     }
 
     /// Asserts that pyiceberg and `verify` find each record once.

@@ -4,7 +4,7 @@
 //! context ─► follower: read the table, check its position, decide, commit, and read again
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
 //!               ├─ lost_runs                      │
-//!               └─ rewrite ─► rows                └─ contents: for queries
+//!               └─ rewrite ─► rows ─► run_column  └─ contents: for queries
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
 
@@ -20,6 +20,7 @@ mod position;
 pub(crate) mod rewound;
 pub(crate) mod rewrite;
 pub(crate) mod rows;
+mod run_column;
 
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;

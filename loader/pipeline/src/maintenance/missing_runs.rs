@@ -17,12 +17,12 @@ use loader_dataset::commit::markers::unmark_runs;
 use loader_dataset::commit::prune::{Catalog as _, PrunedRun, mark_pruned};
 use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, RunRef};
+use loader_dataset::manifest::Manifest;
 use serde::Serialize;
 
 use self::placeholders::RunReferences;
 use super::rewind::history::RewindHistory;
-use super::rewind::{RewindSource, prove_reloadable, refuse_erased};
+use super::rewind::{RewindSource, prove_reloadable, refuse_erased, refuse_untraceable};
 use crate::error::{Error, Exit, refused};
 use crate::followers::hive::RegisteredRuns;
 use crate::followers::iceberg::follower::Access;
@@ -80,7 +80,7 @@ impl<'a> RunLoss<'a> {
     pub fn accept(self, place: &'a DatasetLocation) -> BoxFuture<'a, Result<MissingRuns, Error>> {
         Box::pin(async move {
             Dataset::require(place).await?;
-            // Read these before listing, or a run published in between would appear to be missing.
+            // Read these before listing again, or a run published in between would appear to be missing.
             let last = self
                 .table_position(place)
                 .await?
@@ -92,12 +92,16 @@ impl<'a> RunLoss<'a> {
                 runs: missing_numbers(&existing, last)?,
                 continues_from: None,
             };
-            if missing.runs.last() > existing.last() {
-                let kept = references.newest_kept.as_ref();
-                missing.continues_from = Some(kept.map_or(RunNumber(0), |run| run.number));
-                if let (Some(kept), Some(last)) = (kept, last) {
-                    Box::pin(self.check_reload(place, kept, last)).await?;
-                }
+            if let Some((last, newest)) = missing.runs.last().zip(existing.last())
+                && last > newest
+            {
+                let (kept, newest) = (
+                    references.newest_kept.clone(),
+                    read_manifest(place, *newest).await?,
+                );
+                missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
+                let history = RewindHistory::of_lost_runs(kept, &newest, *last);
+                Box::pin(self.check_reload(place, &history, &newest)).await?;
             }
             if self.execute {
                 Box::pin(self.publish_placeholders(place, &missing, &references)).await?;
@@ -126,41 +130,23 @@ impl<'a> RunLoss<'a> {
         )
     }
 
-    /// Makes the checks of a rewind for the runs after `kept`, up to `last`.
+    /// Makes the checks of a rewind for the newest runs.
     async fn check_reload(
         self,
         place: &DatasetLocation,
-        kept: &Manifest,
-        last: RunNumber,
+        history: &RewindHistory,
+        newest: &Manifest,
     ) -> Result<(), Error> {
-        let lost = (kept.number.0 + 1..=last.0).map(|number| {
-            let mut run = kept.without_data(RunRef {
-                number: RunNumber(number),
-                uuid: kept.uuid,
-            });
-            run.given_up = true;
-            run
-        });
-        let history = RewindHistory {
-            target: None,
-            taken_back: lost.collect(),
-        };
         if !self.allow_erased {
-            refuse_erased(place, &history).await?;
+            refuse_erased(place, history).await?;
         }
-        if kept.table.is_none() {
-            return Ok(());
-        }
-        if !kept.schema.coordinates {
-            tracing::warn!(
-                "the table has no coordinate columns; if it has merged files, it stops until you have deleted their rows of the newest runs"
-            );
-        }
-        if self.accept_gap {
+        let rewind = history.manifest(newest, false);
+        refuse_untraceable(self.session.iceberg(), place, newest, &rewind).await?;
+        if newest.table.is_none() || self.accept_gap {
             return Ok(());
         }
         let source = RewindSource::connect(self.session.job()).await?;
-        match prove_reloadable(&[source], &history, kept, &kept.partitions).await {
+        match prove_reloadable(&[source], history, &rewind, &rewind.partitions).await {
             Err(Error::NotReloadable { problem } | Error::Refused { problem, .. }) => {
                 Err(Error::Table {
                     exit: Exit::OffsetsGone,
@@ -168,7 +154,7 @@ impl<'a> RunLoss<'a> {
                         "the table would drop its rows of the newest runs, which may not be loaded again: {problem}"
                     ),
                     remedy:
-                        "copy those rows from the table if you need them; if these runs have loaded a recreated or truncated log, also delete those rows, whose offsets older runs have too; then add --accept-gap"
+                        "copy those rows from the table if you need them, then add --accept-gap"
                             .to_owned(),
                 })
             }

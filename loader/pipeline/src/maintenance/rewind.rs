@@ -23,7 +23,7 @@ use loader_dataset::{DatasetLocation, failpoint};
 use serde::Serialize;
 
 use self::history::RewindHistory;
-pub(super) use self::removed_rows::refuse_erased;
+pub(super) use self::removed_rows::{refuse_erased, refuse_untraceable};
 pub(super) use self::source::{RewindSource, prove_reloadable};
 use crate::error::Error;
 use crate::followers::hive::RegisteredRuns;
@@ -124,7 +124,7 @@ impl Rewind {
             if !self.allow_erased {
                 refuse_erased(place, &history).await?;
             }
-            removed_rows::refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
+            refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
             let own = RewindSource::connect(&self.job).await?;
             let mut sources = vec![own.clone()];
             for job in &self.other_jobs {

@@ -156,7 +156,7 @@ impl TableChange for CatchUp {
         change
             .summary
             .extend(offsets(&run).map(|json| ("logferry.offsets".to_owned(), json)));
-        (position.run, position.run_uuid) = (run.number, Some(run.uuid));
+        position.advance_to(&run);
         follower.snapshot(state, change, position).await.map(Some)
     }
 }

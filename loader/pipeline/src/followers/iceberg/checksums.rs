@@ -6,7 +6,6 @@ use std::collections::hash_map::Entry;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_iceberg::io::path_of;
 use uuid::Uuid;
 
 use super::rows::TableFile;
@@ -21,15 +20,6 @@ pub(super) fn file_name(checksum: &str) -> String {
 pub(crate) fn in_name(uri: &str) -> Option<String> {
     let (_, digits) = uri.strip_suffix(".parquet")?.rsplit_once(".crc32c-")?;
     (!digits.contains('/')).then(|| format!("crc32c:{digits}"))
-}
-
-/// Returns the run that has written a file of the table.
-pub(crate) fn run_of(place: &DatasetLocation, uri: &str) -> Option<RunNumber> {
-    let path = path_of(uri);
-    let inner = path
-        .strip_prefix(place.layout.root().as_str())?
-        .strip_prefix('/')?;
-    RunNumber::from_directory(inner.split('/').next()?)
 }
 
 /// Checks files before they are copied, because a copy with a new checksum would cover up damage.
@@ -65,7 +55,7 @@ impl ChecksumCheck {
         place: &DatasetLocation,
         file: &TableFile,
     ) -> Result<Option<String>, Error> {
-        Ok(match run_of(place, file.uri()) {
+        Ok(match file.run {
             Some(number) => self
                 .of_run(place, number)
                 .await?

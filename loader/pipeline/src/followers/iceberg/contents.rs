@@ -56,7 +56,7 @@ pub fn contents<'a>(
         let (table, mut files) = (state.metadata(), Vec::new());
         for file in live.data.values() {
             files.push(TableEntry {
-                file: TableFile::of(&follower.io, &live, file).await?,
+                file: TableFile::of(&follower, &live, file).await?,
                 directory: layout.directory(table.spec(file.spec_id)?, &file.partition),
                 rows: file.rows,
                 event_time_ms: file.bounds_ms(),

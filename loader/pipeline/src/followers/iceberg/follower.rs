@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
+use loader_dataset::layout::RunNumber;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
 use loader_iceberg::commit::Commit;
@@ -95,6 +96,15 @@ impl Follower {
         state
             .metadata()
             .uri(&format!("data/{OWN_PREFIX}{}", self.dataset))
+    }
+
+    /// Returns the run that has written a file of the table.
+    pub(crate) fn run_of(&self, uri: &str) -> Option<RunNumber> {
+        let path = path_of(uri);
+        let inner = path
+            .strip_prefix(self.place.layout.root().as_str())?
+            .strip_prefix('/')?;
+        RunNumber::from_directory(inner.split('/').next()?)
     }
 
     pub(crate) async fn list(&self, state: &TableState) -> Result<LiveFiles, Error> {

@@ -6,7 +6,6 @@ use loader_dataset::layout::RunNumber;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::checksums::run_of;
 use super::follower::{Follower, TableChange, TableState};
 use crate::error::Error;
 
@@ -19,8 +18,11 @@ impl TableChange for LostFileRemoval {
         follower: &Follower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
-        let is_lost =
-            |uri: &str| run_of(&follower.place, uri).is_some_and(|run| self.0.contains(&run));
+        let is_lost = |uri: &str| {
+            follower
+                .run_of(uri)
+                .is_some_and(|run| self.0.contains(&run))
+        };
         let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());
         change
             .removed

@@ -1,6 +1,9 @@
 //! The table property that says which runs a table has.
 
+use std::collections::BTreeMap;
+
 use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{LoadedRange, Manifest};
 use loader_iceberg::metadata::TableMetadata;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -25,6 +28,42 @@ pub(crate) struct Position {
     pub(crate) expired_before_ms: Option<i64>,
     /// True if another writer may have removed rows, or the user has accepted their loss.
     pub(crate) has_foreign_deletes: bool,
+    /// The last run whose rows another writer may have rewritten, which drops their run numbers.
+    #[serde(default = "any_run")]
+    pub(super) rewritten_through: RunNumber,
+    /// The last run that has loaded offsets which older runs have too, from another log or cluster.
+    #[serde(default)]
+    pub(super) offsets_repeated_in: Option<RunNumber>,
+    /// The first and the last run with each secret of `[privacy]`, by its fingerprint. It outlasts a lost manifest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) secrets: BTreeMap<String, (RunNumber, RunNumber)>,
+}
+
+const fn any_run() -> RunNumber {
+    RunNumber(u64::MAX)
+}
+
+fn repeats_offsets(run: &Manifest) -> bool {
+    let others = run
+        .partitions
+        .iter()
+        .filter(|state| state.key.cluster_id != run.cluster_id);
+    let mut ends = BTreeMap::new();
+    for state in others {
+        let end = ends
+            .entry((&state.key.topic, state.key.partition))
+            .or_default();
+        *end = state.end.max(*end);
+    }
+    let is_shared = |range: &LoadedRange| {
+        let end = ends.get(&(&range.topic, range.partition));
+        end.is_some_and(|end| range.start < *end)
+    };
+    run.ranges.iter().any(is_shared)
+        || run
+            .accepted_gaps
+            .iter()
+            .any(|gap| gap.start < gap.previous_end)
 }
 
 impl Position {
@@ -38,6 +77,29 @@ impl Position {
             sequence_number: 0,
             expired_before_ms: None,
             has_foreign_deletes: false,
+            rewritten_through: RunNumber(0),
+            offsets_repeated_in: None,
+            secrets: BTreeMap::new(),
+        }
+    }
+
+    /// Records that the table has this run.
+    pub(super) fn advance_to(&mut self, run: &Manifest) {
+        (self.run, self.run_uuid) = (run.number, Some(run.uuid));
+        if repeats_offsets(run) {
+            self.offsets_repeated_in = Some(run.number);
+        }
+        let rules = run
+            .schema
+            .privacy
+            .as_ref()
+            .filter(|_| !run.ranges.is_empty());
+        if let Some(secret) = rules.and_then(|rules| rules.secret_check.clone()) {
+            let (_, last) = self
+                .secrets
+                .entry(secret)
+                .or_insert((run.number, run.number));
+            *last = run.number;
         }
     }
 
@@ -64,8 +126,11 @@ impl Position {
         )
     }
 
-    /// Returns false if `main` no longer descends from the last own snapshot. Notes the deletes of others since then.
+    /// Returns false if `main` no longer descends from the last own snapshot. Notes the changes of others since then.
     pub(super) fn follow_ancestry(&mut self, table: &TableMetadata) -> bool {
+        if table.main_id() != self.snapshot_id || self.rewritten_through > self.run {
+            self.rewritten_through = self.run;
+        }
         let mut oldest = None;
         for snapshot in table.ancestors(table.main_id()) {
             if Some(snapshot.snapshot_id) == self.snapshot_id {

@@ -1,44 +1,43 @@
-//! Takes the rows of rewound runs out of a table: whole files if the table still has them, or else rows by their offsets.
+//! Takes the rows of rewound runs out of a table: whole files if the table still has them, or else rows by their runs, or by
+//! their offsets if another writer has rewritten them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+mod offsets;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow_schema::SchemaRef;
+use arrow_array::{Array as _, RecordBatch};
+use arrow_schema::{ArrowError, Fields, SchemaRef};
 use futures::TryStreamExt as _;
 use loader_dataset::commit::rewind_cleanup::read_run;
-use loader_dataset::data_file::{Coordinates, RowScope};
+use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PartitionState, PublishedFile, Rewound};
-use loader_dataset::removals::Removals;
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
-use super::checksums::run_of;
+use self::offsets::RewoundOffsets;
 use super::follower::{Follower, TableState};
 use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
+use super::run_column;
 use crate::error::{Error, refused};
 
 /// The rows that a rewind takes out of a table.
 #[derive(Debug)]
 pub(crate) struct RewoundRows {
     files: LiveFiles,
-    /// The files of the runs that the table still has, by URI.
-    whole: BTreeMap<String, Arc<LiveFile>>,
-    /// The ranges of the runs whose other files were merged, rewritten or removed.
-    moved: BTreeMap<String, Vec<(i32, Range<i64>)>>,
-    /// The positions after the rewind, if it takes back a lost run, which may have loaded all offsets from there on.
-    restored: Option<BTreeMap<String, BTreeMap<i32, i64>>>,
-    /// The least and the greatest event time of those files, in milliseconds.
+    /// The files of the runs that the table still has.
+    whole: Vec<Arc<LiveFile>>,
+    /// The least and the greatest event time of each of their other files, in milliseconds.
     times: Vec<(i64, i64)>,
-    /// The columns with the offsets of those rows; `None` if some have none.
-    coordinates: Option<SchemaRef>,
+    /// The offsets of the runs whose rows another writer may have rewritten.
+    offsets: RewoundOffsets,
     target: RunNumber,
 }
 
@@ -52,6 +51,18 @@ fn times_of(file: &PublishedFile) -> (i64, i64) {
 fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
     live.bounds_ms()
         .is_none_or(|(least, greatest)| from <= greatest && least <= to)
+}
+
+/// Returns the data files of a run that were merged, rewritten or removed.
+fn moved_files<'a>(
+    follower: &Follower,
+    run: &'a Manifest,
+    live_paths: &'a BTreeSet<String>,
+) -> impl Iterator<Item = &'a PublishedFile> + use<'a> {
+    let directory = follower.place.layout.run(run.number);
+    run.files.iter().filter(move |file| {
+        file.kind == FileKind::Data && !live_paths.contains(&format!("{directory}/{}", file.path))
+    })
 }
 
 fn shared_loss(run: RunNumber, uri: &str) -> Error {
@@ -68,109 +79,54 @@ fn shared_loss(run: RunNumber, uri: &str) -> Error {
 }
 
 impl RewoundRows {
+    /// A run whose uuid is nil is lost, and has no placeholder yet.
     pub(crate) async fn find(
         follower: &Follower,
         state: &TableState,
         manifest: &Manifest,
         rewind: &Rewound,
     ) -> Result<Self, Error> {
-        let files = follower.list(state).await?;
-        let by_path: BTreeMap<_, _> = files
-            .data
-            .values()
-            .map(|file| (path_of(&file.uri), Arc::clone(file)))
-            .collect();
-        let mut rows = Self {
-            files,
-            whole: BTreeMap::new(),
-            moved: BTreeMap::new(),
-            restored: None,
-            times: Vec::new(),
-            coordinates: None,
-            target: rewind.to,
-        };
-        let (mut has_coordinates, mut moved_rows) = (true, 0);
-        let has_expired = |file: &PublishedFile| {
-            let expired_before = state.position.expired_before_ms;
-            expired_before.is_some_and(|before| times_of(file).1 < before)
-        };
+        let (files, position) = (follower.list(state).await?, &state.position);
+        let live_paths: BTreeSet<_> = files.data.keys().map(|uri| path_of(uri)).collect();
+        let (mut times, mut offsets) = (Vec::new(), RewoundOffsets::default());
         for run in rewind
             .taken_back
             .iter()
-            .filter(|run| run.number <= state.position.run)
+            .filter(|run| run.number <= position.run)
         {
-            let (run, known) = (read_run(&follower.place, *run).await?, rows.times.len());
-            let directory = follower.place.layout.run(run.number);
-            for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
-                match by_path.get(&format!("{directory}/{}", file.path)) {
-                    Some(live) => drop(rows.whole.insert(live.uri.clone(), Arc::clone(live))),
-                    None => {
-                        rows.times.push(times_of(file));
-                        moved_rows += if has_expired(file) { 0 } else { file.rows };
-                    }
+            let stored = match run.uuid.is_nil() {
+                true => None,
+                false => Some(read_run(&follower.place, *run).await?),
+            };
+            let may_lack_numbers = run.number <= position.rewritten_through;
+            let Some(stored) = stored.filter(|stored| !stored.given_up) else {
+                times.push((i64::MIN, i64::MAX));
+                if may_lack_numbers {
+                    offsets
+                        .add_lost_run(manifest, position.offsets_repeated_in >= Some(run.number));
                 }
-            }
-            if run.given_up {
-                rows.add_lost_run(follower, run.number, manifest);
-            }
-            if rows.times.len() > known {
-                has_coordinates &= run.schema.coordinates;
-                rows.coordinates =
-                    has_coordinates.then(|| Coordinates::columns(&run, FileKind::Data));
-                for range in &run.ranges {
-                    rows.moved
-                        .entry(range.topic.to_string())
-                        .or_default()
-                        .push((range.partition, range.start..range.end));
-                }
+                continue;
+            };
+            let known = times.len();
+            times.extend(moved_files(follower, &stored, &live_paths).map(times_of));
+            if may_lack_numbers && times.len() > known {
+                offsets.add_run(&stored);
             }
         }
-        // After a deletion, the same number of rows need not be the same rows.
-        if !has_coordinates && !state.position.has_foreign_deletes {
-            let erased = rows.count_erased(follower, state, rewind).await?;
-            rows.take_unshared(follower, moved_rows.saturating_sub(erased))
-                .await?;
-        }
-        Ok(rows)
-    }
-
-    /// Adds the rows of a run whose files, times and ranges are unknown.
-    fn add_lost_run(&mut self, follower: &Follower, run: RunNumber, rewind: &Manifest) {
-        let own = self
-            .files
-            .data
-            .iter()
-            .filter(|(uri, _)| run_of(&follower.place, uri) == Some(run));
-        self.whole
-            .extend(own.map(|(_, live)| (live.uri.clone(), Arc::clone(live))));
-        self.times.push((i64::MIN, i64::MAX));
-        let restored = self.restored.insert(BTreeMap::new());
-        for PartitionState { key, end, .. } in &rewind.partitions {
-            let least = restored
-                .entry(key.topic.to_string())
-                .or_default()
-                .entry(key.partition)
-                .or_insert(*end);
-            *least = (*least).min(*end);
-        }
-    }
-
-    fn overlaps(&self, topic: &str, partition: i32, offsets: &Range<i64>) -> bool {
-        let is_after_position = self.restored.as_ref().is_some_and(|restored| {
-            let position = restored.get(topic).and_then(|ends| ends.get(&partition));
-            position.is_none_or(|position| *position < offsets.end)
-        });
-        let mut ranges = self.moved.get(topic).into_iter().flatten();
-        is_after_position
-            || ranges.any(|(number, moved)| {
-                *number == partition && moved.start < offsets.end && offsets.start < moved.end
-            })
+        let is_rewound = |live: &&Arc<LiveFile>| follower.run_of(&live.uri) > Some(rewind.to);
+        Ok(Self {
+            whole: files.data.values().filter(is_rewound).cloned().collect(),
+            files,
+            times,
+            offsets,
+            target: rewind.to,
+        })
     }
 
     /// Returns the merged and rewritten files that may have some of the rows.
     fn candidates(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
         self.files.data.values().filter(move |live| {
-            run_of(&follower.place, &live.uri).is_none()
+            follower.run_of(&live.uri).is_none()
                 && self.times.iter().any(|times| may_hold(live, *times))
         })
     }
@@ -182,7 +138,7 @@ impl RewoundRows {
     ) -> Result<Vec<Arc<LiveFile>>, Error> {
         let mut lost = Vec::new();
         for live in self.candidates(follower) {
-            let file = TableFile::of(&follower.io, &self.files, live).await?;
+            let file = TableFile::of(follower, &self.files, live).await?;
             lost.extend(file.is_missing().await?.then_some(file.live));
         }
         Ok(lost)
@@ -200,11 +156,7 @@ impl RewoundRows {
         let live_paths: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
         let (mut runs, mut oldest) = (Runs::of(&follower.place).await?, None);
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            let directory = follower.place.layout.run(run.number);
-            let mut merged = run.files.iter().filter(|file| {
-                file.kind == FileKind::Data
-                    && !live_paths.contains(&format!("{directory}/{}", file.path))
-            });
+            let mut merged = moved_files(follower, &run, &live_paths);
             if run.number <= self.target
                 && state == RunState::Published
                 && let Some(live) =
@@ -216,67 +168,25 @@ impl RewoundRows {
         Ok(oldest)
     }
 
-    /// Counts the rows that were erased from the hours of the moved files, and would not have expired since.
-    async fn count_erased(
-        &self,
-        follower: &Follower,
-        state: &TableState,
-        rewind: &Rewound,
-    ) -> Result<u64, Error> {
-        let since_ms = state.position.expired_before_ms.unwrap_or(i64::MIN);
-        let is_moved = |scope: RowScope| {
-            scope.hour_ms.is_none_or(|hour| hour >= since_ms)
-                && self.times.iter().any(|times| scope.may_overlap(*times))
-        };
-        let mut erased = 0;
-        Removals::read_visiting(&follower.place, &mut |rows| {
-            if rewind.taken_back.iter().any(|run| run.number == rows.run)
-                && rows.in_table.is_some_and(is_moved)
-            {
-                erased += rows.rows;
-            }
-        })
-        .await?;
-        Ok(erased)
-    }
-
-    /// Lets the merged files go whole if they have exactly the `moved_rows` and no others, which needs no coordinates.
-    async fn take_unshared(&mut self, follower: &Follower, moved_rows: u64) -> Result<(), Error> {
-        let merged: Vec<_> = self.candidates(follower).cloned().collect();
-        if merged.iter().map(|live| live.rows).sum::<u64>() == moved_rows
-            && self.oldest_sharing(follower, &merged).await?.is_none()
-        {
-            self.whole
-                .extend(merged.into_iter().map(|live| (live.uri.clone(), live)));
-            (self.moved, self.restored) = (BTreeMap::new(), None);
-        }
-        Ok(())
-    }
-
-    /// Returns the reason that the rows in other files cannot be found, if there is one.
+    /// Returns the reason that some of the rows cannot be found, if there is one.
     pub(crate) async fn obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
-        if self.moved.is_empty() && self.restored.is_none() {
+        let Some(cause) = self.offsets.ambiguity(&follower.place, self.target).await? else {
             return Ok(None);
-        }
-        if self.coordinates.is_none() {
-            return Ok(Some("they have no coordinate columns".to_owned()));
-        }
-        let shares_offsets = |run: &Manifest| {
-            run.ranges.iter().any(|range| {
-                self.overlaps(
-                    range.topic.as_str(),
-                    range.partition,
-                    &(range.start..range.end),
-                )
-            })
         };
-        let mut runs = Runs::of(&follower.place).await?;
-        while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            if run.number <= self.target && state == RunState::Published && shares_offsets(&run) {
-                return Ok(Some(format!(
-                    "{} has rows with the same offsets, from another cluster or log",
-                    run.number.directory()
-                )));
+        let columns = run_column::append_to(&Fields::empty());
+        for live in self.candidates(follower) {
+            let file = TableFile::of(follower, &self.files, live).await?;
+            if file.is_missing().await? {
+                continue;
+            }
+            let mut batches = file.rows(&columns).await?;
+            while let Some(rows) = batches.try_next().await? {
+                if run_column::of(&rows).is_none_or(|runs| runs.null_count() > 0) {
+                    return Ok(Some(format!(
+                        "another writer has written rows that are in {}, and {cause}",
+                        live.uri
+                    )));
+                }
             }
         }
         Ok(None)
@@ -285,27 +195,26 @@ impl RewoundRows {
     /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay, and a lost file goes even
     /// if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
-        self,
+        mut self,
         follower: &Follower,
         state: &TableState,
         accepts: bool,
         position: &mut Position,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
-        change.removed = self.whole.values().cloned().collect();
-        let columns = match (self.obstacle(follower).await?, &self.coordinates) {
-            (None, Some(columns)) => columns,
-            (Some(obstacle), _) if !accepts => {
+        change.removed.clone_from(&self.whole);
+        if let Some(obstacle) = self.obstacle(follower).await? {
+            if !accepts {
                 return Err(refused(
                     format!(
-                        "the table {} has merged rows of rewound runs, and they cannot be told from others: {obstacle}",
+                        "the table {} may have rows of rewound runs that cannot be told from others: {obstacle}",
                         follower.name()
                     ),
-                    "delete those rows from the table, then run `logferry load JOB --accept-table` once",
+                    "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once",
                 ));
             }
-            _ => return Ok(change),
-        };
+            self.offsets = RewoundOffsets::default();
+        }
         let lost = self.lost_files(follower).await?;
         match self.oldest_sharing(follower, &lost).await? {
             Some((run, uri)) if !accepts => return Err(shared_loss(run, &uri)),
@@ -326,8 +235,8 @@ impl RewoundRows {
                 change.removed.push(Arc::clone(live));
                 continue;
             }
-            let file = TableFile::of(&follower.io, &self.files, live).await?;
-            let positions = self.positions(&file, columns).await;
+            let file = TableFile::of(follower, &self.files, live).await?;
+            let positions = self.positions(&file).await;
             if !positions.as_ref().is_ok_and(RoaringTreemap::is_empty) {
                 rewriter.require_intact(&file).await?;
             }
@@ -342,29 +251,39 @@ impl RewoundRows {
         Ok(change)
     }
 
-    async fn positions(
-        &self,
-        file: &TableFile,
-        columns: &SchemaRef,
-    ) -> Result<RoaringTreemap, Error> {
-        let (mut batches, mut positions, mut start) = (
-            file.all_rows(columns.fields()).await?,
-            RoaringTreemap::new(),
-            0,
-        );
+    async fn positions(&self, file: &TableFile) -> Result<RoaringTreemap, Error> {
+        let coordinates = self.offsets.columns();
+        let columns =
+            run_column::append_to(coordinates.map_or(&Fields::empty(), |all| all.fields()));
+        let mut batches = file.rows_without(&columns, RoaringTreemap::new()).await?;
+        let (mut positions, mut start) = (RoaringTreemap::new(), 0);
         while let Some(rows) = batches.try_next().await? {
-            let coordinates =
-                Coordinates::of(&rows, columns).map_err(|error| file.stored.invalid(error))?;
-            let is_rewound = |(topic, partition, offset): (&str, i32, i64)| {
-                self.overlaps(topic, partition, &(offset..offset.saturating_add(1)))
-            };
-            positions.extend(
-                (0..rows.num_rows())
-                    .filter(|row| coordinates.get(*row).is_some_and(is_rewound))
-                    .map(|row| start + row as u64),
-            );
+            let found = self
+                .rows_in(&rows, coordinates)
+                .map_err(|error| file.stored.invalid(error))?;
+            positions.extend(found.into_iter().map(|row| start + row as u64));
             start += rows.num_rows() as u64;
         }
         Ok(positions)
+    }
+
+    fn rows_in(
+        &self,
+        rows: &RecordBatch,
+        columns: Option<&SchemaRef>,
+    ) -> Result<Vec<usize>, ArrowError> {
+        let coordinates = columns
+            .map(|columns| Coordinates::of(rows, columns))
+            .transpose()?;
+        let is_rewound = |(row, run): &(usize, Option<i64>)| match run {
+            Some(run) => run.cast_unsigned() > self.target.0,
+            None => (coordinates.as_ref())
+                .and_then(|all| all.get(*row))
+                .is_some_and(|(topic, partition, offset)| {
+                    self.offsets.contains(topic, partition, offset)
+                }),
+        };
+        let runs = run_column::of(rows).into_iter().flatten().enumerate();
+        Ok(runs.filter(is_rewound).map(|(row, _)| row).collect())
     }
 }

@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::checksums::{self, ChecksumCheck};
 use super::follower::{Follower, TableChange, TableState};
 use super::rows::TableFile;
+use super::run_column;
 use crate::error::Error;
 
 /// The inputs, and their bytes, after which replacements are committed.
@@ -92,7 +93,7 @@ impl Replacement {
     }
 }
 
-/// Writes files with the columns that a table has now.
+/// Writes files with the columns that a table has now, and the run of each row.
 #[derive(Debug)]
 pub(crate) struct Rewriter<'a> {
     follower: &'a Follower,
@@ -112,7 +113,7 @@ impl<'a> Rewriter<'a> {
         Ok(Self {
             follower,
             directory: format!("{}/{writer}", follower.data_directory(state)),
-            schema: state.metadata().schema()?.to_arrow(),
+            schema: run_column::append_to(state.metadata().schema()?.to_arrow().fields()),
             unsent: Vec::new(),
             checksums: ChecksumCheck::default(),
         })

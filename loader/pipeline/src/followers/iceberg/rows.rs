@@ -11,11 +11,14 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use loader_dataset::Error as DatasetError;
 use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile, checksum_of};
+use loader_dataset::layout::RunNumber;
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_rows::conform::{Matching, conform, position_of};
 use roaring::RoaringTreemap;
 
+use super::follower::Follower;
+use super::run_column;
 use crate::error::Error;
 
 /// A data file of a table, with the files that hide some of its rows.
@@ -23,6 +26,8 @@ use crate::error::Error;
 pub struct TableFile {
     pub(crate) live: Arc<LiveFile>,
     pub(crate) stored: StoredFile,
+    /// The run that has written it; `None` if it was rewritten.
+    pub(super) run: Option<RunNumber>,
     deletes: Vec<StoredFile>,
 }
 
@@ -63,17 +68,18 @@ pub(crate) fn without(
 
 impl TableFile {
     pub(crate) async fn of(
-        io: &FileIo,
+        follower: &Follower,
         files: &LiveFiles,
         live: &Arc<LiveFile>,
     ) -> Result<Self, Error> {
-        let mut deletes = Vec::new();
+        let (io, mut deletes) = (&follower.io, Vec::new());
         for file in files.position_deletes_for(live)? {
             deletes.push(locate(io, &file).await?);
         }
         Ok(Self {
             live: Arc::clone(live),
             stored: locate(io, live).await?,
+            run: follower.run_of(&live.uri),
             deletes,
         })
     }
@@ -114,9 +120,11 @@ impl TableFile {
     ) -> Result<FileRows, DatasetError> {
         let batches = self.all_rows(wanted.fields()).await?;
         let (file, wanted, mut start) = (self.stored.clone(), Arc::clone(wanted), 0);
+        let run = self.run;
         let visible = batches.map(move |rows| {
             let kept = without(&rows?, &hidden, &mut start);
             kept.and_then(|rows| conform(&rows, &wanted, Matching::Identity))
+                .and_then(|rows| run_column::fill(rows, run))
                 .map_err(|error| file.invalid(error))
         });
         Ok(visible.boxed())

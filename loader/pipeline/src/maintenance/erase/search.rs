@@ -76,6 +76,10 @@ pub(super) struct Search {
     known: RunNumber,
     /// The fingerprints of the secrets that it has.
     secret_checks: BTreeSet<String>,
+    /// The runs that were given up, whose merged rows a table still has.
+    lost_runs: BTreeSet<RunNumber>,
+    /// The fingerprints of the secrets that those runs may have had.
+    lost_secrets: BTreeSet<String>,
     /// The fields that the job declares no row may have.
     rare_fields: Vec<String>,
     has_rows: bool,
@@ -143,6 +147,8 @@ impl Search {
             seen: BTreeSet::new(),
             known: RunNumber(0),
             secret_checks: secrets.iter().map(MaskKey::fingerprint).collect(),
+            lost_runs: BTreeSet::new(),
+            lost_secrets: BTreeSet::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
             erases_unjudged: erasure.erases_unjudged,
@@ -180,21 +186,14 @@ impl Search {
     /// Reads the columns of the runs that are new.
     pub(super) async fn read_new_columns(&mut self, place: &DatasetLocation) -> Result<(), Error> {
         let mut runs = Runs::of(place).await?;
-        let (after, mut has_warned) = (self.known, false);
+        let after = self.known;
         while !runs.are_all_pruned()
             && let Some((run, state)) = runs.next_after(after).await?
         {
             self.known = self.known.max(run.number);
             self.has_rows |= state == RunState::Published && run.counts().rows > 0;
-            let is_in_table = state == RunState::Published && run.given_up && run.table.is_some();
-            if is_in_table
-                && !self.secret_checks.is_empty()
-                && !std::mem::replace(&mut has_warned, true)
-            {
-                tracing::warn!(
-                    "the table may have rows of the lost {}; if `[privacy]` had another secret then, add --earlier-secret",
-                    run.number.directory()
-                );
+            if state == RunState::Published && run.given_up {
+                self.lost_runs.insert(run.number);
             }
             let columns = columns_of(&run);
             if state != RunState::Published || self.columns.contains(&columns) {
@@ -209,7 +208,21 @@ impl Search {
         Ok(())
     }
 
-    /// Counts the secrets with which runs have masked one of the fields, and that it lacks.
+    /// Notes the secrets of the lost runs. Each of `secrets` comes with its first and its last run.
+    pub(super) fn add_lost_secrets(&mut self, secrets: &BTreeMap<String, (RunNumber, RunNumber)>) {
+        for (secret, (first, last)) in secrets {
+            if self
+                .lost_runs
+                .range(first..)
+                .next()
+                .is_some_and(|run| run <= last)
+            {
+                self.lost_secrets.insert(secret.clone());
+            }
+        }
+    }
+
+    /// Counts the secrets with which runs may have masked one of the fields, and that it lacks.
     fn other_secrets(&self) -> usize {
         let rules = self
             .columns
@@ -221,6 +234,7 @@ impl Search {
         });
         let checks: BTreeSet<_> = masking
             .filter_map(|rules| rules.secret_check.as_ref())
+            .chain(&self.lost_secrets)
             .collect();
         checks
             .into_iter()

@@ -43,6 +43,7 @@ pub(super) async fn erase(
         }
         let (state, files) = follower.open_listed().await?;
         eraser.search.read_new_columns(&follower.place).await?;
+        eraser.search.add_lost_secrets(&state.position.secrets);
         let left: Vec<_> = files
             .data
             .values()
@@ -179,7 +180,7 @@ impl TableEraser<'_> {
         searched: &SearchedFiles,
         rewriter: &mut Rewriter<'_>,
     ) -> Result<Option<(Matches, Option<Replacement>)>, Error> {
-        let file = TableFile::of(&self.follower.io, files, file).await?;
+        let file = TableFile::of(self.follower, files, file).await?;
         // Damage can hide a value.
         rewriter.require_intact(&file).await?;
         let batches = file.all_rows(&searched.columns()).await?;

@@ -15,7 +15,6 @@ use super::Maintenance;
 use super::sort::RowSorter;
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
-use crate::followers::iceberg::checksums::run_of;
 use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 
@@ -50,7 +49,7 @@ pub(super) async fn merge_files(
     let rewritten = path_of(&follower.data_directory(&state));
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
     for file in files.data.values() {
-        let run = run_of(&follower.place, &file.uri);
+        let run = follower.run_of(&file.uri);
         let may_merge = run.map_or_else(
             || path_of(&file.uri).starts_with(&rewritten),
             |run| run <= last_run,
@@ -188,7 +187,7 @@ impl Merger<'_> {
         };
         let mut inputs = Vec::new();
         for file in group {
-            let input = TableFile::of(&self.follower.io, self.files, file).await?;
+            let input = TableFile::of(self.follower, self.files, file).await?;
             self.rewriter.require_intact(&input).await?;
             inputs.push(input);
         }

@@ -65,6 +65,26 @@ impl RewindHistory {
         Ok(history)
     }
 
+    /// Returns the history in which all runs after `target`, up to `last`, are lost. Their uuids are nil.
+    pub(crate) fn of_lost_runs(
+        target: Option<Manifest>,
+        newest: &Manifest,
+        last: RunNumber,
+    ) -> Self {
+        let first = target.as_ref().map_or(1, |run| run.number.0 + 1);
+        let placeholder = |number| {
+            let (number, uuid) = (RunNumber(number), Uuid::nil());
+            let mut run = newest.without_data(RunRef { number, uuid });
+            run.given_up = true;
+            run
+        };
+        let mut taken_back: Vec<_> = (first..=last.0).map(placeholder).collect();
+        if let Some((run, target)) = taken_back.last_mut().zip(target.as_ref()) {
+            run.partitions.clone_from(&target.partitions);
+        }
+        Self { target, taken_back }
+    }
+
     /// Builds the manifest of the rewind after `newest`, except for its uuid, job and time.
     pub(crate) fn manifest(&self, newest: &Manifest, forget: bool) -> Manifest {
         let target = self.target.as_ref();

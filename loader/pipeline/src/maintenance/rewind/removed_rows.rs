@@ -56,7 +56,7 @@ pub(crate) async fn refuse_erased(
 }
 
 /// Refuses a rewind whose rows the dataset's table could not find again.
-pub(super) async fn refuse_untraceable(
+pub(crate) async fn refuse_untraceable(
     context: &IcebergContext,
     place: &DatasetLocation,
     newest: &Manifest,
@@ -78,11 +78,8 @@ pub(super) async fn refuse_untraceable(
     }
     rows.obstacle(&follower).await?.map_or(Ok(()), |obstacle| {
         Err(refused(
-            format!("the table has merged rows of these runs, and they cannot be told from others: {obstacle}"),
-            match rewind.to.0 {
-                0 => "to start over, load into a new dataset; nothing was changed",
-                _ => "rewind only runs that are younger than `iceberg.min_age`, or all runs with --to 0, or load into a new dataset; nothing was changed",
-            },
+            format!("the table may have rows of these runs that cannot be told from others: {obstacle}"),
+            "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; otherwise load into a new dataset; nothing was changed",
         ))
     })
 }

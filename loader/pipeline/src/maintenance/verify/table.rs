@@ -189,7 +189,7 @@ impl Verifier<'_> {
         }
         let columns = Coordinates::columns(newest, FileKind::Data);
         for live in files.data.values() {
-            let file = TableFile::of(&follower.io, files, live).await?;
+            let file = TableFile::of(follower, files, live).await?;
             match file
                 .stored
                 .store

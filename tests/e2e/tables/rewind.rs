@@ -1,0 +1,79 @@
+//! A rewind finds its rows in the files that logferry or another writer has rewritten.
+
+use serde_json::json;
+use test_support::RestCatalog;
+
+use super::{Fixture, KEEP_ONE_SNAPSHOT, TABLE};
+
+#[test]
+fn merged_and_erased_files_are_rewound_without_coordinates() {
+    let mut table = Fixture::new(TABLE).without_coordinates();
+    for _ in 0..3 {
+        table.load_runs(1);
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    }
+    table
+        .run("erase", &["--field", "n", "--value", "0", "--execute"])
+        .expect(0);
+    for kept in [2, 1] {
+        table
+            .run("rewind", &["--to", &kept.to_string(), "--allow-erased"])
+            .expect(0);
+        assert_eq!(table.stored_numbers(), Vec::from_iter(1..kept * 6));
+    }
+    table.job.load().expect(0);
+    assert_eq!(table.stored_numbers(), Vec::from_iter(1..18));
+    let (code, report) = table.job.verify_report();
+    assert_eq!(
+        (code, &report["offsets_proved"], &report["table"]["rows"]),
+        (0, &json!(false), &json!(17))
+    );
+}
+
+#[test]
+fn the_rows_in_the_files_of_another_writer_are_found_by_their_offsets() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.offsets", "");
+    table.load_runs(4);
+    table.ask(&json!(["compact"]));
+    table.run("rewind", &["--to", "2"]).expect(0);
+    table.load_runs(1);
+    table.run("maintain", &[]).expect(0);
+    table.prove("after a merge of rows with and without their runs");
+    table.run("rewind", &["--to", "1"]).expect(0);
+    assert_eq!(table.numbers(), Vec::from_iter(0..6));
+}
+
+#[test]
+fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten() {
+    let catalog = RestCatalog::start().unwrap();
+    for (name, advice) in [
+        ("db.back", json!(["rollback", -3])),
+        ("db.deleted", json!(["delete", "n >= 12"])),
+    ] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
+        table.load_runs(2);
+        table.ask(&json!(["compact"]));
+        table.load_runs(2);
+        table.run("maintain", &[]).expect(0);
+        table
+            .run("rewind", &["--to", "1"])
+            .expect(2)
+            .says(&["another writer", "no coordinate columns"]);
+        table.run("rewind", &["--to", "3"]).expect(0);
+        assert_eq!(table.stored_numbers(), Vec::from_iter(0..18));
+
+        // The other writer comes between the rewind's run and the table's commit.
+        table.kill_at("table.before_commit", "rewind", &["--to", "2"]);
+        table.ask(&json!(["compact"]));
+        table
+            .job
+            .load()
+            .expect(2)
+            .says(&["roll the table back", "delete those rows"]);
+        table.ask(&advice);
+        let accepts = &["--accept-table"][usize::from(advice[0] == "rollback")..];
+        table.job.load_with(accepts).expect(0);
+        assert_eq!(table.stored_numbers(), Vec::from_iter(0..24), "{advice}");
+    }
+}
