@@ -10,6 +10,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{
     Client, ClientConfig, Clock as _, ProducerConfig, ProducerRecord, SystemClock,
 };
+use clap::Args;
 use serde_json::json;
 use test_support::Scratch;
 
@@ -18,12 +19,21 @@ use crate::peers::{Peer, logferry};
 use crate::rounds::Summary;
 use crate::say;
 
-const TOPICS: usize = 10_000;
 const WINDOW_MS: i64 = 600_000;
 /// 48 hours.
 const WINDOWS: i64 = 288;
 const RECORDS_PER_WINDOW: i64 = 2;
-const SERVER: &str = "web-frontend-17/5f3a9c1e";
+
+/// The sizes of the part `audit`.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct Options {
+    /// The topics, each with one partition.
+    #[arg(long, default_value_t = 10_000)]
+    topics: usize,
+    /// The producer instances of each topic.
+    #[arg(long, default_value_t = 1)]
+    servers: usize,
+}
 
 /// Compares the CPU time of `logferry produce` with and without `--audit`, in alternating pairs.
 pub(crate) fn producer(rounds: usize) -> Result<()> {
@@ -96,8 +106,8 @@ fn write_events(file: &Path, bytes: u32, records: u32) -> Result<()> {
     Ok(out.flush()?)
 }
 
-/// Audits 10,000 topics of 48 hours, each with its own dataset: from nothing, and then after each new window.
-pub(crate) fn report(rounds: usize) -> Result<()> {
+/// Audits topics of 48 hours, each with its own dataset: from nothing, after each new window, and with nothing new.
+pub(crate) fn report(options: Options, rounds: usize) -> Result<()> {
     let (broker, scratch) = (Peer::ours()?, Scratch::new("logferry-speed-")?);
     let (directory, job) = (scratch.path().display(), scratch.path().join("job.toml"));
     fs::write(
@@ -110,7 +120,7 @@ pub(crate) fn report(rounds: usize) -> Result<()> {
     )?;
     let runtime = tokio::runtime::Runtime::new()?;
     let client = runtime.block_on(Client::connect(ClientConfig::new(&broker.address)))?;
-    let topics: Vec<TopicName> = (0..TOPICS)
+    let topics: Vec<TopicName> = (0..options.topics)
         .map(|n| format!("t{n}").parse())
         .collect::<Result<_, _>>()?;
     for topic in topics.iter().chain([&COUNTS_TOPIC.parse()?]) {
@@ -121,7 +131,10 @@ pub(crate) fn report(rounds: usize) -> Result<()> {
     let time = |ms| jiff::Timestamp::from_millisecond(ms).map(|time| time.to_string());
     for round in 0..=rounds {
         let windows = if round == 0 { 0 } else { WINDOWS + round - 1 }..WINDOWS + round;
-        runtime.block_on(fill(&client, &topics, first_ms, windows))?;
+        for server in 0..options.servers {
+            let server = format!("web-frontend-{server}/5f3a9c1e");
+            runtime.block_on(fill(&client, (&topics, &server), first_ms, windows.clone()))?;
+        }
         cost(logferry().arg("load").arg(&job).arg("--create"))?;
         let from_ms = first_ms + round * WINDOW_MS;
         let mut audit = logferry();
@@ -136,15 +149,18 @@ pub(crate) fn report(rounds: usize) -> Result<()> {
             "--to",
             &time(from_ms + WINDOWS * WINDOW_MS)?,
         ]);
-        let Cost { wall, cpu, peak_mb } = cost(&audit)?;
-        let what = if round == 0 {
+        let news = if round == 0 {
             "first audit"
         } else {
             "one window later"
         };
-        say(&format!(
-            "{TOPICS} topics, {what}: {wall:.1?}, {cpu:.1?} of CPU, {peak_mb} MB"
-        ))?;
+        for what in [news, "nothing new"] {
+            let Cost { wall, cpu, peak_mb } = cost(&audit)?;
+            say(&format!(
+                "{} topics, {what}: {wall:.1?}, {cpu:.1?} of CPU, {peak_mb} MB",
+                options.topics
+            ))?;
+        }
     }
     Ok(())
 }
@@ -152,7 +168,7 @@ pub(crate) fn report(rounds: usize) -> Result<()> {
 /// Sends the records of these windows, then their counts in the order of time.
 async fn fill(
     client: &Client,
-    topics: &[TopicName],
+    (topics, server): (&[TopicName], &str),
     first_ms: i64,
     windows: std::ops::Range<i64>,
 ) -> Result<()> {
@@ -161,7 +177,7 @@ async fn fill(
         for index in windows.start * RECORDS_PER_WINDOW..windows.end * RECORDS_PER_WINDOW {
             let record = ProducerRecord::new(topic.clone(), "event")
                 .with_timestamp_ms(first_ms + index * WINDOW_MS / RECORDS_PER_WINDOW)
-                .with_header(SERVER_HEADER, Some(SERVER.into()))
+                .with_header(SERVER_HEADER, Some(server.to_owned().into()))
                 .with_header(SEQUENCE_HEADER, Some((index + 1).to_string().into()));
             producer.send(record).await?;
         }
@@ -171,7 +187,7 @@ async fn fill(
         let start_ms = first_ms + window * WINDOW_MS;
         for topic in topics {
             let count = json!({
-                "topic": topic.as_str(), "server": SERVER, "window_start_ms": start_ms,
+                "topic": topic.as_str(), "server": server, "window_start_ms": start_ms,
                 "window_end_ms": start_ms + WINDOW_MS, "count": RECORDS_PER_WINDOW, "bytes": 10,
                 "closing": true, "first_sequence": window * RECORDS_PER_WINDOW + 1, "last_sequence": (window + 1) * RECORDS_PER_WINDOW,
             });

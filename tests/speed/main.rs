@@ -73,7 +73,7 @@ enum Part {
     /// The CPU time that `--audit` adds to `logferry produce`. Runs only by name.
     Audited,
     /// The time and memory of an audit of 10,000 topics and 48 hours. Runs only by name.
-    Audit,
+    Audit(audit::Options),
     /// Three brokers beside three of Apache Kafka, with replicas: CPU, latency, failover. Runs only by name.
     Cluster(cluster::Options),
     /// JSON and Avro to Parquet, beside Spark, a Python script and two file readers. Runs only by name.
@@ -170,7 +170,7 @@ fn main() -> Result<()> {
         Part::Documents => documents(),
         Part::Transactions => transactions::run(rounds),
         Part::Audited => audit::producer(rounds),
-        Part::Audit => audit::report(rounds),
+        Part::Audit(options) => audit::report(options, rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
         Part::Loads { records } => loads::run(records, rounds),
         Part::Formats { records, earlier } => {

@@ -9,7 +9,7 @@ use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordFingerprint;
 use broker_client::protocol::topic_settings::MIRROR;
-use broker_client::{Client, FetchOptions, IsolationLevel, Rename};
+use broker_client::{Client, FetchOptions, IsolationLevel, OffsetSpec, Rename};
 use loader_dataset::failpoint;
 use loader_pipeline::job::clients::isolation;
 use uuid::Uuid;
@@ -194,7 +194,49 @@ impl Cluster {
 
     /// Returns the offsets of each partition; none if the cluster lacks the topic.
     pub(crate) async fn logs(&self, topic: &TopicName) -> Result<LogRanges, Error> {
-        self.logs_at(topic, self.isolation).await
+        let (local, partitions) = (self.local_name(topic), self.partitions(topic));
+        let asking = async {
+            if !self.topics.contains_key(topic) {
+                // The list of all topics also lacks those that this user may not see.
+                let named = self
+                    .client
+                    .topics(Some(std::slice::from_ref(&local)))
+                    .await?;
+                return match named.first().and_then(|named| named.error) {
+                    None | Some(ErrorCode::UnknownTopicOrPartition) => Ok(LogRanges::new()),
+                    Some(code) => Err(refusal(topic, code)),
+                };
+            }
+            let logs = self.client.log_ranges(&local, &partitions, self.isolation);
+            let logs = logs.await?.into_iter().map(|(partition, log)| {
+                log.map(|log| (partition, unsigned(log.start)..unsigned(log.end)))
+            });
+            logs.collect()
+        };
+        self.ask(topic, asking).await
+    }
+
+    async fn high_watermarks(&self, topic: &TopicName) -> Result<BTreeMap<i32, u64>, Error> {
+        let (local, partitions) = (self.local_name(topic), self.partitions(topic));
+        let asking = async {
+            let ends = self.client.list_offsets(
+                &local,
+                &partitions,
+                OffsetSpec::Latest,
+                IsolationLevel::ReadUncommitted,
+            );
+            let ends = ends.await?.into_iter();
+            ends.map(|(partition, end)| Ok((partition, unsigned(end?.offset))))
+                .collect()
+        };
+        self.ask(topic, asking).await
+    }
+
+    fn partitions(&self, topic: &TopicName) -> Vec<i32> {
+        let listed = self.topics.get(topic).into_iter();
+        listed
+            .flat_map(|listed| listed.partitions.keys().copied())
+            .collect()
     }
 
     /// Like [`Self::logs`], with the time of the oldest open transaction that hides records beyond them.
@@ -206,7 +248,7 @@ impl Cluster {
             return Ok((self.logs(topic).await?, None));
         }
         // The high watermarks come first: a stable offset that is read later and is still lower proves an open transaction.
-        let written = self.logs_at(topic, IsolationLevel::ReadUncommitted).await?;
+        let written = self.high_watermarks(topic).await?;
         let logs = self.logs(topic).await?;
         failpoint!("audit.logs_listed");
         let options = FetchOptions {
@@ -215,10 +257,7 @@ impl Cluster {
         };
         let mut times = Vec::new();
         for (partition, log) in &logs {
-            if written
-                .get(partition)
-                .is_some_and(|written| written.end > log.end)
-            {
+            if written.get(partition).is_some_and(|end| *end > log.end) {
                 let end = log.end.cast_signed();
                 let mut fetch = self.client.fetch_range(
                     self.local_name(topic),
@@ -239,35 +278,19 @@ impl Cluster {
         ))
     }
 
-    async fn logs_at(
+    /// Sends requests about a topic, unless the cluster has stopped answering.
+    async fn ask<T>(
         &self,
         topic: &TopicName,
-        isolation: IsolationLevel,
-    ) -> Result<LogRanges, Error> {
+        asking: impl Future<Output = Result<T, broker_client::Error>>,
+    ) -> Result<T, Error> {
         self.check(topic)?;
-        let local = self.local_name(topic);
-        let asking = async {
-            self.down.get().cloned().map_or(Ok(()), Err)?;
-            let Some(listed) = self.topics.get(topic) else {
-                // The list of all topics also lacks those that this user may not see.
-                let named = self
-                    .client
-                    .topics(Some(std::slice::from_ref(&local)))
-                    .await?;
-                return match named.first().and_then(|named| named.error) {
-                    None | Some(ErrorCode::UnknownTopicOrPartition) => Ok(LogRanges::new()),
-                    Some(code) => Err(refusal(topic, code)),
-                };
-            };
-            let partitions: Vec<i32> = listed.partitions.keys().copied().collect();
-            let logs = self.client.log_ranges(&local, &partitions, isolation);
-            let logs = logs.await?.into_iter().map(|(partition, log)| {
-                log.map(|log| (partition, unsigned(log.start)..unsigned(log.end)))
-            });
-            logs.collect()
+        let answer = match self.down.get() {
+            Some(error) => Err(error.clone()),
+            None => asking.await,
         };
-        match asking.await {
-            Ok(logs) => Ok(logs),
+        match answer {
+            Ok(answer) => Ok(answer),
             Err(error) => {
                 if self.down.get().is_none() && self.client.ping().await.is_err() {
                     self.down.get_or_init(|| error.clone());

@@ -144,7 +144,7 @@ impl AuditContext {
             .await
             .map_err(|error| failed(error.into()))?
         {
-            self.state.write_aside(file, &digest).await?;
+            self.state.overwrite(file, &digest)?;
         }
         Ok(digest)
     }

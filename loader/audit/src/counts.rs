@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::parse::{AffectedRecords, InvalidCount, parse};
+use crate::archive::HourArchive;
 use crate::clusters::Cluster;
 use crate::error::Error;
 use crate::ledger::{Ledger, ReceivedCount, UnreadSpan};
@@ -134,7 +135,11 @@ impl CountBatch {
                 break;
             }
             match count {
-                PendingCount::Valid(arrival) => ledger.add_count(&arrival, settings),
+                PendingCount::Valid(arrival) => {
+                    HourArchive { state, topic }
+                        .reopen_at(&mut ledger, arrival.count.window_start_ms)?;
+                    ledger.add_count(&arrival, settings);
+                }
                 PendingCount::Invalid(time) => ledger.add_invalid(time, settings),
             }
         }

@@ -2,6 +2,7 @@
 
 mod delays;
 mod event_times;
+mod settled;
 mod tier;
 mod window;
 
@@ -17,6 +18,7 @@ use uuid::Uuid;
 
 pub(crate) use self::delays::{Delays, Histogram};
 use self::event_times::EventTimes;
+pub(crate) use self::settled::{HourWindows, SettledHours};
 pub(crate) use self::tier::{EndOffsetHistory, Tier};
 pub(crate) use self::window::{PartitionWindow, ProducerWindow, Window, WindowCount};
 use crate::error::Error;
@@ -37,6 +39,9 @@ const GROWTH_BYTES: usize = 8 << 20;
 
 /// The distance between two sequences from which a set needs a new container for the second.
 const FAR: u64 = 1 << 16;
+
+/// The least difference between a producer's clock and the broker's that is reported.
+pub(crate) const MIN_SKEW_MS: i64 = 60_000;
 
 /// A producer instance's key in its ledger.
 pub(crate) type ProducerKey = u32;
@@ -77,6 +82,9 @@ pub(crate) struct Ledger {
     /// The clusters that come before a promoted copy. Their counts are still needed.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) former_tiers: Vec<String>,
+    /// Since version 2.
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) settled: SettledHours,
 }
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.
@@ -277,6 +285,7 @@ impl Ledger {
             server.seen = NumberSet::default();
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
+        self.settled.are_outdated = !self.settled.hours.is_empty();
         self.cursors.clear();
         self.last_records.clear();
         self.event_times.clear();
@@ -310,6 +319,8 @@ impl Ledger {
     /// Forgets everything from before `since_ms`.
     pub(crate) fn expire(&mut self, since_ms: i64) {
         self.windows = self.windows.split_off(&since_ms);
+        self.settled.hours = self.settled.hours.split_off(&since_ms);
+        self.settled.are_outdated &= !self.settled.hours.is_empty();
         self.unread.retain(|unread| unread.to_ms >= since_ms);
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
         self.dataset_delays.expire(since_ms);
@@ -344,6 +355,7 @@ impl Ledger {
         let mut bytes: usize = servers
             .map(|server| 2 * ENTRY_BYTES + server.seen.compact())
             .sum();
+        bytes += self.settled.bytes();
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {
             if detail > DETAIL_BYTES {

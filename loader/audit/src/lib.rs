@@ -9,6 +9,7 @@
 //! - `pass` audits all topics once, and `topic` audits one of them, in the pass's `context`;
 //! - the `ledger` maps each window to its producers' counts, and to the offsets of its records. Copies have the offsets
 //!   of their originals, so the numbers of every tier follow from the offsets that it holds;
+//! - the `archive` has the windows of settled hours, of which the ledger keeps only the sums;
 //! - `partition` reads one log, and `rewrites` compares a dataset's newest positions with the logs;
 //! - `reconcile` is a pure function. It gives a reason for everything that is not complete, and verdicts come only from
 //!   these findings.
@@ -16,6 +17,7 @@
 //! A pass reads the counts first, then observes the tiers from the last to the first. Any record that a count or a
 //! later tier mentions is therefore already visible when the earlier tier is read.
 
+mod archive;
 mod clusters;
 mod context;
 mod counts;

@@ -50,9 +50,12 @@ impl NumberSet {
     }
 
     pub(crate) fn extend(&mut self, other: Self) {
-        *self = match std::mem::take(self) {
-            own if own.len() == 0 => other,
-            own => Self::Bits(Box::new(*own.into_bits() | *other.into_bits())),
+        *self = match (std::mem::take(self), other) {
+            (own, other) if own.len() == 0 => other,
+            (Self::Run(own), Self::Run(next)) if own.end == next.start => {
+                Self::Run(own.start..next.end)
+            }
+            (own, other) => Self::Bits(Box::new(*own.into_bits() | *other.into_bits())),
         };
     }
 

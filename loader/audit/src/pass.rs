@@ -171,6 +171,7 @@ fn record_outcome(
     }
     inbox.head.generations.remove(topic.as_str());
     context.state.remove(StateFile::Ledger(&topic))?;
+    context.state.remove(StateFile::Hours(&topic))?;
     context.state.remove(StateFile::Runs(Some(&topic)))?;
     if context.scope.named.contains(&topic) {
         summary.fail(no_topic(format!("no such topic: {topic}")));

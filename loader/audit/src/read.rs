@@ -7,6 +7,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, RecordBatch};
 use broker_client::{BatchKind, FetchedBatch};
 
+use crate::archive::HourArchive;
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
@@ -23,6 +24,7 @@ pub(crate) type TierLogs<'a> = (&'a Cluster, LogRanges);
 
 pub(crate) struct TopicReader<'a> {
     pub(crate) topic: &'a TopicName,
+    pub(crate) archive: HourArchive<'a>,
     /// The original first.
     pub(crate) tiers: &'a [TierLogs<'a>],
     /// The offsets that the operator excluded from loads, by partition.
@@ -236,9 +238,12 @@ impl<'a> TopicReader<'a> {
                     .fields
                     .marks(record.timestamp, record.value, record.headers.iter());
             ledger.make_room(self.topic)?;
+            let window_ms = settings.window_of(marks.time_ms);
+            self.archive
+                .reopen_at(ledger, window_ms.unwrap_or(settings.now_ms))?;
             ledger.add_record((source.partition, offset), &marks, settings);
             cursor.next = offset + 1;
-            if settings.window_of(marks.time_ms).is_some() {
+            if window_ms.is_some() {
                 cursor.time_ms = Some(marks.time_ms.min(settings.now_ms));
                 if let Some((first, resolution_ms)) = ledger.tiers.first_mut().zip(resolution_ms) {
                     let delays = first.delays.at(marks.time_ms, resolution_ms);

@@ -8,6 +8,7 @@
 
 mod findings;
 mod producers;
+mod settled;
 mod sums;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ mod tiers;
 use std::ops::Range;
 
 use self::findings::Findings;
+pub(crate) use self::settled::needs_windows;
 use self::sums::WindowTotals;
 pub(crate) use self::tier_offsets::DatasetTopic;
 use self::tier_offsets::OffsetsByTier;
@@ -30,7 +32,7 @@ use crate::{HOUR_MS, ceil, floor};
 pub(crate) struct TopicFacts<'a> {
     pub(crate) topic: &'a str,
     pub(crate) ledger: &'a Ledger,
-    pub(crate) dataset: Option<DatasetTopic<'a>>,
+    pub(crate) dataset: Option<&'a DatasetTopic<'a>>,
     pub(crate) settings: &'a AuditSettings,
     /// The clusters that have another topic of this name.
     pub(crate) unrelated: Vec<&'a str>,
@@ -43,32 +45,39 @@ pub(crate) struct TopicFacts<'a> {
 }
 
 impl TopicFacts<'_> {
-    pub(crate) fn report(&self, question: &Question) -> TopicReport {
+    /// Returns the report, and false if it is inexact until the settled hours are reopened.
+    pub(crate) fn report(&self, question: &Question) -> (TopicReport, bool) {
+        let holdings = OffsetsByTier::of(self);
+        let report = self.reconcile(question, &holdings);
+        let is_exact = settled::sums_suffice(self, &holdings, &report);
+        (report, is_exact)
+    }
+
+    fn reconcile(&self, question: &Question, holdings: &OffsetsByTier<'_>) -> TopicReport {
         let (ledger, window_ms) = (self.ledger, self.settings.window_ms);
         let range = self.range(question);
-        let holdings = OffsetsByTier::of(self);
         let mut findings = Findings::new(range.clone(), self.first_hop());
         producers::check_producer_sessions(self, &mut findings);
         self.check_time(&range, &mut findings);
 
-        let mut total = WindowTotals::new(range.clone(), &holdings);
+        let mut total = WindowTotals::new(range.clone(), holdings);
         let (mut hours, mut windows) = (self.hours(&range), Vec::new());
-        let mut sum = WindowTotals::new(0..0, &holdings);
+        let mut sum = WindowTotals::new(0..0, holdings);
         let mut kept = ledger.windows.range(range.clone()).peekable();
         for hour in &mut hours {
-            let mut of_hour = WindowTotals::new(hour.from_ms..hour.to_ms, &holdings);
+            let mut of_hour = WindowTotals::new(hour.from_ms..hour.to_ms, holdings);
             while let Some((start, window)) = kept.next_if(|(start, _)| **start < hour.to_ms) {
                 sum.reset(*start..start + window_ms);
                 producers::check_window(self, window, &mut sum, &mut findings);
-                tiers::check_window((self, &holdings), window, &mut sum, &mut findings);
+                tiers::check_window((self, holdings), window, &mut sum, &mut findings);
                 of_hour.add(&sum);
-                windows.extend(question.windows.then(|| sum.span(ledger, &holdings)));
+                windows.extend(question.windows.then(|| sum.span(ledger, holdings)));
             }
             total.add(&of_hour);
-            *hour = of_hour.span(ledger, &holdings);
+            *hour = of_hour.span(ledger, holdings);
         }
 
-        let mut total = total.span_with_tiers(ledger, &holdings);
+        let mut total = total.span_with_tiers(ledger, holdings);
         for spans in [&mut hours, &mut windows, std::slice::from_mut(&mut total)] {
             findings.give_verdicts(spans);
         }
@@ -85,14 +94,13 @@ impl TopicFacts<'_> {
                 .map(|dataset| dataset.location.to_owned()),
             total,
             complete_through_ms,
-            delays: self.delays(&range, &holdings),
+            delays: self.delays(&range, holdings),
             hours,
             windows,
             findings,
             findings_left_out,
             runs: self
                 .dataset
-                .as_ref()
                 .map(DatasetTopic::newest_runs)
                 .unwrap_or_default(),
         }

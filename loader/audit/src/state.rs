@@ -4,6 +4,7 @@
 //! lock          one pass at a time
 //! head          the positions in the counts topics
 //! topics/NAME   the ledger of a topic
+//! hours/NAME    the windows of its settled hours
 //! runs/NAME     the digest of a topic's dataset, or `@all` for a shared one
 //! ```
 //! These lie in a directory that is named after the settings that give them their meaning, so that an audit with other
@@ -15,7 +16,7 @@
 //! version; see [`appended`].
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +29,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::error::Error;
 
 const MAGIC: &[u8] = b"LFA";
-const VERSION: u8 = 1;
-const USUAL_BYTES: usize = 32 << 10;
+/// In version 2 a ledger may have settled hours, whose sums earlier builds would take for windows.
+const VERSION: u8 = 2;
+const USUAL_BYTES: usize = 8 << 10;
 /// The longest wait for another pass.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
@@ -38,6 +40,7 @@ const LOCK_POLL: Duration = Duration::from_millis(50);
 pub(crate) enum StateFile<'a> {
     Head,
     Ledger(&'a TopicName),
+    Hours(&'a TopicName),
     /// The digest of a topic's own dataset, or of the shared one.
     Runs(Option<&'a TopicName>),
 }
@@ -47,6 +50,7 @@ impl StateFile<'_> {
         match self {
             Self::Head => directory.join("head"),
             Self::Ledger(topic) => directory.join("topics").join(topic.as_str()),
+            Self::Hours(topic) => directory.join("hours").join(topic.as_str()),
             Self::Runs(topic) => directory
                 .join("runs")
                 .join(topic.map_or("@all", TopicName::as_str)),
@@ -65,7 +69,7 @@ impl StateDirectory {
     /// Creates the directory if necessary, and waits for any other pass in it.
     pub(crate) async fn open(directory: PathBuf, settings: u32) -> Result<Self, Error> {
         let directory = directory.join(format!("{settings:08x}"));
-        for part in ["topics", "runs", "new/topics", "new/runs"] {
+        for part in ["topics", "hours", "runs", "new/topics", "new/hours"] {
             fs::create_dir_all(directory.join(part)).map_err(at(&directory))?;
         }
         let path = directory.join("lock");
@@ -100,7 +104,7 @@ impl StateDirectory {
             read => read.map_err(at(&path))?,
         };
         match bytes.strip_prefix(MAGIC) {
-            Some([VERSION, rest @ ..]) => Ok(decode(rest).unwrap_or_default()),
+            Some([1..=VERSION, rest @ ..]) => Ok(decode(rest).unwrap_or_default()),
             Some([version, ..]) if *version > VERSION => {
                 let problem = format!(
                     "{} has version {version}, but this build reads up to version {VERSION}",
@@ -137,6 +141,41 @@ impl StateDirectory {
             .map_err(at(&self.directory))?
     }
 
+    /// Writes over a file that can be rebuilt without loss. That costs much less than a rename.
+    pub(crate) fn overwrite(
+        &self,
+        name: StateFile<'_>,
+        value: &impl Serialize,
+    ) -> Result<(), Error> {
+        let (path, bytes) = (name.below(&self.directory), self.content(name, value)?);
+        let opened = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path);
+        let written = opened.and_then(|mut file| {
+            file.write_all(&bytes)?;
+            file.set_len(bytes.len() as u64)
+        });
+        written.map_err(at(&path))
+    }
+
+    fn content(&self, name: StateFile<'_>, value: &impl Serialize) -> Result<Vec<u8>, Error> {
+        let body = self.encode(name, value)?;
+        Ok([MAGIC, &[VERSION], &crc(&body), &body].concat())
+    }
+
+    /// Encodes a file's body, or a part of it.
+    pub(crate) fn encode(
+        &self,
+        name: StateFile<'_>,
+        value: &impl Serialize,
+    ) -> Result<Vec<u8>, Error> {
+        let buffer = EncodeBuffer(Vec::with_capacity(USUAL_BYTES));
+        let body = postcard::serialize_with_flavor(value, buffer);
+        body.map_err(|error| at(&name.below(&self.directory))(io::Error::other(error)))
+    }
+
     /// Encodes a value, and returns the function that writes it.
     fn replacement(
         &self,
@@ -144,10 +183,7 @@ impl StateDirectory {
         value: &impl Serialize,
     ) -> Result<Box<dyn FnOnce() -> Result<(), Error> + Send>, Error> {
         let path = name.below(&self.directory);
-        let body =
-            postcard::serialize_with_flavor(value, EncodeBuffer(Vec::with_capacity(USUAL_BYTES)));
-        let body = body.map_err(io::Error::other).map_err(at(&path))?;
-        let bytes = [MAGIC, &[VERSION], &crc(&body), &body].concat();
+        let bytes = self.content(name, value)?;
         let temp = name.below(&self.directory.join("new"));
         Ok(Box::new(move || {
             atomic_file::replace(&path, &temp, |temp| fs::write(temp, bytes)).map_err(at(&path))

@@ -3,13 +3,14 @@
 use broker_client::protocol::ids::TopicName;
 use broker_common::causes::in_full;
 
+use crate::archive::HourArchive;
 use crate::clusters::Cluster;
 use crate::context::AuditContext;
 use crate::counts::CountBatch;
 use crate::error::Error;
 use crate::ledger::{Ledger, Tier};
 use crate::read::{TierLogs, TopicReader};
-use crate::reconcile::{DatasetTopic, TopicFacts};
+use crate::reconcile::{DatasetTopic, TopicFacts, needs_windows};
 use crate::report::TopicReport;
 use crate::rewrites;
 use crate::scope::SOURCE;
@@ -47,7 +48,10 @@ pub(crate) async fn audit_topic(
     delivery: CountBatch,
 ) -> TopicOutcome {
     let AuditContext {
-        settings, state, ..
+        settings,
+        state,
+        question,
+        ..
     } = context;
     let (loads, unreadable) = context.loads(topic).await;
     let mut ledger = Ledger::default();
@@ -79,15 +83,10 @@ pub(crate) async fn audit_topic(
         Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
-    if is_open {
-        errors.extend(
-            state
-                .write_aside(StateFile::Ledger(topic), &ledger)
-                .await
-                .err(),
-        );
+    if is_open && !matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. }))) {
+        errors.extend(store(context, topic, &mut ledger).await.err());
     }
-    let problem = obstacle.map(|obstacle| match obstacle {
+    let mut problem = obstacle.map(|obstacle| match obstacle {
         ObserveError::Down(tier) => format!("{tier} cannot be read"),
         ObserveError::Failed(error) => in_full(errors.push_mut(error)),
     });
@@ -96,24 +95,48 @@ pub(crate) async fn audit_topic(
         .iter()
         .any(|cluster| cluster.topics.contains_key(topic));
     let is_forgotten = !exists && problem.is_none() && ledger.windows.is_empty();
-    let facts = TopicFacts {
-        topic: topic.as_str(),
-        ledger: &ledger,
-        dataset,
-        settings,
-        unrelated: chain.unrelated,
-        problem,
-        open_transaction_ms: open_transaction_ms
-            .into_iter()
-            .chain(context.counts_open_transaction_ms)
-            .min(),
-        unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
+    let mut reopens_all = false;
+    let report = loop {
+        let selects = |start| reopens_all || needs_windows(start, question, settings);
+        if let Err(error) = (HourArchive { state, topic }).reopen(&mut ledger, &selects) {
+            (ledger, problem) = (Ledger::default(), Some(in_full(errors.push_mut(error))));
+        }
+        let facts = TopicFacts {
+            topic: topic.as_str(),
+            ledger: &ledger,
+            dataset: dataset.as_ref(),
+            settings,
+            unrelated: chain.unrelated.clone(),
+            problem: problem.clone(),
+            open_transaction_ms: open_transaction_ms
+                .into_iter()
+                .chain(context.counts_open_transaction_ms)
+                .min(),
+            unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
+        };
+        match facts.report(question) {
+            (report, true) => break report,
+            (_, false) => reopens_all = true,
+        }
     };
     TopicOutcome {
-        report: facts.report(&context.question),
+        report,
         errors,
         is_forgotten,
     }
+}
+
+/// Stores the windows of the hours that have settled, and then the ledger.
+async fn store(
+    context: &AuditContext,
+    topic: &TopicName,
+    ledger: &mut Ledger,
+) -> Result<(), Error> {
+    let state = &context.state;
+    let (archive, are_outdated) = (HourArchive { state, topic }, ledger.settled.are_outdated);
+    archive.reopen(ledger, &|_| are_outdated)?;
+    archive.settle(ledger, &context.settings)?;
+    state.write_aside(StateFile::Ledger(topic), ledger).await
 }
 
 /// Finds the clusters that hold the topic, and makes them the ledger's tiers.
@@ -220,8 +243,10 @@ async fn observe(
         // The topic may have been deleted with its records.
         ledger.note_unread(None, settings.now_ms);
     }
+    let state = &context.state;
     let reader = TopicReader {
         topic,
+        archive: HourArchive { state, topic },
         tiers: &tiers,
         skipped: &dataset
             .as_deref()

@@ -259,10 +259,10 @@ fn the_state_the_report_and_the_count_of_version_1_still_open() {
     let mut page = broker_server::AuditPage::new(0);
     page.add_report(&fs::read_to_string(sample.join("report.json")).unwrap())
         .unwrap();
-    fs::write(state.join(&list(&state)[0]).join("head"), b"LFA\x02").unwrap();
+    fs::write(state.join(&list(&state)[0]).join("head"), b"LFA\x03").unwrap();
     run()
         .expect(2)
-        .says(&["has version 2, but this build reads up to version 1"]);
+        .says(&["has version 3, but this build reads up to version 2"]);
 }
 
 #[test]

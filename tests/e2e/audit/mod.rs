@@ -21,6 +21,7 @@ mod page;
 mod producers;
 mod property;
 mod renamed;
+mod settled;
 pub(crate) mod sites;
 
 use std::ops::RangeInclusive;

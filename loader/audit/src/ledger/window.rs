@@ -1,11 +1,12 @@
 //! The counts and records of one topic in one window.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
-use super::ProducerKey;
+use super::{MIN_SKEW_MS, ProducerInstance, ProducerKey};
 use crate::number_set::NumberSet;
 use crate::ranges::RangeSet;
 
@@ -53,7 +54,7 @@ pub(crate) struct ProducerWindow {
     pub(crate) skew_ms: i64,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct WindowCount {
     /// May also hold sequences of other windows.
     pub(crate) sequences: Range<u64>,
@@ -217,22 +218,86 @@ impl Window {
     pub(crate) fn coarsen(&mut self) {
         for share in &mut self.shares {
             if let Some(start) = share.start() {
-                let (records, end) = (share.records(), share.end());
-                let sequences = NumberSet::Run(start..end);
-                share.trails = smallvec![OffsetToSequence {
-                    partition: ALL_PARTITIONS,
-                    records,
-                    sequences,
-                    end,
-                    ..OffsetToSequence::default()
-                }];
+                share.trails = smallvec![OffsetToSequence::coarse(
+                    start..share.end(),
+                    share.records()
+                )];
             }
         }
         self.trails = self.shares.len();
     }
 }
 
+impl Window {
+    /// Adds windows up. Returns `None` unless their counts equal their records, and no sequence among them is unseen.
+    pub(super) fn sum_of<'a>(
+        windows: impl Iterator<Item = &'a Self>,
+        servers: &BTreeMap<ProducerKey, ProducerInstance>,
+    ) -> Option<Self> {
+        let mut sum = Self::default();
+        for window in windows {
+            let is_balanced = window.shares.iter().all(ProducerWindow::is_balanced);
+            if !is_balanced || window.outside > 0 || window.unmarked_before > window.unmarked() {
+                return None;
+            }
+            for part in &window.parts {
+                let own = sum.part(part.partition);
+                own.firsts.extend(part.firsts.clone());
+                own.doubles.extend(part.doubles.clone());
+                own.unmarked.extend(part.unmarked.clone());
+            }
+            for share in &window.shares {
+                let counts = &mut sum.share(share.server).counts;
+                share.counts.iter().for_each(|count| count.add_to(counts));
+            }
+        }
+        for share in &mut sum.shares {
+            let WindowCount {
+                sequences, records, ..
+            } = share.counts.first()?;
+            let span = sequences.end - sequences.start;
+            if *records > span || servers.get(&share.server)?.seen.count(sequences.clone()) < span {
+                return None;
+            }
+            let trail =
+                (*records > 0).then(|| OffsetToSequence::coarse(sequences.clone(), *records));
+            share.trails.extend(trail);
+        }
+        sum.trails = sum.shares.len();
+        sum.compact();
+        Some(sum)
+    }
+}
+
+impl WindowCount {
+    /// Adds it to the only count of a sum.
+    fn add_to(&self, sum: &mut SmallList<Self>) {
+        let Some(sum) = sum.first_mut() else {
+            return sum.push(self.clone());
+        };
+        sum.sequences = around(sum.sequences.clone(), self.sequences.clone());
+        sum.records = sum.records.saturating_add(self.records);
+        sum.bytes = sum.bytes.saturating_add(self.bytes);
+        sum.arrived_ms = sum.arrived_ms.max(self.arrived_ms);
+    }
+}
+
 impl ProducerWindow {
+    /// Returns true if its counts follow each other and equal its records, and there is nothing to remark on.
+    fn is_balanced(&self) -> bool {
+        let (mut counted, mut end) = (0_u64, 0);
+        for count in self.counts.iter().filter(|count| count.records > 0) {
+            if count.sequences.start < end {
+                return false;
+            }
+            (counted, end) = (counted.saturating_add(count.records), count.sequences.end);
+        }
+        counted == self.records()
+            && self.end() <= end
+            && self.copies == 0
+            && self.skew_ms.saturating_abs() <= MIN_SKEW_MS
+    }
+
     /// Adds a count. Returns false if it is known.
     pub(super) fn add_count(&mut self, new: WindowCount) -> bool {
         let key = |count: &WindowCount| {
@@ -305,6 +370,16 @@ impl ProducerWindow {
 }
 
 impl OffsetToSequence {
+    fn coarse(sequences: Range<u64>, records: u64) -> Self {
+        Self {
+            partition: ALL_PARTITIONS,
+            records,
+            end: sequences.end,
+            sequences: NumberSet::Run(sequences),
+            ..Self::default()
+        }
+    }
+
     fn add(&mut self, offset: u64, sequence: u64) {
         self.is_unordered |= sequence < self.end;
         self.offsets.insert(offset);

@@ -7,11 +7,8 @@ use super::TopicFacts;
 use super::findings::Findings;
 use super::sums::WindowTotals;
 use crate::finding::{Cause, Finding, Named, time};
-use crate::ledger::{ProducerInstance, ProducerKey, ProducerWindow, Window};
+use crate::ledger::{MIN_SKEW_MS, ProducerInstance, ProducerKey, ProducerWindow, Window};
 use crate::{ceil, floor};
-
-/// The least difference between a producer's clock and the broker's that is reported.
-const MIN_SKEW_MS: i64 = 60_000;
 
 /// A producer instance's counts in one window, compared with its records.
 #[derive(Default)]

@@ -1,5 +1,7 @@
 //! Reconciliation, on ledgers that are filled by hand. Times are in minutes; a window has ten, and the grace five.
 
+mod settled;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -125,6 +127,15 @@ impl World {
         self.ledger.observed_ms = Some(self.settings.now_ms);
         self.ledger.compact(&"t".parse().unwrap()).unwrap();
         self.ledger = postcard::from_bytes(&postcard::to_allocvec(&self.ledger).unwrap()).unwrap();
+        self.ask(&Question {
+            from_ms: Some(ms(0)),
+            to_ms: Some(ms(minutes)),
+            windows: true,
+        })
+        .0
+    }
+
+    fn ask(&self, question: &Question) -> (TopicReport, bool) {
         let facts = TopicFacts {
             topic: "t",
             ledger: &self.ledger,
@@ -135,11 +146,7 @@ impl World {
             open_transaction_ms: None,
             unread_counts: Vec::new(),
         };
-        facts.report(&Question {
-            from_ms: Some(ms(0)),
-            to_ms: Some(ms(minutes)),
-            windows: true,
-        })
+        facts.report(question)
     }
 
     /// Ends the pass, and returns each finding as `FROM-TO cause records server:sequences`.

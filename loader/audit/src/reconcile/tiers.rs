@@ -26,7 +26,11 @@ pub(super) fn check_window(
     sum: &mut WindowTotals,
     findings: &mut Findings<'_>,
 ) {
-    let deadline_ms = facts.settings.deadline(sum.time.start);
+    let deadline_ms = match facts.ledger.settled.contains(sum.time.start) {
+        // Each window in the sum has its own, which `settled` checks.
+        true => i64::MAX,
+        false => facts.settings.deadline(sum.time.start),
+    };
     let mut suspects = SuspectOffsets::new();
     for part in &window.parts {
         let (mut before, mut late_from) = (None, END);

@@ -1,0 +1,100 @@
+//! The file with the windows of a topic's settled hours. Most passes neither read nor write it.
+
+use std::collections::BTreeMap;
+
+use broker_client::protocol::ids::TopicName;
+use serde_bytes::ByteBuf;
+
+use crate::error::Error;
+use crate::ledger::{HourWindows, Ledger};
+use crate::settings::AuditSettings;
+use crate::state::{StateDirectory, StateFile};
+
+/// The encoded windows of each hour, by its start and their checksum.
+type StoredHours = BTreeMap<(i64, u32), ByteBuf>;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct HourArchive<'a> {
+    pub(crate) state: &'a StateDirectory,
+    pub(crate) topic: &'a TopicName,
+}
+
+impl HourArchive<'_> {
+    const fn file(&self) -> StateFile<'_> {
+        StateFile::Hours(self.topic)
+    }
+
+    /// Moves the hours that have settled out of the ledger.
+    pub(crate) fn settle(self, ledger: &mut Ledger, settings: &AuditSettings) -> Result<(), Error> {
+        let mut new = StoredHours::new();
+        ledger.settle(settings, |start, windows| {
+            let bytes = self.state.encode(self.file(), windows)?;
+            let crc = crc32c::crc32c(&bytes);
+            new.insert((start, crc), bytes.into());
+            Ok(crc)
+        })?;
+        if new.is_empty() {
+            return Ok(());
+        }
+        let written = self
+            .state
+            .read(self.file())
+            .and_then(|stored: StoredHours| {
+                let needed = stored.iter().filter(|(key, _)| ledger.settled.needs(**key));
+                self.state
+                    .write(self.file(), &needed.chain(&new).collect::<BTreeMap<_, _>>())
+            });
+        if written.is_err() {
+            for key in new.keys() {
+                self.restore(ledger, &new, *key)?;
+            }
+        }
+        written
+    }
+
+    /// Reopens all settled hours if a record or a count is about to enter one of them.
+    #[inline]
+    pub(crate) fn reopen_at(self, ledger: &mut Ledger, time_ms: i64) -> Result<(), Error> {
+        match ledger.settled.contains(time_ms) {
+            true => self.reopen(ledger, &|_| true),
+            false => Ok(()),
+        }
+    }
+
+    /// Gives the selected hours their windows back. If those are lost, it deletes the stored ledger, like a damaged one.
+    pub(crate) fn reopen(
+        self,
+        ledger: &mut Ledger,
+        selects: &dyn Fn(i64) -> bool,
+    ) -> Result<(), Error> {
+        let hours = ledger.settled.hours.iter();
+        let selected: Vec<_> = hours
+            .map(|(start, hour)| (*start, hour.crc))
+            .filter(|(start, _)| selects(*start))
+            .collect();
+        if selected.is_empty() {
+            return Ok(());
+        }
+        let stored: StoredHours = self.state.read(self.file())?;
+        selected
+            .into_iter()
+            .try_for_each(|key| self.restore(ledger, &stored, key))
+    }
+
+    fn restore(
+        self,
+        ledger: &mut Ledger,
+        stored: &StoredHours,
+        (start, crc): (i64, u32),
+    ) -> Result<(), Error> {
+        let bytes = stored.get(&(start, crc));
+        let Some(windows) = bytes.and_then(|bytes| postcard::from_bytes::<HourWindows>(bytes).ok())
+        else {
+            self.state.remove(StateFile::Ledger(self.topic))?;
+            let topic = self.topic.to_string();
+            return Err(Error::Stale { topic });
+        };
+        ledger.reopen(start, windows);
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! An audit reads the windows of settled hours only if it needs them, and then finds what it would without settling.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::sites::copy_directory;
+use super::{HOUR_MS, PAST_MS, Server, WINDOW_MS, audit, broker_with, findings, job, numbers};
+use crate::harness::{Job, Loaded, OurBroker, at_time, files_below, logferry};
+
+/// Sends and loads two records in each window of two hours, and audits them.
+fn settled_job(broker: &OurBroker) -> Job {
+    let (job, web) = (job(broker, ""), Server::new(broker, "web/1"));
+    for window in 0..12_u64 {
+        web.send_and_count(
+            *PAST_MS + window.cast_signed() * WINDOW_MS,
+            2 * window + 1..=2 * window + 2,
+        );
+    }
+    job.load().expect(0);
+    audit(&job, &[]).expect(0);
+    job
+}
+
+fn stored_hours(job: &Job) -> PathBuf {
+    let mut files = files_below(&job.dir.path().join("state")).into_iter();
+    files.find(|file| file.ends_with("hours/t")).unwrap()
+}
+
+#[test]
+fn only_windows_and_findings_need_the_file_and_its_loss_is_noticed() {
+    let broker = broker_with(&[]);
+    let job = settled_job(&broker);
+    let hours = |more| audit(&job, more).expect(0).json["topics"][0]["hours"].take();
+    let expected = hours(&["--windows"]);
+    fs::write(stored_hours(&job), "garbage").unwrap();
+    let past = |hours: &serde_json::Value| hours.as_array().unwrap()[..46].to_vec();
+    assert_eq!(past(&hours(&[])), past(&expected));
+    audit(&job, &["--windows"])
+        .expect(69)
+        .says(&["state of topic t was lost or damaged"]);
+    let rebuilt = audit(&job, &["--windows"]).expect(0).json;
+    assert_eq!(
+        rebuilt["topics"][0]["windows"].as_array().unwrap().len(),
+        12
+    );
+}
+
+#[test]
+fn late_counts_late_records_and_rewinds_reach_their_own_windows() {
+    let broker = broker_with(&[]);
+    let job = settled_job(&broker);
+    let (other, time_ms) = (
+        Server::new(&broker, "other/1"),
+        *PAST_MS + HOUR_MS + 2 * WINDOW_MS,
+    );
+    let first_time = |report: &Loaded| report.json["topics"][0]["findings"][0]["from_ms"].clone();
+    other.count(time_ms, 1..=1);
+    let report = audit(&job, &["--grace=0s"]).expect(65);
+    assert_eq!(findings(&report), ["lost source 1 other:[[1,1]]"]);
+    assert_eq!(first_time(&report), time_ms);
+
+    other.send(time_ms, [1]);
+    job.load().expect(0);
+    for _ in 0..2 {
+        let report = audit(&job, &[]).expect(0);
+        assert_eq!(findings(&report), ["late source 1 other:[[1,1]]"]);
+        assert_eq!(first_time(&report), time_ms);
+    }
+
+    other.send(*PAST_MS + WINDOW_MS, [1]);
+    Loaded::from(
+        job.command("rewind")
+            .args(["--to=0", "--json"])
+            .output()
+            .unwrap(),
+    )
+    .expect(0);
+    let report = audit(&job, &["--grace=0s"]).expect(65);
+    assert_eq!(
+        numbers(&report.json["topics"][0]),
+        [[25, 0, 1, 1, 0, 0], [0, 0, 0, 0, 0, 25]]
+    );
+}
+
+#[test]
+fn the_state_of_version_2_still_opens() {
+    let broker = OurBroker::start();
+    let state = broker.folder().join("state");
+    copy_directory(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples/audit-2"),
+        &state,
+    );
+    let mut audit = logferry();
+    audit
+        .args([
+            "audit",
+            "t",
+            "--json",
+            "--windows",
+            "--brokers",
+            &broker.address,
+            "--state",
+        ])
+        .arg(&state);
+    let report = Loaded::from(at_time("2026-12-29 23:00 UTC", &audit).output().unwrap());
+    let windows = report.json["topics"][0]["windows"].as_array().unwrap();
+    let present: Vec<_> = windows.iter().map(|window| numbers(window)[0][0]).collect();
+    assert_eq!(present, [2; 12]);
+}
