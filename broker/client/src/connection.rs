@@ -648,9 +648,10 @@ impl SocketTask {
 
     async fn write(
         &self,
-        mut socket: impl AsyncWrite + Unpin + Send,
+        socket: impl AsyncWrite + Unpin + Send,
         mut frames: mpsc::Receiver<Frame>,
     ) -> Error {
+        let mut socket = tokio::io::BufWriter::with_capacity(4 << 10, socket);
         while let Some(frame) = frames.recv().await {
             let mut written = socket.write_all(&frame.head).await;
             for part in &frame.rest {
@@ -658,8 +659,8 @@ impl SocketTask {
                     written = socket.write_all(part).await;
                 }
             }
-            if written.is_ok() {
-                // TLS buffers part of the data.
+            // Small requests that are waiting share one system call.
+            if written.is_ok() && frames.is_empty() {
                 written = socket.flush().await;
             }
             if let Err(error) = written {
