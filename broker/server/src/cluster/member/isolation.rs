@@ -16,7 +16,7 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Twice the longest time between two fetches of a follower.
+/// Twice the longest wait of a follower's fetch.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -39,6 +39,9 @@ const MAX_BYTES: i32 = 8 << 20;
 pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
+/// The same for a fetch of more than [`MANY_PARTITIONS`], which the leader checks one by one even if they are idle.
+const LONG_WAIT: Duration = Duration::from_secs(1);
+const MANY_PARTITIONS: usize = 100;
 /// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time that a fetch gets to finish once the partitions have changed, and the pause after a failed connection.
@@ -121,7 +124,8 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
                 node: Arc::clone(node),
                 route: route.clone(),
                 me,
-                fetch_timeout: MAX_WAIT + settings.max_replica_lag,
+                fetch_timeout: LONG_WAIT + settings.max_replica_lag,
+                long_wait: (settings.max_replica_lag / 4).clamp(MAX_WAIT, LONG_WAIT),
                 catch_up_rate: settings.catch_up_rate.as_u64(),
             };
             tasks.spawn(fetcher.run(Arc::clone(dialer), followed));
@@ -188,6 +192,8 @@ struct ReplicaFetcher {
     me: Life,
     /// The time limit of a fetch.
     fetch_timeout: Duration,
+    /// [`LONG_WAIT`], or less if the leader would take that for lag.
+    long_wait: Duration,
     /// The bytes per second of a throttled fetcher.
     catch_up_rate: u64,
 }
@@ -211,9 +217,11 @@ impl ReplicaFetcher {
             // The time is read first, so that no pause after a failed flush ends before the request.
             let now = Instant::now();
             self.take_positions(&mut lane).await;
+            let has_many = changes.borrow().len() > MANY_PARTITIONS;
+            let longest = if has_many { self.long_wait } else { MAX_WAIT };
             let max_wait = lane
                 .resumes_at()
-                .map_or(MAX_WAIT, |end| MAX_WAIT.min(end - now));
+                .map_or(longest, |end| longest.min(end - now));
             let mut waiting = changes.clone();
             let outdated = async {
                 drop(waiting.changed().await);

@@ -12,8 +12,16 @@ use crate::cluster::{
     zookeeper::{PIPELINE, StoredState},
 };
 
-/// The interval between checks of the followers' progress.
-const INTERVAL: Duration = Duration::from_millis(200);
+/// Returns the interval between checks of the followers' progress. It grows with the cost of a check, up to R5's second.
+fn interval(node: &Node) -> Duration {
+    let partitions: usize = node
+        .topics
+        .all()
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
+    Duration::from_millis((partitions as u64 / 10).clamp(200, 1_000))
+}
 
 /// Runs both tasks until the future is dropped. A write that waits for ZooKeeper does not delay the other.
 pub(crate) async fn run(node: &Node, member: &Member) {
@@ -23,7 +31,7 @@ pub(crate) async fn run(node: &Node, member: &Member) {
 /// Advances the high watermarks that an out-of-sync follower no longer holds back. No event signals that.
 async fn commit(node: &Node) {
     loop {
-        sleep(INTERVAL).await;
+        sleep(interval(node)).await;
         for topic in node.topics.all() {
             for partition in topic.online() {
                 partition.commit().await;
@@ -35,7 +43,7 @@ async fn commit(node: &Node) {
 /// Stores the changes that the leaders propose. A proposal is repeated until its partition has read a newer state.
 async fn store_proposals(node: &Node, member: &Member) {
     loop {
-        sleep(INTERVAL).await;
+        sleep(interval(node)).await;
         let (view, mut proposals) = (member.view(), Vec::new());
         let full = view
             .brokers
