@@ -162,7 +162,7 @@ impl VarBytes {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, value: &[u8]) -> Result<(), Fault> {
         self.data.extend_from_slice(value);
         self.close_value()

@@ -108,6 +108,7 @@ impl<'a> JsonCursor<'a> {
     }
 
     /// The text from `start` to here.
+    #[inline(always)]
     pub(crate) fn since(&self, start: usize) -> &'a str {
         self.text.get(start..self.at).unwrap_or_default()
     }
@@ -294,7 +295,7 @@ impl<'a> JsonCursor<'a> {
 
     /// Reads an integer exactly. A fraction, an exponent (also of a whole number) or a value beyond
     /// 64 bits is a fault at the number's start.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn integer(&mut self, wanted: &'static str) -> Result<i64, Fault> {
         let start = self.at;
         let negative = self.accept(b'-');

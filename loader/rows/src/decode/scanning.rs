@@ -36,19 +36,35 @@ pub(super) fn plain_end(bytes: &[u8], mut at: usize) -> usize {
 #[inline(always)]
 pub(super) fn leading_digits(bytes: &[u8]) -> (u64, usize) {
     const ONES: u64 = 0x0101_0101_0101_0101;
+    const POWERS_OF_TEN: [u64; 9] = [
+        1,
+        10,
+        100,
+        1_000,
+        10_000,
+        100_000,
+        1_000_000,
+        10_000_000,
+        100_000_000,
+    ];
     let (mut value, mut count) = (0_u64, 0);
     while let Some(eight) = bytes.get(count..).and_then(<[u8]>::first_chunk) {
         let digits = u64::from_le_bytes(*eight) ^ (ONES * 0x30);
         // A byte above 9 has a bit in its upper half, before or after adding 6.
-        if (digits | digits.wrapping_add(ONES * 6)) & (ONES * 0xF0) != 0 {
-            break;
-        }
+        let others = (digits | digits.wrapping_add(ONES * 6)) & (ONES * 0xF0);
+        let found = others.trailing_zeros() / 8;
+        // Zeros take the place of the other bytes, in front.
+        let digits = digits.unbounded_shl(64 - 8 * found);
         let pairs = (digits * 10 + (digits >> 8)) & 0x00FF_00FF_00FF_00FF;
         let fours = (pairs * 100 + (pairs >> 16)) & 0x0000_FFFF_0000_FFFF;
+        let scale = POWERS_OF_TEN.get(found as usize).copied().unwrap_or(1);
         value = value
-            .wrapping_mul(100_000_000)
+            .wrapping_mul(scale)
             .wrapping_add((fours & 0xFFFF) * 10_000 + (fours >> 32));
-        count += 8;
+        count += found as usize;
+        if found < 8 {
+            return (value, count);
+        }
     }
     while let Some(digit @ b'0'..=b'9') = bytes.get(count) {
         value = value.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
