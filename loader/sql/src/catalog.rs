@@ -136,15 +136,36 @@ impl Catalog {
                     let remedy = "check --format and --registry, or describe the records in a job file for --job";
                     return Err(Error::from(error).with_remedy(remedy));
                 }
-                tail => return self.open_topic(name, tail?),
+                tail => {
+                    if let Some(hint) = self.dataset_hint(name) {
+                        tracing::warn!("{hint}");
+                    }
+                    return self.open_topic(name, tail?);
+                }
             }
         }
         let tables = self.tables().await?;
         let remedy = match nearest(name, tables.iter().map(|(name, _)| name.as_str())) {
             Some(nearest) => format!("did you mean {}?", quoted(nearest)),
+            None if let Some(hint) = self.dataset_hint(name) => hint,
             None => "a table is a topic, or the name of a job in --job, never a file; `show tables` lists them".to_owned(),
         };
         Err(Error::refused(format!("no such table: {name}"), remedy))
+    }
+
+    /// Names the table of a job that loads this topic, which a query of the topic may have meant.
+    fn dataset_hint(&self, topic: &str) -> Option<String> {
+        let mut jobs = self.jobs.iter().map(Session::job);
+        let job = jobs.find(|job| job.source.topics.iter().any(|own| own.as_str() == topic))?;
+        let table = match placeholder(job) {
+            Some(_) => format!("{}.{topic}", job.name),
+            None => job.name.clone(),
+        };
+        Some(format!(
+            "{} is the topic alone; the job's dataset is the table {}",
+            quoted(topic),
+            quoted(&table)
+        ))
     }
 
     /// Returns a job's datasets by their tables' names: `JOB`, or `JOB.TOPIC` if each topic has its own.
