@@ -79,8 +79,8 @@ fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
             "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
         ));
     }
-    let is_partial = report.unjudged > 0 || report.unfinished_loads > 0 || report.other_secrets > 0;
-    Ok((execute && is_partial).then_some(Exit::Partial))
+    let leaves_rows = execute && (report.unjudged > 0 || report.unfinished_loads > 0);
+    Ok((leaves_rows || report.other_secrets > 0).then_some(Exit::Partial))
 }
 
 impl Erase {
@@ -123,7 +123,7 @@ impl Erase {
                 true => {
                     "not erased: the records in the topics and their mirrors, which later loads may still store; backups and HDFS snapshots; copies that readers have made"
                 }
-                false => "nothing has changed; add --execute to do it",
+                false => "nothing has changed; only --execute erases",
             })?;
         }
         worst.outcome()

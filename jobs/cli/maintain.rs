@@ -81,8 +81,15 @@ async fn one(
         },
         || {
             let steps = steps(report, dry_run).unwrap_or_else(|| "nothing to do".to_owned());
+            let young = match report.young_files {
+                0 => String::new(),
+                files => format!(
+                    "; `iceberg.min_age` keeps {} from being merged",
+                    counted(files, "young file")
+                ),
+            };
             out::line(&format!(
-                "{}: {steps}",
+                "{}: {steps}{young}",
                 report.table.as_deref().unwrap_or(dataset)
             ))
         },

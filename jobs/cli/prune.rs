@@ -44,6 +44,9 @@ pub(super) struct Prune {
     /// With --missing: let a table drop its rows of the newest runs even if the source lacks them.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_gap: bool,
+    /// With --missing: a job file for another cluster from which the table was loaded; may be repeated.
+    #[arg(long, value_name = "JOB", conflicts_with_all = ["keep_runs", "older_than", "before"])]
+    also: Vec<std::path::PathBuf>,
     /// Confirm --before or --missing, which otherwise only show what they would do.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "dry_run"])]
     execute: bool,
@@ -85,7 +88,13 @@ impl Prune {
         form: ReportFormat,
     ) -> Outcome {
         if let Some(session) = session.filter(|_| self.missing) {
+            let other_jobs = self
+                .also
+                .iter()
+                .map(|file| crate::config::read_job_file(file));
+            let other_jobs = other_jobs.collect::<Result<Vec<_>, _>>()?;
             let mut loss = RunLoss::new(session, load::now_ms());
+            loss.other_jobs = &other_jobs;
             (loss.allow_erased, loss.accept_gap, loss.execute) =
                 (self.allow_erased, self.accept_gap, self.execute);
             let report = &loss.accept(place).await?;

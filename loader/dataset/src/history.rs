@@ -12,7 +12,7 @@ pub use self::rejects::{Rejected, fold_rejected};
 use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
 use crate::commit::latest::{
-    checked_manifest, checked_run_numbers, read_manifest, read_manifest_file,
+    checked_manifest, checked_run_numbers, read_manifest, read_manifest_file, run_numbers,
 };
 use crate::commit::prune::count_pruned;
 use crate::error::Error;
@@ -53,14 +53,24 @@ impl<'a> Runs<'a> {
     pub fn of(location: &'a DatasetLocation) -> BoxFuture<'a, Result<Self, Error>> {
         Box::pin(async move {
             Dataset::require(location).await?;
-            let left = checked_run_numbers(location).await?;
-            let pruned = count_pruned(location, &left).await?;
-            Ok(Self {
-                location,
-                left,
-                pruned,
-                rewound_to: None,
-            })
+            Self::numbered(location, checked_run_numbers(location).await?).await
+        })
+    }
+
+    /// Like [`Self::of`], but the newest runs may be missing.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn remaining(location: &'a DatasetLocation) -> Result<Self, Error> {
+        Self::numbered(location, run_numbers(location).await?).await
+    }
+
+    async fn numbered(location: &'a DatasetLocation, left: Vec<RunNumber>) -> Result<Self, Error> {
+        Ok(Self {
+            location,
+            pruned: count_pruned(location, &left).await?,
+            left,
+            rewound_to: None,
         })
     }
 

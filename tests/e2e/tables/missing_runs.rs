@@ -233,7 +233,7 @@ fn rows_that_another_writer_has_mixed_up_are_refused_before_anything_changes() {
             .run("prune", &accepted)
             .expect(2)
             .says(&[cause, "roll the table back"]);
-        assert!(!run.exists());
+        assert!(!run.try_exists().unwrap());
         fixture.ask(&json!(["rollback", 1]));
         fixture.run("prune", &accepted).expect(0);
         fixture.job.load_with(&["--accept-gap"]).expect(0);
@@ -253,7 +253,10 @@ fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
         if run > 1 {
             let refusal = fixture.job.load().expect(2).stderr;
             let (_, value) = refusal.split_once("new_secret = ").unwrap();
-            let setting = format!("[privacy]\nnew_secret = {}\n", &value[..14]);
+            let setting = format!(
+                "[privacy]\nnew_secret = {}\n",
+                value.split_once('`').unwrap().0
+            );
             fixture
                 .job
                 .edit(&std::mem::replace(&mut accepted, setting.clone()), &setting);
@@ -262,6 +265,7 @@ fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
     }
     fixture.lose(true, &[2]);
     fixture.run("prune", &GIVE_UP).expect(0);
+    fixture.run("erase", &["--field=n", "--value=7"]).expect(0);
     let mut erase = fixture.command("erase", &["--field=name", "--value=event 7", "--execute"]);
     for (run, exit, rows) in [(1, 76, 0), (2, 0, 1)] {
         let file = fixture.job.dir.path().join(format!("{run}.secret"));
@@ -274,4 +278,61 @@ fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
             .into();
         assert_eq!(erased.expect(exit).json["rows"], rows);
     }
+}
+
+#[test]
+fn the_newest_run_is_given_up_after_another_writers_compaction_and_with_a_lost_merged_file() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut fixture = Fixture::in_catalog(&catalog.url(), "db.compacted", "");
+    fixture.load_runs(3);
+    fixture.ask(&json!(["compact"]));
+    fixture.lose(false, &[3]);
+    fixture.run("prune", &GIVE_UP).expect(0);
+    fixture.holds(0..12, 0);
+
+    let mut fixture = Fixture::new(TABLE);
+    fixture.load_runs(3);
+    fixture.lose(true, &[3]);
+    std::fs::remove_dir_all(Path::new(&fixture.job.dataset).join("_iceberg/data")).unwrap();
+    fixture
+        .run("prune", &GIVE_UP)
+        .expect(2)
+        .says(&["is missing", "rewind JOB --to 0"]);
+    fixture.run("rewind", &["--to", "0"]).expect(0);
+    fixture.job.load().expect(0);
+    fixture.holds(0..18, 0);
+}
+
+#[test]
+fn an_erasure_tells_the_rows_of_two_logs_apart() {
+    let mut fixture = Fixture::new(TABLE);
+    load_two_logs(&mut fixture);
+    fixture.run("maintain", &[]).expect(0);
+    for (value, erased) in [("6", 1), ("0", 2)] {
+        fixture
+            .run("erase", &["--field", "n", "--value", value, "--execute"])
+            .expect(0);
+        assert_eq!(fixture.job.verify()["table"]["erased_rows"], erased);
+    }
+}
+
+#[test]
+fn a_table_from_two_clusters_needs_both_jobs() {
+    let mut fixture = Fixture::new(TABLE);
+    fixture.load_runs(1);
+    let mut other = Fixture::new(TABLE);
+    other.job.edit(&other.job.dataset, &fixture.job.dataset);
+    other.records = 6;
+    other.add().load_with(&["--accept-cluster"]).expect(0);
+    fixture.load_runs(1);
+    fixture.lose(true, &[3]);
+    fixture
+        .run("prune", &GIVE_UP)
+        .expect(2)
+        .says(&["--also JOB"]);
+    let file = other.job.file.to_str().unwrap();
+    fixture
+        .run("prune", &["--missing", "--execute", "--also", file])
+        .expect(0);
+    fixture.holds(0..12, 0);
 }

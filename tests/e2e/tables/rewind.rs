@@ -4,6 +4,7 @@ use serde_json::json;
 use test_support::RestCatalog;
 
 use super::{Fixture, KEEP_ONE_SNAPSHOT, TABLE};
+use crate::harness::{assert_has, now_ms};
 
 #[test]
 fn merged_and_erased_files_are_rewound_without_coordinates() {
@@ -16,9 +17,7 @@ fn merged_and_erased_files_are_rewound_without_coordinates() {
         .run("erase", &["--field", "n", "--value", "0", "--execute"])
         .expect(0);
     for kept in [2, 1] {
-        table
-            .run("rewind", &["--to", &kept.to_string(), "--allow-erased"])
-            .expect(0);
+        table.run("rewind", &["--to", &kept.to_string()]).expect(0);
         assert_eq!(table.stored_numbers(), Vec::from_iter(1..kept * 6));
     }
     table.job.load().expect(0);
@@ -76,4 +75,32 @@ fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten
         table.job.load_with(accepts).expect(0);
         assert_eq!(table.stored_numbers(), Vec::from_iter(0..24), "{advice}");
     }
+}
+
+#[test]
+fn rows_that_have_become_too_old_and_files_that_are_too_young_are_named() {
+    let mut table = Fixture::new("[iceberg]\n[grouping]\nevent_time = ['ts']\nmax_past = '90d'\n");
+    table
+        .broker
+        .add(&[json!({"n": 0, "ts": now_ms() - 40 * 86_400_000})]);
+    table.job.load().expect(0);
+    assert_eq!(table.run("maintain", &[]).expect(0).json["young_files"], 1);
+    table.job.edit("'90d'", "'30d'");
+    assert_has(
+        &table.run("rewind", &["--to", "0"]).expect(0).stderr,
+        "`grouping.max_past` to 42d",
+    );
+    table.job.edit("'30d'", "'42d'");
+    table.job.load().expect(0);
+    table.records = 1;
+    table.prove("after the reload");
+    let output = table
+        .job
+        .sql(&[], "select count(*) from t")
+        .output()
+        .unwrap();
+    assert_has(
+        &String::from_utf8_lossy(&output.stderr),
+        "the job's dataset is the table job",
+    );
 }

@@ -13,6 +13,7 @@ use loader_rows::columns::{CLUSTER, OFFSET, PARTITION, TOPIC};
 use loader_rows::conform::{Matching, conform};
 use serde::{Deserialize, Serialize};
 
+use crate::layout::RunNumber;
 use crate::manifest::{FileKind, Manifest};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -26,15 +27,9 @@ pub struct RowScope {
     pub cluster: Option<String>,
     /// The hour of the event time, in milliseconds since the epoch.
     pub hour_ms: Option<i64>,
-}
-
-impl RowScope {
-    /// Returns true if its rows may have event times within these bounds.
-    #[must_use]
-    pub fn may_overlap(&self, (least_ms, greatest_ms): (i64, i64)) -> bool {
-        self.hour_ms
-            .is_none_or(|hour| least_ms < hour.saturating_add(HOUR_MS) && hour <= greatest_ms)
-    }
+    /// The run that has loaded it, unless another writer has rewritten it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<RunNumber>,
 }
 
 /// The coordinates of a batch. A column that the rows lack is null.
@@ -119,10 +114,11 @@ impl Coordinates {
             .then(|| self.event_times.value(row))
     }
 
-    /// The cluster and the hour of a table's row.
+    /// The cluster and the hour of a table's row, with its run.
     #[must_use]
-    pub fn scope(&self, row: usize) -> RowScope {
+    pub fn scope(&self, row: usize, run: Option<RunNumber>) -> RowScope {
         RowScope {
+            run,
             cluster: self
                 .clusters
                 .is_valid(row)

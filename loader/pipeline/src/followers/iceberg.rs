@@ -20,7 +20,7 @@ mod position;
 pub(crate) mod rewound;
 pub(crate) mod rewrite;
 pub(crate) mod rows;
-mod run_column;
+pub(crate) mod run_column;
 
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;

@@ -54,6 +54,8 @@ pub struct MaintenanceReport {
     pub merged_files: usize,
     /// The files that they became.
     pub written_files: usize,
+    /// The files that were left alone because their runs are younger than `iceberg.min_age`.
+    pub young_files: usize,
     /// The manifests that were merged.
     pub merged_manifests: usize,
     /// The snapshots that expired.
@@ -143,7 +145,14 @@ impl<'a> Maintenance<'a> {
         let mut rows = expiry::ExpireRows::new(follower, newest, self);
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
-        let merged = match Box::pin(merge::merge_files(follower, self, rows.before_ms)).await {
+        let merged = match Box::pin(merge::merge_files(
+            follower,
+            self,
+            rows.before_ms,
+            &mut report.young_files,
+        ))
+        .await
+        {
             Err(error) if error.exit() != Exit::Data => return Err(error),
             // A damaged file fails the command only after the other steps.
             merged => merged,

@@ -27,6 +27,7 @@ use crate::error::{Error, Exit, refused};
 use crate::followers::hive::RegisteredRuns;
 use crate::followers::iceberg::follower::Access;
 use crate::followers::iceberg::lost_runs::LostFileRemoval;
+use crate::job::JobConfig;
 use crate::run::session::Session;
 
 /// The most runs that are given up at once. More point to a wrong number in a name, not to a loss.
@@ -38,6 +39,8 @@ const MAX_MISSING_RUNS: u64 = 100_000;
 pub struct RunLoss<'a> {
     /// The job's session.
     pub session: &'a Session,
+    /// Jobs that reach the other clusters from which a table was loaded.
+    pub other_jobs: &'a [JobConfig],
     /// Lets the next load store rows again that were erased from the newest runs.
     pub allow_erased: bool,
     /// Lets a table drop its rows of the newest runs even if the source lacks them.
@@ -64,6 +67,7 @@ impl<'a> RunLoss<'a> {
     pub const fn new(session: &'a Session, now_ms: i64) -> Self {
         Self {
             session,
+            other_jobs: &[],
             allow_erased: false,
             accept_gap: false,
             execute: false,
@@ -145,19 +149,23 @@ impl<'a> RunLoss<'a> {
         if newest.table.is_none() || self.accept_gap {
             return Ok(());
         }
-        let source = RewindSource::connect(self.session.job()).await?;
-        match prove_reloadable(&[source], history, &rewind, &rewind.partitions).await {
-            Err(Error::NotReloadable { problem } | Error::Refused { problem, .. }) => {
-                Err(Error::Table {
-                    exit: Exit::OffsetsGone,
-                    problem: format!(
-                        "the table would drop its rows of the newest runs, which may not be loaded again: {problem}"
-                    ),
-                    remedy:
-                        "copy those rows from the table if you need them, then add --accept-gap"
-                            .to_owned(),
-                })
-            }
+        let mut sources = Vec::new();
+        for job in [self.session.job()].into_iter().chain(self.other_jobs) {
+            sources.push(RewindSource::connect(job).await?);
+        }
+        match prove_reloadable(&sources, history, &rewind, &rewind.partitions).await {
+            Err(Error::Refused { problem, remedy }) => Err(refused(
+                problem,
+                format!("{remedy}; if that cluster is gone, add --accept-gap"),
+            )),
+            Err(Error::NotReloadable { problem }) => Err(Error::Table {
+                exit: Exit::OffsetsGone,
+                problem: format!(
+                    "the table would drop its rows of the newest runs, which may not be loaded again: {problem}"
+                ),
+                remedy: "copy those rows from the table if you need them, then add --accept-gap"
+                    .to_owned(),
+            }),
             proved => proved,
         }
     }

@@ -28,6 +28,7 @@ pub(super) use self::source::{RewindSource, prove_reloadable};
 use crate::error::Error;
 use crate::followers::hive::RegisteredRuns;
 use crate::job::JobConfig;
+use crate::quantity::Period;
 use crate::run::load::{export_offsets, lease_timeout};
 use crate::run::session::Session;
 
@@ -131,6 +132,7 @@ impl Rewind {
                 sources.push(RewindSource::connect(job).await?);
             }
             prove_reloadable(&sources, &history, &newest, &manifest.partitions).await?;
+            self.warn_of_old_rows(&history);
             if self.dry_run {
                 return Ok(report);
             }
@@ -155,6 +157,18 @@ impl Rewind {
             report.published = Some(manifest.number);
             Ok(report)
         })
+    }
+
+    fn warn_of_old_rows(&self, history: &RewindHistory) {
+        let age_ms = history
+            .earliest_ms
+            .map_or(0, |ms| self.now_ms.saturating_sub(ms));
+        if age_ms > self.job.grouping.max_past.as_ms() {
+            tracing::warn!(
+                "these runs have rows that the next load would find too old; first raise `grouping.max_past` to {}d or more",
+                age_ms / Period::days(1).as_ms() + 2
+            );
+        }
     }
 
     async fn publish(

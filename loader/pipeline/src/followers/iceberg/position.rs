@@ -1,12 +1,15 @@
 //! The table property that says which runs a table has.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{LoadedRange, Manifest};
 use loader_iceberg::metadata::TableMetadata;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+use crate::privacy::Privacy;
 
 const PREFIX: &str = "logferry.";
 const VERSION: u32 = 1;
@@ -34,9 +37,9 @@ pub(crate) struct Position {
     /// The last run that has loaded offsets which older runs have too, from another log or cluster.
     #[serde(default)]
     pub(super) offsets_repeated_in: Option<RunNumber>,
-    /// The first and the last run with each secret of `[privacy]`, by its fingerprint. It outlasts a lost manifest.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) secrets: BTreeMap<String, (RunNumber, RunNumber)>,
+    /// The rules of `[privacy]` that runs have had, each with its first and its last run. They outlast a lost manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) masks: Vec<(Privacy, RangeInclusive<RunNumber>)>,
 }
 
 const fn any_run() -> RunNumber {
@@ -79,7 +82,7 @@ impl Position {
             has_foreign_deletes: false,
             rewritten_through: RunNumber(0),
             offsets_repeated_in: None,
-            secrets: BTreeMap::new(),
+            masks: Vec::new(),
         }
     }
 
@@ -89,17 +92,14 @@ impl Position {
         if repeats_offsets(run) {
             self.offsets_repeated_in = Some(run.number);
         }
-        let rules = run
-            .schema
-            .privacy
-            .as_ref()
-            .filter(|_| !run.ranges.is_empty());
-        if let Some(secret) = rules.and_then(|rules| rules.secret_check.clone()) {
-            let (_, last) = self
-                .secrets
-                .entry(secret)
-                .or_insert((run.number, run.number));
-            *last = run.number;
+        let rules = run.schema.privacy.as_ref();
+        if let Some(rules) =
+            rules.filter(|rules| rules.secret_check.is_some() && !run.ranges.is_empty())
+        {
+            match self.masks.iter_mut().find(|(known, _)| known == rules) {
+                Some((_, runs)) => *runs = *runs.start()..=run.number,
+                None => self.masks.push((rules.clone(), run.number..=run.number)),
+            }
         }
     }
 

@@ -6,7 +6,7 @@ mod offsets;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use arrow_array::{Array as _, RecordBatch};
+use arrow_array::RecordBatch;
 use arrow_schema::{ArrowError, Fields, SchemaRef};
 use futures::TryStreamExt as _;
 use loader_dataset::commit::rewind_cleanup::read_run;
@@ -154,7 +154,7 @@ impl RewoundRows {
             return Ok(None);
         }
         let live_paths: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
-        let (mut runs, mut oldest) = (Runs::of(&follower.place).await?, None);
+        let (mut runs, mut oldest) = (Runs::remaining(&follower.place).await?, None);
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
             let mut merged = moved_files(follower, &run, &live_paths);
             if run.number <= self.target
@@ -181,9 +181,9 @@ impl RewoundRows {
             }
             let mut batches = file.rows(&columns).await?;
             while let Some(rows) = batches.try_next().await? {
-                if run_column::of(&rows).is_none_or(|runs| runs.null_count() > 0) {
+                if run_column::runs_of(&rows).contains(&None) {
                     return Ok(Some(format!(
-                        "another writer has written rows that are in {}, and {cause}",
+                        "{} has rows without their runs, as another writer leaves them, and {cause}",
                         live.uri
                     )));
                 }
@@ -253,8 +253,11 @@ impl RewoundRows {
 
     async fn positions(&self, file: &TableFile) -> Result<RoaringTreemap, Error> {
         let coordinates = self.offsets.columns();
-        let columns =
-            run_column::append_to(coordinates.map_or(&Fields::empty(), |all| all.fields()));
+        let columns = run_column::append_to(
+            &coordinates
+                .map(|all| all.fields().clone())
+                .unwrap_or_default(),
+        );
         let mut batches = file.rows_without(&columns, RoaringTreemap::new()).await?;
         let (mut positions, mut start) = (RoaringTreemap::new(), 0);
         while let Some(rows) = batches.try_next().await? {
@@ -275,15 +278,15 @@ impl RewoundRows {
         let coordinates = columns
             .map(|columns| Coordinates::of(rows, columns))
             .transpose()?;
-        let is_rewound = |(row, run): &(usize, Option<i64>)| match run {
-            Some(run) => run.cast_unsigned() > self.target.0,
+        let is_rewound = |(row, run): &(usize, Option<RunNumber>)| match run {
+            Some(run) => *run > self.target,
             None => (coordinates.as_ref())
                 .and_then(|all| all.get(*row))
                 .is_some_and(|(topic, partition, offset)| {
                     self.offsets.contains(topic, partition, offset)
                 }),
         };
-        let runs = run_column::of(rows).into_iter().flatten().enumerate();
+        let runs = run_column::runs_of(rows).into_iter().enumerate();
         Ok(runs.filter(is_rewound).map(|(row, _)| row).collect())
     }
 }

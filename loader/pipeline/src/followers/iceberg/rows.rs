@@ -27,7 +27,7 @@ pub struct TableFile {
     pub(crate) live: Arc<LiveFile>,
     pub(crate) stored: StoredFile,
     /// The run that has written it; `None` if it was rewritten.
-    pub(super) run: Option<RunNumber>,
+    pub(crate) run: Option<RunNumber>,
     deletes: Vec<StoredFile>,
 }
 

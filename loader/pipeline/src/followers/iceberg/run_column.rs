@@ -15,7 +15,7 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 const NAME: &str = "_logferry_run";
 
 /// Returns `fields` followed by the column.
-pub(super) fn append_to(fields: &Fields) -> SchemaRef {
+pub(crate) fn append_to(fields: &Fields) -> SchemaRef {
     let mut name = NAME.to_owned();
     while position_by_name(fields, &name).is_some() {
         name.push('_');
@@ -29,8 +29,16 @@ pub(super) fn append_to(fields: &Fields) -> SchemaRef {
     Arc::new(Schema::new(all.collect::<Fields>()))
 }
 
-/// Returns the run of each row, if the rows have the column. It is null for rows from a file of another writer.
-pub(super) fn of(rows: &RecordBatch) -> Option<&Int64Array> {
+/// Returns the run of each row, from rows that end with the column. It is `None` if another writer has written the row.
+pub(crate) fn runs_of(rows: &RecordBatch) -> Vec<Option<RunNumber>> {
+    let number = |run: i64| RunNumber(run.cast_unsigned());
+    match column_of(rows) {
+        Some(runs) => runs.iter().map(|run| run.map(number)).collect(),
+        None => vec![None; rows.num_rows()],
+    }
+}
+
+fn column_of(rows: &RecordBatch) -> Option<&Int64Array> {
     let field = rows.schema_ref().fields().last()?;
     let values = rows.columns().last()?.as_primitive_opt::<Int64Type>();
     values.filter(|_| field_id(field) == Some(HIDDEN_FIELD_ID))
@@ -38,7 +46,7 @@ pub(super) fn of(rows: &RecordBatch) -> Option<&Int64Array> {
 
 /// Sets the column to `run`, if the rows have it.
 pub(super) fn fill(rows: RecordBatch, run: Option<RunNumber>) -> Result<RecordBatch, ArrowError> {
-    let Some(run) = run.filter(|_| of(&rows).is_some()) else {
+    let Some(run) = run.filter(|_| column_of(&rows).is_some()) else {
         return Ok(rows);
     };
     let (schema, mut columns, count) = rows.into_parts();

@@ -170,7 +170,10 @@ impl RunEraser<'_> {
             .clone()
             .rows(format, run.file_schema(published.kind), projection)
             .await?;
-        let matches = self.search.find(searched, &file, batches).await?;
+        let matches = self
+            .search
+            .find(searched, (&file, Some(searched.run)), batches)
+            .await?;
         if matches.positions.is_empty() {
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Finds the rows to erase in a file, and keeps the counts.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
@@ -19,8 +20,9 @@ use roaring::RoaringTreemap;
 use super::{Erasure, ErasureReport};
 use crate::columns::{KEY, KEY_FIELD, TableSchema};
 use crate::error::{Error, refused};
+use crate::followers::iceberg::run_column;
 use crate::job::{MaskSecret, PrivacyConfig};
-use crate::privacy::MaskKey;
+use crate::privacy::{MaskKey, Privacy};
 
 /// The unjudged records that a report names.
 const MAX_SAMPLES: usize = 10;
@@ -76,10 +78,10 @@ pub(super) struct Search {
     known: RunNumber,
     /// The fingerprints of the secrets that it has.
     secret_checks: BTreeSet<String>,
-    /// The runs that were given up, whose merged rows a table still has.
-    lost_runs: BTreeSet<RunNumber>,
-    /// The fingerprints of the secrets that those runs may have had.
-    lost_secrets: BTreeSet<String>,
+    /// The runs that were given up, each with true if the table may still have rows of it.
+    lost_runs: BTreeMap<RunNumber, bool>,
+    /// The rules of `[privacy]` that those rows may have had.
+    lost_rules: Vec<Privacy>,
     /// The fields that the job declares no row may have.
     rare_fields: Vec<String>,
     has_rows: bool,
@@ -147,8 +149,8 @@ impl Search {
             seen: BTreeSet::new(),
             known: RunNumber(0),
             secret_checks: secrets.iter().map(MaskKey::fingerprint).collect(),
-            lost_runs: BTreeSet::new(),
-            lost_secrets: BTreeSet::new(),
+            lost_runs: BTreeMap::new(),
+            lost_rules: Vec::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
             erases_unjudged: erasure.erases_unjudged,
@@ -193,7 +195,7 @@ impl Search {
             self.known = self.known.max(run.number);
             self.has_rows |= state == RunState::Published && run.counts().rows > 0;
             if state == RunState::Published && run.given_up {
-                self.lost_runs.insert(run.number);
+                self.lost_runs.insert(run.number, false);
             }
             let columns = columns_of(&run);
             if state != RunState::Published || self.columns.contains(&columns) {
@@ -208,17 +210,22 @@ impl Search {
         Ok(())
     }
 
-    /// Notes the secrets of the lost runs. Each of `secrets` comes with its first and its last run.
-    pub(super) fn add_lost_secrets(&mut self, secrets: &BTreeMap<String, (RunNumber, RunNumber)>) {
-        for (secret, (first, last)) in secrets {
+    /// Notes the rules of the lost runs whose rows were seen. Each of `masks` comes with its runs.
+    pub(super) fn add_lost_rules(&mut self, masks: &[(Privacy, RangeInclusive<RunNumber>)]) {
+        for (rules, runs) in masks {
             if self
                 .lost_runs
-                .range(first..)
-                .next()
-                .is_some_and(|run| run <= last)
+                .iter()
+                .any(|(run, has_rows)| *has_rows && runs.contains(run))
             {
-                self.lost_secrets.insert(secret.clone());
+                self.lost_rules.push(rules.clone());
             }
+        }
+    }
+
+    fn note_lost_rows(&mut self, runs: &[Option<RunNumber>]) {
+        for (lost, has_rows) in &mut self.lost_runs {
+            *has_rows = *has_rows || runs.iter().any(|run| run.is_none_or(|run| run == *lost));
         }
     }
 
@@ -227,14 +234,14 @@ impl Search {
         let rules = self
             .columns
             .iter()
-            .filter_map(|(schema, _)| schema.privacy.as_ref());
+            .filter_map(|(schema, _)| schema.privacy.as_ref())
+            .chain(&self.lost_rules);
         let masking = rules.filter(|rules| {
             let mut fields = self.filter.fields();
             fields.any(|field| rules.has_hashes_at(if field == KEY { KEY_FIELD } else { field }))
         });
         let checks: BTreeSet<_> = masking
             .filter_map(|rules| rules.secret_check.as_ref())
-            .chain(&self.lost_secrets)
             .collect();
         checks
             .into_iter()
@@ -277,11 +284,11 @@ impl Search {
         }
     }
 
-    /// Searches the batches of one file.
+    /// Searches the batches of one file, which `run` has written unless it was rewritten for a table.
     pub(super) async fn find(
         &mut self,
         files: &SearchedFiles,
-        file: &StoredFile,
+        (file, run): (&StoredFile, Option<RunNumber>),
         mut batches: FileRows,
     ) -> Result<Matches, Error> {
         let (mut matches, mut start) = (Matches::default(), 0);
@@ -295,7 +302,12 @@ impl Search {
                     .judge_rejected(&rows)
                     .ok_or_else(|| file.invalid("it lacks the columns of rejected records"))?,
             };
-            for (row, verdict) in verdicts.into_iter().enumerate() {
+            let runs = run.map_or_else(
+                || run_column::runs_of(&rows),
+                |run| vec![Some(run); rows.num_rows()],
+            );
+            self.note_lost_rows(&runs);
+            for (row, (verdict, run)) in verdicts.into_iter().zip(runs).enumerate() {
                 if verdict == Verdict::Unknown && !self.erases_unjudged {
                     self.note_unjudged(coordinates.get(row), file);
                     continue;
@@ -305,7 +317,7 @@ impl Search {
                 matches.positions.insert(start + row as u64);
                 let (found, in_table) = (
                     coordinates.get(row),
-                    files.is_table.then(|| coordinates.scope(row)),
+                    files.is_table.then(|| coordinates.scope(row, run)),
                 );
                 let (topic, partition) =
                     found.map_or(("", 0), |(topic, partition, _)| (topic, partition));

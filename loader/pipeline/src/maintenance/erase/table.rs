@@ -10,13 +10,14 @@ use loader_dataset::layout::RunNumber;
 use loader_dataset::removals::Removal;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::metadata::MAIN;
+use roaring::RoaringTreemap;
 
 use super::search::{Matches, Search, SearchedFiles};
 use super::{Erasure, RetainedFiles};
 use crate::error::{Error, Exit};
-use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::follower::{Follower, now_ms};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+use crate::followers::iceberg::{TableFile, run_column};
 
 /// The listings in which others may have added files that still have to be searched.
 const MAX_ROUNDS: usize = 100;
@@ -43,7 +44,6 @@ pub(super) async fn erase(
         }
         let (state, files) = follower.open_listed().await?;
         eraser.search.read_new_columns(&follower.place).await?;
-        eraser.search.add_lost_secrets(&state.position.secrets);
         let left: Vec<_> = files
             .data
             .values()
@@ -64,11 +64,13 @@ pub(super) async fn erase(
         // Files that this round has examined were all that the table had when it was listed.
         if staging.is_none() || left.iter().all(|file| eraser.examined.contains(&file.uri)) {
             let table = state.metadata();
+            eraser.search.add_lost_rules(&state.position.masks);
             eraser.search.report.rows += eraser.rows_without_offsets
                 + eraser
                     .counted
                     .values()
-                    .map(roaring::RoaringTreemap::len)
+                    .flat_map(BTreeMap::values)
+                    .map(RoaringTreemap::len)
                     .sum::<u64>();
             eraser.search.report.table = Some(RetainedFiles {
                 until_ms: table
@@ -94,6 +96,8 @@ pub(super) async fn erase(
     })
 }
 
+type OffsetsByRun = BTreeMap<Option<RunNumber>, RoaringTreemap>;
+
 struct TableEraser<'a> {
     erasure: Erasure<'a>,
     follower: &'a Follower,
@@ -101,8 +105,8 @@ struct TableEraser<'a> {
     staging: Option<&'a Staging>,
     /// The URIs of the files that have none of the values, or are damaged.
     examined: BTreeSet<String>,
-    /// The offsets that were found, by their entries. A row is found again if another writer has moved it meanwhile.
-    counted: BTreeMap<(String, i32, Option<RowScope>), roaring::RoaringTreemap>,
+    /// The offsets that were found. A row is found again, without its run, if another writer has moved it meanwhile.
+    counted: BTreeMap<(String, i32, Option<RowScope>), OffsetsByRun>,
     rows_without_offsets: u64,
 }
 
@@ -164,11 +168,21 @@ impl TableEraser<'_> {
         self.search.report.files += 1;
         for entry in matches.erased() {
             self.rows_without_offsets += entry.rows - entry.offsets.len() as u64;
-            let offsets = self
+            let mut found: RoaringTreemap = entry
+                .offsets
+                .iter()
+                .map(|offset| offset.cast_unsigned())
+                .collect();
+            let mut scope = entry.in_table;
+            let run = scope.as_mut().and_then(|scope| scope.run.take());
+            let by_run = self
                 .counted
-                .entry((entry.topic, entry.partition, entry.in_table))
+                .entry((entry.topic, entry.partition, scope))
                 .or_default();
-            offsets.extend(entry.offsets.iter().map(|offset| offset.cast_unsigned()));
+            if run.is_none() {
+                by_run.values().for_each(|known| found -= known);
+            }
+            *by_run.entry(run).or_default() |= found;
         }
     }
 
@@ -183,8 +197,13 @@ impl TableEraser<'_> {
         let file = TableFile::of(self.follower, files, file).await?;
         // Damage can hide a value.
         rewriter.require_intact(&file).await?;
-        let batches = file.all_rows(&searched.columns()).await?;
-        let matches = self.search.find(searched, &file.stored, batches).await?;
+        let batches = file
+            .all_rows(run_column::append_to(&searched.columns()).fields())
+            .await?;
+        let matches = self
+            .search
+            .find(searched, (&file.stored, file.run), batches)
+            .await?;
         if matches.positions.is_empty() {
             return Ok(None);
         }

@@ -27,11 +27,12 @@ struct FileSize {
     rows: u64,
 }
 
-/// Returns the numbers of files that were merged, and of those that they became.
+/// Returns the numbers of files that were merged, and of those that they became. Counts the `young_files`.
 pub(super) async fn merge_files(
     follower: &Follower,
     maintenance: Maintenance<'_>,
     expired_before_ms: Option<i64>,
+    young_files: &mut usize,
 ) -> Result<(usize, usize), Error> {
     let (state, files) = follower.open_listed().await?;
     let sorter = RowSorter::new(&follower.engine, follower.event_time_id);
@@ -50,6 +51,7 @@ pub(super) async fn merge_files(
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
     for file in files.data.values() {
         let run = follower.run_of(&file.uri);
+        *young_files += usize::from(run > Some(last_run));
         let may_merge = run.map_or_else(
             || path_of(&file.uri).starts_with(&rewritten),
             |run| run <= last_run,

@@ -15,6 +15,8 @@ pub(crate) struct RewindHistory {
     pub(crate) target: Option<Manifest>,
     /// The runs after it that still count, oldest first, without their lists of files.
     pub(crate) taken_back: Vec<Manifest>,
+    /// The earliest event time in their files.
+    pub(crate) earliest_ms: Option<i64>,
 }
 
 impl RewindHistory {
@@ -27,11 +29,12 @@ impl RewindHistory {
         let mut history = Self {
             target: None,
             taken_back: Vec::new(),
+            earliest_ms: None,
         };
         let mut number = newest;
         while number >= to && number > RunNumber(0) {
             let mut run = read_manifest(place, number).await?;
-            run.files = Vec::new();
+            let files = std::mem::take(&mut run.files);
             let previous = RunNumber(number.0 - 1);
             let before = run
                 .rewind
@@ -45,6 +48,8 @@ impl RewindHistory {
                 // A rewind stands for the run that it went back to, and a placeholder for the run before it.
                 to = before;
             }
+            let times = files.iter().filter_map(|file| file.min_event_time_ms);
+            history.earliest_ms = times.chain(history.earliest_ms).min();
             history.taken_back.push(run);
             number = before;
         }
@@ -82,7 +87,11 @@ impl RewindHistory {
         if let Some((run, target)) = taken_back.last_mut().zip(target.as_ref()) {
             run.partitions.clone_from(&target.partitions);
         }
-        Self { target, taken_back }
+        Self {
+            target,
+            taken_back,
+            earliest_ms: None,
+        }
     }
 
     /// Builds the manifest of the rewind after `newest`, except for its uuid, job and time.

@@ -24,9 +24,10 @@ pub(crate) async fn refuse_erased(
                 .iter()
                 .any(|offset| (range.start..range.end).contains(offset))
         });
-        match rows.in_table {
+        match rows.in_table.as_ref().map(|scope| scope.run) {
             None => run.number == rows.run,
-            Some(_) => {
+            Some(Some(own)) => run.number == own,
+            Some(None) => {
                 run.number <= rows.run
                     && (has_offsets
                         || run.given_up

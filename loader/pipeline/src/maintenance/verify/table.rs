@@ -1,6 +1,6 @@
 //! Checks T1 from a table's rows: no offset more often than it was loaded, and none missing unless it expired or was erased.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use futures::TryStreamExt as _;
@@ -17,7 +17,7 @@ use super::offsets::NOT_ERASED;
 use super::{Problem, Verifier};
 use crate::error::{Error, Exit, chain};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
-use crate::followers::iceberg::{IcebergContext, TableFile, checksums};
+use crate::followers::iceberg::{IcebergContext, TableFile, checksums, run_column};
 
 /// The maximum checks of a table whose snapshots keep expiring.
 const MAX_CHECKS: u32 = 5;
@@ -86,11 +86,28 @@ struct PartitionRows {
     /// The ranges of the rewound runs, whose erased rows may have been loaded again. Each has the run numbers from
     /// its own to that of its rewind.
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
+    /// The offsets that one cluster has had twice, from a truncated or recreated log.
+    reused: RoaringTreemap,
     erased: BTreeMap<RowScope, RoaringTreemap>,
     /// All of `erased` in one set.
     any_erased: RoaringTreemap,
     /// The erased rows that the table still has.
     left: u64,
+}
+
+impl PartitionRows {
+    /// Returns true if an erasure has recorded this row. Without the runs, a reused offset may belong to another.
+    fn was_erased(&self, offset: u64, mut scope: RowScope) -> bool {
+        let run = scope.run.take();
+        let is_in_scope = |(other, _): &(&RowScope, _)| {
+            (&other.cluster, other.hour_ms) == (&scope.cluster, scope.hour_ms)
+        };
+        let mut entries = self.erased.range(scope.clone()..).take_while(is_in_scope);
+        entries.any(|(erased, offsets)| {
+            let is_same = run.zip(erased.run).map(|(one, other)| one == other);
+            offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
+        })
+    }
 }
 
 /// The rows that a table should have, and those that it has. Only event times from `since_ms` on are counted.
@@ -100,6 +117,9 @@ struct TableRows {
     partitions: HashMap<String, BTreeMap<i32, PartitionRows>>,
     /// The lost runs that were rewound: the numbers up to the rewind, and the positions from which they may have loaded.
     rewound_losses: Vec<(Range<RunNumber>, Vec<PartitionState>)>,
+    rewound_runs: BTreeSet<RunNumber>,
+    /// The runs that were given up, and not rewound.
+    lost_runs: BTreeSet<RunNumber>,
     has_coordinates: bool,
     loaded: u64,
     erased: u64,
@@ -188,6 +208,7 @@ impl Verifier<'_> {
             rows.read_expected(follower, state.position.run).await?;
         }
         let columns = Coordinates::columns(newest, FileKind::Data);
+        let with_runs = run_column::append_to(columns.fields());
         for live in files.data.values() {
             let file = TableFile::of(follower, files, live).await?;
             match file
@@ -211,12 +232,12 @@ impl Verifier<'_> {
                     ));
                 }
                 Some(_) if reads_rows => {
-                    let mut batches = file.rows(&columns).await?;
+                    let mut batches = file.rows(&with_runs).await?;
                     while let Some(batch) = batches.try_next().await? {
                         rows.add(
                             &Coordinates::of(&batch, &columns)
                                 .map_err(|error| file.stored.invalid(error))?,
-                            batch.num_rows(),
+                            &run_column::runs_of(&batch),
                         );
                     }
                 }
@@ -298,6 +319,15 @@ impl TableRows {
                     &mut self.loaded
                 }) += file.rows;
             }
+            self.rewound_runs.extend(rewind.map(|_| number));
+            for gap in run
+                .accepted_gaps
+                .iter()
+                .filter(|gap| gap.start < gap.previous_end)
+            {
+                self.partition(gap.topic.as_str(), gap.partition).reused |=
+                    offsets_of(gap.start..gap.previous_end);
+            }
             match rewind {
                 Some(rewind) if run.given_up => self
                     .rewound_losses
@@ -313,6 +343,7 @@ impl TableRows {
 
     /// Adds the offsets between a placeholder and the starts of the run after it.
     fn add_given_up(&mut self, placeholder: &Manifest, later: &[PartitionState]) {
+        self.lost_runs.insert(placeholder.number);
         for PartitionState {
             key,
             start,
@@ -336,6 +367,10 @@ impl TableRows {
         else {
             return;
         };
+        let is_uncounted = |run| self.rewound_runs.contains(&run) || self.lost_runs.contains(&run);
+        if place.run.is_some_and(is_uncounted) {
+            return;
+        }
         if !self.has_coordinates {
             self.erased += rows.rows;
         } else if let Some(partition) = self
@@ -364,37 +399,37 @@ impl TableRows {
                         .iter()
                         .any(|(runs, range)| runs.contains(&rows.run) && range.contains(offset))
             };
+            let counts = |offset: &i64| {
+                place.run.is_some()
+                    || !(is_rewound(offset) || partition.given_up.contains(offset.cast_unsigned()))
+            };
             let offsets: RoaringTreemap = rows
                 .offsets
                 .into_iter()
-                .filter(|offset| !is_rewound(offset))
+                .filter(counts)
                 .map(i64::cast_unsigned)
-                .filter(|offset| !partition.given_up.contains(*offset))
                 .collect();
             partition.any_erased |= &offsets;
             *partition.erased.entry(place).or_default() |= offsets;
         }
     }
 
-    fn add(&mut self, coordinates: &Coordinates, rows: usize) {
-        self.report.rows += rows as u64;
+    fn add(&mut self, coordinates: &Coordinates, runs: &[Option<RunNumber>]) {
+        self.report.rows += runs.len() as u64;
         let mut offsets: BTreeMap<(&str, i32), Vec<u64>> = BTreeMap::new();
-        for row in 0..rows {
+        for (row, &run) in runs.iter().enumerate() {
+            if !self.has_coordinates && run.is_some_and(|run| self.lost_runs.contains(&run)) {
+                continue;
+            }
             let found = coordinates.get(row).filter(|_| self.has_coordinates);
             let partition = found
                 .and_then(|(topic, number, _)| self.partitions.get_mut(topic)?.get_mut(&number));
             if let Some(((topic, number, offset), partition)) = found.zip(partition) {
                 let offset = offset.cast_unsigned();
                 offsets.entry((topic, number)).or_default().push(offset);
-                let erased = partition
-                    .any_erased
-                    .contains(offset)
-                    .then(|| partition.erased.get(&coordinates.scope(row)));
-                partition.left += u64::from(
-                    erased
-                        .flatten()
-                        .is_some_and(|erased| erased.contains(offset)),
-                );
+                let is_erased = partition.any_erased.contains(offset)
+                    && partition.was_erased(offset, coordinates.scope(row, run));
+                partition.left += u64::from(is_erased);
             } else if self.has_coordinates {
                 self.report.foreign_rows += 1;
                 continue;

@@ -93,7 +93,7 @@ impl RewoundOffsets {
                 )
             })
         };
-        let mut runs = Runs::of(place).await?;
+        let mut runs = Runs::remaining(place).await?;
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
             if run.number <= target && state == RunState::Published && shares_offsets(&run) {
                 return Ok(Some(format!(
