@@ -33,6 +33,9 @@ impl HourArchive<'_> {
             new.insert((start, crc), bytes.into());
             Ok(crc)
         })?;
+        if ledger.settled.is_unused() {
+            return self.state.remove(self.file());
+        }
         if new.is_empty() {
             return Ok(());
         }
@@ -40,6 +43,14 @@ impl HourArchive<'_> {
             .state
             .read(self.file())
             .and_then(|stored: StoredHours| {
+                let mut hours = ledger
+                    .settled
+                    .hours
+                    .iter()
+                    .map(|(start, hour)| (*start, hour.crc));
+                if !hours.all(|key| stored.contains_key(&key) || new.contains_key(&key)) {
+                    return Err(self.discard_ledger());
+                }
                 let needed = stored.iter().filter(|(key, _)| ledger.settled.needs(**key));
                 self.state
                     .write(self.file(), &needed.chain(&new).collect::<BTreeMap<_, _>>())
@@ -61,7 +72,7 @@ impl HourArchive<'_> {
         }
     }
 
-    /// Gives the selected hours their windows back. If those are lost, it deletes the stored ledger, like a damaged one.
+    /// Gives the selected hours their windows back.
     pub(crate) fn reopen(
         self,
         ledger: &mut Ledger,
@@ -90,11 +101,16 @@ impl HourArchive<'_> {
         let bytes = stored.get(&(start, crc));
         let Some(windows) = bytes.and_then(|bytes| postcard::from_bytes::<HourWindows>(bytes).ok())
         else {
-            self.state.remove(StateFile::Ledger(self.topic))?;
-            let topic = self.topic.to_string();
-            return Err(Error::Stale { topic });
+            return Err(self.discard_ledger());
         };
         ledger.reopen(start, windows);
         Ok(())
+    }
+
+    /// Deletes the stored ledger, whose hours are lost, so that the next pass rebuilds it.
+    fn discard_ledger(self) -> Error {
+        let topic = self.topic.to_string();
+        let removed = self.state.remove(StateFile::Ledger(self.topic));
+        removed.err().unwrap_or(Error::Stale { topic })
     }
 }

@@ -45,15 +45,9 @@ pub(crate) struct TopicFacts<'a> {
 }
 
 impl TopicFacts<'_> {
-    /// Returns the report, and false if it is inexact until the settled hours are reopened.
-    pub(crate) fn report(&self, question: &Question) -> (TopicReport, bool) {
-        let holdings = OffsetsByTier::of(self);
-        let report = self.reconcile(question, &holdings);
-        let is_exact = settled::sums_suffice(self, &holdings, &report);
-        (report, is_exact)
-    }
-
-    fn reconcile(&self, question: &Question, holdings: &OffsetsByTier<'_>) -> TopicReport {
+    /// Returns `None` if the settled hours must first be reopened.
+    pub(crate) fn report(&self, question: &Question) -> Option<TopicReport> {
+        let holdings = &OffsetsByTier::of(self);
         let (ledger, window_ms) = (self.ledger, self.settings.window_ms);
         let range = self.range(question);
         let mut findings = Findings::new(range.clone(), self.first_hop());
@@ -77,6 +71,9 @@ impl TopicFacts<'_> {
             *hour = of_hour.span(ledger, holdings);
         }
 
+        if !settled::sums_suffice(self, holdings, findings.earliest_ms) {
+            return None;
+        }
         let mut total = total.span_with_tiers(ledger, holdings);
         for spans in [&mut hours, &mut windows, std::slice::from_mut(&mut total)] {
             findings.give_verdicts(spans);
@@ -86,7 +83,7 @@ impl TopicFacts<'_> {
             .complete_through()
             .filter(|through| self.settings.directory_asked_ms.is_none() || *through == range.end);
         let (findings, findings_left_out) = findings.finish();
-        TopicReport {
+        Some(TopicReport {
             topic: self.topic.to_owned(),
             dataset: self
                 .dataset
@@ -103,7 +100,7 @@ impl TopicFacts<'_> {
                 .dataset
                 .map(DatasetTopic::newest_runs)
                 .unwrap_or_default(),
-        }
+        })
     }
 
     /// The time of the newest observation that verdicts may rely on: all that had arrived by then was read.

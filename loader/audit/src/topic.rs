@@ -67,7 +67,7 @@ pub(crate) async fn audit_topic(
     let mut dataset = loads
         .as_ref()
         .map(|loads| DatasetTopic::new(loads, topic, ledger.topic_id, context.source_id()));
-    let (chain, obstacle) = match chain {
+    let (chain, mut obstacle) = match chain {
         Ok(chain) => {
             let looked = observe(
                 context,
@@ -83,8 +83,14 @@ pub(crate) async fn audit_topic(
         Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
-    if is_open && !matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. }))) {
-        errors.extend(store(context, topic, &mut ledger).await.err());
+    if is_open && !is_stale(obstacle.as_ref()) {
+        match store(context, topic, &mut ledger).await {
+            Err(error @ Error::Stale { .. }) => obstacle = Some(ObserveError::Failed(error)),
+            stored => errors.extend(stored.err()),
+        }
+    }
+    if is_stale(obstacle.as_ref()) {
+        ledger = Ledger::default();
     }
     let mut problem = obstacle.map(|obstacle| match obstacle {
         ObserveError::Down(tier) => format!("{tier} cannot be read"),
@@ -115,8 +121,8 @@ pub(crate) async fn audit_topic(
             unread_counts: context.unread_counts(&ledger, &chain.former_tiers),
         };
         match facts.report(question) {
-            (report, true) => break report,
-            (_, false) => reopens_all = true,
+            Some(report) => break report,
+            None => reopens_all = true,
         }
     };
     TopicOutcome {
@@ -124,6 +130,10 @@ pub(crate) async fn audit_topic(
         errors,
         is_forgotten,
     }
+}
+
+const fn is_stale(obstacle: Option<&ObserveError<'_>>) -> bool {
+    matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. })))
 }
 
 /// Stores the windows of the hours that have settled, and then the ledger.

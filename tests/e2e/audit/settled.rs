@@ -1,6 +1,7 @@
 //! An audit reads the windows of settled hours only if it needs them, and then finds what it would without settling.
 
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use super::sites::copy_directory;
@@ -106,4 +107,35 @@ fn the_state_of_version_2_still_opens() {
     let windows = report.json["topics"][0]["windows"].as_array().unwrap();
     let present: Vec<_> = windows.iter().map(|window| numbers(window)[0][0]).collect();
     assert_eq!(present, [2; 12]);
+}
+
+#[test]
+fn a_gap_beside_an_empty_count_stays_in_its_hour() {
+    let broker = broker_with(&[]);
+    let (job, web) = (job(&broker, ""), Server::new(&broker, "web/1"));
+    let hour = |number: i64| *PAST_MS + number * HOUR_MS;
+    web.send_and_count(hour(3), 1..=2);
+    web.send_and_count(hour(1), 3..=4);
+    web.count(hour(3) + WINDOW_MS, RangeInclusive::new(5, 4));
+    web.send_and_count(hour(0), 7..=7);
+    let from = jiff::Timestamp::from_millisecond(hour(2))
+        .unwrap()
+        .to_string();
+    job.load().expect(0);
+    assert_eq!(
+        findings(&audit(&job, &["--from", &from]).expect(65)),
+        ["gap source 2 web:[[5,6]]"]
+    );
+}
+
+#[test]
+fn a_lost_file_is_noticed_once_when_the_next_hour_settles() {
+    let broker = broker_with(&[]);
+    let job = settled_job(&broker);
+    fs::remove_file(stored_hours(&job)).unwrap();
+    Server::new(&broker, "web/1").send_and_count(*PAST_MS + 2 * HOUR_MS, 25..=26);
+    let problems = &audit(&job, &[]).expect(69).json["problems"];
+    assert_eq!(problems.as_array().unwrap().len(), 1, "{problems}");
+    job.load().expect(0);
+    assert_eq!(audit(&job, &[]).expect(0).json["produced"], 26);
 }

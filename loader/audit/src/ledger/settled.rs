@@ -49,6 +49,11 @@ impl SettledHours {
             .map(|(start, _)| start + HOUR_MS)
     }
 
+    /// Returns true if no stored windows are needed.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.hours.is_empty() && self.reopened.is_empty()
+    }
+
     /// Returns true if the stored windows with this start and checksum must stay.
     pub(crate) fn needs(&self, (start, crc): (i64, u32)) -> bool {
         self.hours.get(&start).is_some_and(|hour| hour.crc == crc)

@@ -23,6 +23,8 @@ pub(super) struct Findings<'a> {
     /// The index of the last finding of each sort that may grow into the next window.
     growing: BTreeMap<(Cause, String), usize>,
     ranges_left: usize,
+    /// The start of the earliest finding, even of one outside the range.
+    pub(super) earliest_ms: i64,
 }
 
 impl<'a> Findings<'a> {
@@ -33,12 +35,16 @@ impl<'a> Findings<'a> {
             all: Vec::new(),
             growing: BTreeMap::new(),
             ranges_left: MAX_RANGES,
+            earliest_ms: i64::MAX,
         }
     }
 
     /// Adds the part of a finding that is within the report's range. Waits and remarks without sequences are joined
     /// across adjacent windows.
     pub(super) fn add(&mut self, mut new: Finding) {
+        if new.from_ms < new.to_ms {
+            self.earliest_ms = self.earliest_ms.min(new.from_ms);
+        }
         new.from_ms = new.from_ms.max(self.range.start);
         new.to_ms = new.to_ms.min(self.range.end);
         if new.from_ms >= new.to_ms {

@@ -2,7 +2,6 @@
 
 use super::TopicFacts;
 use super::tier_offsets::OffsetsByTier;
-use crate::report::TopicReport;
 use crate::settings::{AuditSettings, Question};
 use crate::{HOUR_MS, floor};
 
@@ -21,7 +20,7 @@ pub(crate) fn needs_windows(start: i64, question: &Question, settings: &AuditSet
 pub(super) fn sums_suffice(
     facts: &TopicFacts<'_>,
     holdings: &OffsetsByTier<'_>,
-    report: &TopicReport,
+    earliest_finding_ms: i64,
 ) -> bool {
     let settled = &facts.ledger.settled;
     let Some(end_ms) = settled.end_ms() else {
@@ -35,11 +34,7 @@ pub(super) fn sums_suffice(
             .filter_map(|(_, logs)| logs.get(&partition));
         logs.all(|log| end <= log.observations.end_after(deadline_ms))
     };
-    report.findings_left_out == 0
-        && report
-            .findings
-            .iter()
-            .all(|finding| finding.from_ms >= end_ms)
+    earliest_finding_ms >= end_ms
         && !holdings
             .rejects
             .keys()

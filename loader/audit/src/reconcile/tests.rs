@@ -132,10 +132,10 @@ impl World {
             to_ms: Some(ms(minutes)),
             windows: true,
         })
-        .0
+        .unwrap()
     }
 
-    fn ask(&self, question: &Question) -> (TopicReport, bool) {
+    fn ask(&self, question: &Question) -> Option<TopicReport> {
         let facts = TopicFacts {
             topic: "t",
             ledger: &self.ledger,

@@ -1,4 +1,4 @@
-//! A report from the sums of settled hours equals that from their windows, or says that it is inexact.
+//! A report from the sums of settled hours equals that from their windows, or is withheld.
 
 use proptest::collection::vec;
 use proptest::test_runner::{Config, TestRunner};
@@ -64,7 +64,7 @@ fn sums_give_the_same_report_or_are_known_not_to() {
             to_ms: Some(ms((from + length) * 10)),
             windows: false,
         };
-        let expected = json!(world.ask(&question).0);
+        let expected = json!(world.ask(&question).unwrap());
         let mut stored = BTreeMap::new();
         let store = |start, windows: &_| {
             postcard::to_allocvec(windows)
@@ -83,14 +83,14 @@ fn sums_give_the_same_report_or_are_known_not_to() {
             }
             world.ask(&question)
         };
-        let (report, is_exact) = reopen(&mut world, needed);
-        prop_assert!(
-            !is_exact || json!(report) == expected,
-            "{report:?}\n{expected}"
-        );
-        outcomes.borrow_mut()[usize::from(is_exact)] += usize::from(!others.is_empty());
-        let (report, is_exact) = reopen(&mut world, others);
-        prop_assert_eq!((json!(report), is_exact), (expected, true));
+        let report = reopen(&mut world, needed);
+        outcomes.borrow_mut()[usize::from(report.is_some())] += usize::from(!others.is_empty());
+        for report in report
+            .into_iter()
+            .chain([reopen(&mut world, others).unwrap()])
+        {
+            prop_assert_eq!(&json!(report), &expected);
+        }
         Ok(())
     });
     compared.unwrap();
