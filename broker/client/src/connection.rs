@@ -618,6 +618,9 @@ struct SocketTask {
     max_response_bytes: usize,
 }
 
+/// Requests that are waiting share one system call, up to this size.
+const WRITE_BUFFER_BYTES: usize = 4 << 10;
+
 impl SocketTask {
     async fn run(self, stream: Transport, frames: mpsc::Receiver<Frame>) {
         match stream {
@@ -651,7 +654,7 @@ impl SocketTask {
         socket: impl AsyncWrite + Unpin + Send,
         mut frames: mpsc::Receiver<Frame>,
     ) -> Error {
-        let mut socket = tokio::io::BufWriter::with_capacity(4 << 10, socket);
+        let mut socket = tokio::io::BufWriter::with_capacity(WRITE_BUFFER_BYTES, socket);
         while let Some(frame) = frames.recv().await {
             let mut written = socket.write_all(&frame.head).await;
             for part in &frame.rest {
@@ -659,7 +662,6 @@ impl SocketTask {
                     written = socket.write_all(part).await;
                 }
             }
-            // Small requests that are waiting share one system call.
             if written.is_ok() && frames.is_empty() {
                 written = socket.flush().await;
             }

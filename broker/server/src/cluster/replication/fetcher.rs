@@ -40,6 +40,7 @@ pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 /// The longest wait of a fetch at the leader.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 /// The same for a fetch of more than [`MANY_PARTITIONS`], which the leader checks one by one even if they are idle.
+/// It must stay well below the silence after which an isolated leader stops (R12).
 const LONG_WAIT: Duration = Duration::from_secs(1);
 const MANY_PARTITIONS: usize = 100;
 /// The initial and the maximum backoff of a partition after an error.

@@ -12,26 +12,43 @@ use crate::cluster::{
     zookeeper::{PIPELINE, StoredState},
 };
 
-/// Returns the interval between checks of the followers' progress. It grows with the cost of a check, up to R5's second.
-fn interval(node: &Node) -> Duration {
+/// The shortest and the longest interval between checks of the followers' progress.
+const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+/// The interval grows by this much for each partition, because a check visits them all.
+const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(100);
+
+/// Returns the interval until the next check, which stays well below the lag that a follower is allowed (R5).
+fn interval(node: &Node, member: &Member) -> Duration {
+    let (shortest, longest) = INTERVALS;
+    let view = member.view();
+    if view
+        .brokers
+        .values()
+        .any(|broker| broker.node.logferry.faults.full_disk)
+    {
+        return shortest;
+    }
     let partitions: usize = node
         .topics
         .all()
         .iter()
         .map(|topic| topic.partitions.len())
         .sum();
-    Duration::from_millis((partitions as u64 / 10).clamp(200, 1_000))
+    let by_size = INTERVAL_PER_PARTITION.saturating_mul(partitions.try_into().unwrap_or(u32::MAX));
+    by_size
+        .min(member.settings().max_replica_lag / 10)
+        .clamp(shortest, longest)
 }
 
 /// Runs both tasks until the future is dropped. A write that waits for ZooKeeper does not delay the other.
 pub(crate) async fn run(node: &Node, member: &Member) {
-    tokio::join!(commit(node), store_proposals(node, member));
+    tokio::join!(commit(node, member), store_proposals(node, member));
 }
 
 /// Advances the high watermarks that an out-of-sync follower no longer holds back. No event signals that.
-async fn commit(node: &Node) {
+async fn commit(node: &Node, member: &Member) {
     loop {
-        sleep(interval(node)).await;
+        sleep(interval(node, member)).await;
         for topic in node.topics.all() {
             for partition in topic.online() {
                 partition.commit().await;
@@ -43,7 +60,7 @@ async fn commit(node: &Node) {
 /// Stores the changes that the leaders propose. A proposal is repeated until its partition has read a newer state.
 async fn store_proposals(node: &Node, member: &Member) {
     loop {
-        sleep(interval(node)).await;
+        sleep(interval(node, member)).await;
         let (view, mut proposals) = (member.view(), Vec::new());
         let full = view
             .brokers
