@@ -84,8 +84,8 @@ async fn one(
             let young = match report.young_files {
                 0 => String::new(),
                 files => format!(
-                    "; `iceberg.min_age` keeps {} from being merged",
-                    counted(files, "young file")
+                    "; skipped {} younger than `iceberg.min_age`",
+                    counted(files, "file")
                 ),
             };
             out::line(&format!(

@@ -336,3 +336,22 @@ fn a_table_from_two_clusters_needs_both_jobs() {
         .expect(0);
     fixture.holds(0..12, 0);
 }
+
+#[test]
+fn the_rows_of_a_topic_that_only_the_lost_run_knew_go_only_if_that_is_accepted() {
+    let mut fixture = Fixture::new(TABLE);
+    fixture.load_runs(1);
+    let mut other = Fixture::new(TABLE);
+    other.job.edit(&other.job.dataset, &fixture.job.dataset);
+    other.add().load_with(&["--accept-cluster"]).expect(0);
+    fixture.lose(true, &[2]);
+    fixture
+        .run("prune", &GIVE_UP)
+        .expect(66)
+        .says(&["run=000002 began", "--accept-gap"]);
+    assert_eq!(fixture.numbers().len(), 12);
+    fixture
+        .run("prune", &["--missing", "--execute", "--accept-gap"])
+        .expect(0);
+    fixture.holds(0..6, 0);
+}

@@ -78,6 +78,17 @@ fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten
 }
 
 #[test]
+fn another_writers_append_blocks_no_rewind() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.appended", "").without_coordinates();
+    table.load_runs(2);
+    table.run("maintain", &[]).expect(0);
+    table.ask(&json!(["append", {"n": 100}]));
+    table.run("rewind", &["--to", "1"]).expect(0);
+    assert_eq!(table.stored_numbers(), Vec::from_iter((0..6).chain([100])));
+}
+
+#[test]
 fn rows_that_have_become_too_old_and_files_that_are_too_young_are_named() {
     let mut table = Fixture::new("[iceberg]\n[grouping]\nevent_time = ['ts']\nmax_past = '90d'\n");
     table

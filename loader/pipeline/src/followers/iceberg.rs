@@ -16,7 +16,7 @@ mod context;
 pub(crate) mod follower;
 pub(crate) mod lost_runs;
 mod partitions;
-mod position;
+pub(crate) mod position;
 pub(crate) mod rewound;
 pub(crate) mod rewrite;
 pub(crate) mod rows;

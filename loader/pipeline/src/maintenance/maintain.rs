@@ -149,7 +149,7 @@ impl<'a> Maintenance<'a> {
             follower,
             self,
             rows.before_ms,
-            &mut report.young_files,
+            &mut report,
         ))
         .await
         {
@@ -172,7 +172,6 @@ impl<'a> Maintenance<'a> {
             )
             .await;
         }
-        (report.merged_files, report.written_files) = merged?;
-        Ok(report)
+        merged.map(|()| report)
     }
 }

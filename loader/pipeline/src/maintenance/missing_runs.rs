@@ -27,6 +27,7 @@ use crate::error::{Error, Exit, refused};
 use crate::followers::hive::RegisteredRuns;
 use crate::followers::iceberg::follower::Access;
 use crate::followers::iceberg::lost_runs::LostFileRemoval;
+use crate::followers::iceberg::position::Position;
 use crate::job::JobConfig;
 use crate::run::session::Session;
 
@@ -85,10 +86,10 @@ impl<'a> RunLoss<'a> {
         Box::pin(async move {
             Dataset::require(place).await?;
             // Read these before listing again, or a run published in between would appear to be missing.
-            let last = self
-                .table_position(place)
+            let table = self.table_position(place).await?;
+            let last = read_last(place)
                 .await?
-                .max(read_last(place).await?);
+                .max(table.as_ref().map(|position| position.run));
             let existing = run_numbers(place).await?;
             let references = RunReferences::read(place, &existing).await?;
             let last = last.max(references.uuids.keys().last().copied());
@@ -105,7 +106,7 @@ impl<'a> RunLoss<'a> {
                 );
                 missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
                 let history = RewindHistory::of_lost_runs(kept, &newest, *last);
-                Box::pin(self.check_reload(place, &history, &newest)).await?;
+                Box::pin(self.check_reload(place, &history, &newest, table.as_ref())).await?;
             }
             if self.execute {
                 Box::pin(self.publish_placeholders(place, &missing, &references)).await?;
@@ -115,8 +116,8 @@ impl<'a> RunLoss<'a> {
         })
     }
 
-    /// Returns the last run that the dataset's table has, if it has a table.
-    async fn table_position(self, place: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
+    /// Returns the position of the dataset's table, if it has one.
+    async fn table_position(self, place: &DatasetLocation) -> Result<Option<Position>, Error> {
         let Some(number) = run_numbers(place).await?.pop() else {
             return Ok(None);
         };
@@ -128,7 +129,7 @@ impl<'a> RunLoss<'a> {
                 .follower(place, Some(&newest), Access::Read)
                 .await?
             {
-                Some(follower) => Some(follower.open().await?.position.run),
+                Some(follower) => Some(follower.open().await?.position),
                 None => None,
             },
         )
@@ -140,14 +141,22 @@ impl<'a> RunLoss<'a> {
         place: &DatasetLocation,
         history: &RewindHistory,
         newest: &Manifest,
+        table: Option<&Position>,
     ) -> Result<(), Error> {
         if !self.allow_erased {
             refuse_erased(place, history).await?;
         }
         let rewind = history.manifest(newest, false);
         refuse_untraceable(self.session.iceberg(), place, newest, &rewind).await?;
-        if newest.table.is_none() || self.accept_gap {
+        let Some(table) = table.filter(|_| !self.accept_gap) else {
             return Ok(());
+        };
+        let kept = history.target.as_ref().map(|run| run.number);
+        if let Some(run) = table.partition_added_in.filter(|run| Some(*run) > kept) {
+            return Err(unproven_reload(&format!(
+                "{} began a topic, a partition or a cluster that no remaining run names, so its source cannot be checked",
+                run.directory()
+            )));
         }
         let mut sources = Vec::new();
         for job in [self.session.job()].into_iter().chain(self.other_jobs) {
@@ -158,16 +167,19 @@ impl<'a> RunLoss<'a> {
                 problem,
                 format!("{remedy}; if that cluster is gone, add --accept-gap"),
             )),
-            Err(Error::NotReloadable { problem }) => Err(Error::Table {
-                exit: Exit::OffsetsGone,
-                problem: format!(
-                    "the table would drop its rows of the newest runs, which may not be loaded again: {problem}"
-                ),
-                remedy: "copy those rows from the table if you need them, then add --accept-gap"
-                    .to_owned(),
-            }),
+            Err(Error::NotReloadable { problem }) => Err(unproven_reload(&problem)),
             proved => proved,
         }
+    }
+}
+
+fn unproven_reload(cause: &str) -> Error {
+    Error::Table {
+        exit: Exit::OffsetsGone,
+        problem: format!(
+            "the table would drop its rows of the newest runs, which may not be loaded again: {cause}"
+        ),
+        remedy: "copy those rows from the table if you need them, then add --accept-gap".to_owned(),
     }
 }
 
@@ -180,7 +192,7 @@ fn missing_numbers(
     if existing.is_empty() && last > RunNumber(0) {
         return Err(refused(
             format!("all runs up to {} are missing", last.directory()),
-            "restore them, or load into a new dataset",
+            "restore them, or load into a new dataset; Iceberg's readers still find the merged rows of a table",
         ));
     }
     if last.0.saturating_sub(existing.len() as u64) > MAX_MISSING_RUNS {

@@ -165,7 +165,7 @@ impl Rewind {
             .map_or(0, |ms| self.now_ms.saturating_sub(ms));
         if age_ms > self.job.grouping.max_past.as_ms() {
             tracing::warn!(
-                "these runs have rows that the next load would find too old; first raise `grouping.max_past` to {}d or more",
+                "these runs have rows that are too old to load by now; before the next load, raise `grouping.max_past` to {}d or more",
                 age_ms / Period::days(1).as_ms() + 2
             );
         }

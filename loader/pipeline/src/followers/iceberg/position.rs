@@ -37,15 +37,22 @@ pub(crate) struct Position {
     /// The last run that has loaded offsets which older runs have too, from another log or cluster.
     #[serde(default)]
     pub(super) offsets_repeated_in: Option<RunNumber>,
+    /// The number of partitions that the last run lists, and the last run that has raised it.
+    #[serde(default)]
+    partitions: usize,
+    #[serde(default)]
+    pub(crate) partition_added_in: Option<RunNumber>,
     /// The rules of `[privacy]` that runs have had, each with its first and its last run. They outlast a lost manifest.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) masks: Vec<(Privacy, RangeInclusive<RunNumber>)>,
 }
 
+/// A position without the field comes from a build whose rewritten files have no runs.
 const fn any_run() -> RunNumber {
     RunNumber(u64::MAX)
 }
 
+/// Returns true if a run has gone back in a log, or has loaded offsets that another cluster has had.
 fn repeats_offsets(run: &Manifest) -> bool {
     let others = run
         .partitions
@@ -82,6 +89,8 @@ impl Position {
             has_foreign_deletes: false,
             rewritten_through: RunNumber(0),
             offsets_repeated_in: None,
+            partitions: 0,
+            partition_added_in: None,
             masks: Vec::new(),
         }
     }
@@ -89,6 +98,9 @@ impl Position {
     /// Records that the table has this run.
     pub(super) fn advance_to(&mut self, run: &Manifest) {
         (self.run, self.run_uuid) = (run.number, Some(run.uuid));
+        if std::mem::replace(&mut self.partitions, run.partitions.len()) < run.partitions.len() {
+            self.partition_added_in = Some(run.number);
+        }
         if repeats_offsets(run) {
             self.offsets_repeated_in = Some(run.number);
         }
@@ -128,15 +140,17 @@ impl Position {
 
     /// Returns false if `main` no longer descends from the last own snapshot. Notes the changes of others since then.
     pub(super) fn follow_ancestry(&mut self, table: &TableMetadata) -> bool {
-        if table.main_id() != self.snapshot_id || self.rewritten_through > self.run {
-            self.rewritten_through = self.run;
-        }
+        self.rewritten_through = self.rewritten_through.min(self.run);
         let mut oldest = None;
         for snapshot in table.ancestors(table.main_id()) {
             if Some(snapshot.snapshot_id) == self.snapshot_id {
                 return true;
             }
-            if snapshot.sequence_number < self.sequence_number {
+            let is_rolled_back = snapshot.sequence_number < self.sequence_number;
+            if is_rolled_back || snapshot.operation() != "append" {
+                self.rewritten_through = self.run;
+            }
+            if is_rolled_back {
                 return false;
             }
             self.has_foreign_deletes |= !matches!(snapshot.operation(), "append" | "replace");
@@ -146,7 +160,7 @@ impl Position {
             return true;
         };
         // The walk has ended at an expired snapshot, unless it has reached a root beside the own one.
-        self.has_foreign_deletes = true;
+        (self.has_foreign_deletes, self.rewritten_through) = (true, self.run);
         let own_exists = table
             .snapshots
             .iter()

@@ -79,7 +79,8 @@ fn shared_loss(run: RunNumber, uri: &str) -> Error {
 }
 
 impl RewoundRows {
-    /// A run whose uuid is nil is lost, and has no placeholder yet.
+    /// Finds the files and the offsets of the runs that a rewind takes back. A run whose uuid is nil is lost, and has
+    /// no placeholder yet.
     pub(crate) async fn find(
         follower: &Follower,
         state: &TableState,
@@ -98,10 +99,10 @@ impl RewoundRows {
                 true => None,
                 false => Some(read_run(&follower.place, *run).await?),
             };
-            let may_lack_numbers = run.number <= position.rewritten_through;
+            let may_lack_run_column = run.number <= position.rewritten_through;
             let Some(stored) = stored.filter(|stored| !stored.given_up) else {
                 times.push((i64::MIN, i64::MAX));
-                if may_lack_numbers {
+                if may_lack_run_column {
                     offsets
                         .add_lost_run(manifest, position.offsets_repeated_in >= Some(run.number));
                 }
@@ -109,7 +110,7 @@ impl RewoundRows {
             };
             let known = times.len();
             times.extend(moved_files(follower, &stored, &live_paths).map(times_of));
-            if may_lack_numbers && times.len() > known {
+            if may_lack_run_column && times.len() > known {
                 offsets.add_run(&stored);
             }
         }

@@ -78,8 +78,9 @@ pub(super) struct Search {
     known: RunNumber,
     /// The fingerprints of the secrets that it has.
     secret_checks: BTreeSet<String>,
-    /// The runs that were given up, each with true if the table may still have rows of it.
+    /// The runs that were given up, each with true if the table still has rows of it.
     lost_runs: BTreeMap<RunNumber, bool>,
+    has_rows_without_runs: bool,
     /// The rules of `[privacy]` that those rows may have had.
     lost_rules: Vec<Privacy>,
     /// The fields that the job declares no row may have.
@@ -150,6 +151,7 @@ impl Search {
             known: RunNumber(0),
             secret_checks: secrets.iter().map(MaskKey::fingerprint).collect(),
             lost_runs: BTreeMap::new(),
+            has_rows_without_runs: false,
             lost_rules: Vec::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
@@ -213,19 +215,24 @@ impl Search {
     /// Notes the rules of the lost runs whose rows were seen. Each of `masks` comes with its runs.
     pub(super) fn add_lost_rules(&mut self, masks: &[(Privacy, RangeInclusive<RunNumber>)]) {
         for (rules, runs) in masks {
-            if self
-                .lost_runs
-                .iter()
-                .any(|(run, has_rows)| *has_rows && runs.contains(run))
-            {
+            if self.lost_runs.iter().any(|(run, has_rows)| {
+                (*has_rows || self.has_rows_without_runs) && runs.contains(run)
+            }) {
                 self.lost_rules.push(rules.clone());
             }
         }
     }
 
     fn note_lost_rows(&mut self, runs: &[Option<RunNumber>]) {
-        for (lost, has_rows) in &mut self.lost_runs {
-            *has_rows = *has_rows || runs.iter().any(|run| run.is_none_or(|run| run == *lost));
+        for run in runs.chunk_by(PartialEq::eq).filter_map(<[_]>::first) {
+            match run {
+                Some(run) => drop(
+                    self.lost_runs
+                        .entry(*run)
+                        .and_modify(|has_rows| *has_rows = true),
+                ),
+                None => self.has_rows_without_runs = true,
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
 use loader_iceberg::snapshot::{MANIFEST_FILES, SnapshotChange};
 
-use super::Maintenance;
 use super::sort::RowSorter;
+use super::{Maintenance, MaintenanceReport};
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
@@ -27,13 +27,13 @@ struct FileSize {
     rows: u64,
 }
 
-/// Returns the numbers of files that were merged, and of those that they became. Counts the `young_files`.
+/// Enters the numbers of files in the report.
 pub(super) async fn merge_files(
     follower: &Follower,
     maintenance: Maintenance<'_>,
     expired_before_ms: Option<i64>,
-    young_files: &mut usize,
-) -> Result<(usize, usize), Error> {
+    report: &mut MaintenanceReport,
+) -> Result<(), Error> {
     let (state, files) = follower.open_listed().await?;
     let sorter = RowSorter::new(&follower.engine, follower.event_time_id);
     let limits = FileSize {
@@ -51,7 +51,7 @@ pub(super) async fn merge_files(
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
     for file in files.data.values() {
         let run = follower.run_of(&file.uri);
-        *young_files += usize::from(run > Some(last_run));
+        report.young_files += usize::from(run > Some(last_run));
         let may_merge = run.map_or_else(
             || path_of(&file.uri).starts_with(&rewritten),
             |run| run <= last_run,
@@ -72,7 +72,9 @@ pub(super) async fn merge_files(
         .flat_map(|files| groups(files, limits))
         .collect();
     if maintenance.dry_run {
-        return Ok((groups.iter().map(Vec::len).sum(), groups.len()));
+        (report.merged_files, report.written_files) =
+            (groups.iter().map(Vec::len).sum(), groups.len());
+        return Ok(());
     }
     // This also removes the staging directories of dead commands, whose files the sweep may then delete.
     let staging =
@@ -90,7 +92,8 @@ pub(super) async fn merge_files(
     let merged = merger.merge_all(&groups, &staging, maintenance).await;
     merger.rewriter.discard().await;
     staging.discard().await;
-    merged
+    (report.merged_files, report.written_files) = merged?;
+    Ok(())
 }
 
 /// Returns the last run that was planned by this time.

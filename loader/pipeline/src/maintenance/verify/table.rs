@@ -96,17 +96,44 @@ struct PartitionRows {
 }
 
 impl PartitionRows {
+    /// Returns the erased offsets of each run in the cluster and the hour of `scope`.
+    fn erased_in(
+        &self,
+        scope: RowScope,
+    ) -> impl Iterator<Item = (Option<RunNumber>, &RoaringTreemap)> {
+        let mut first = scope;
+        first.run = None;
+        let later = self.erased.range(first.clone()..);
+        later
+            .take_while(move |(other, _)| {
+                (&other.cluster, other.hour_ms) == (&first.cluster, first.hour_ms)
+            })
+            .map(|(scope, offsets)| (scope.run, offsets))
+    }
+
     /// Returns true if an erasure has recorded this row. Without the runs, a reused offset may belong to another.
-    fn was_erased(&self, offset: u64, mut scope: RowScope) -> bool {
-        let run = scope.run.take();
-        let is_in_scope = |(other, _): &(&RowScope, _)| {
-            (&other.cluster, other.hour_ms) == (&scope.cluster, scope.hour_ms)
-        };
-        let mut entries = self.erased.range(scope.clone()..).take_while(is_in_scope);
-        entries.any(|(erased, offsets)| {
-            let is_same = run.zip(erased.run).map(|(one, other)| one == other);
+    fn was_erased(&self, offset: u64, scope: RowScope) -> bool {
+        let own = scope.run;
+        self.erased_in(scope).any(|(run, offsets)| {
+            let is_same = own.zip(run).map(|(one, other)| one == other);
             offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
         })
+    }
+
+    /// Counts the erased rows. A repeated erasure may have recorded one both with and without its run.
+    fn count_erased(&self) -> u64 {
+        let count = |(scope, offsets): (&RowScope, &RoaringTreemap)| match scope.run {
+            Some(_) => offsets.len(),
+            None => {
+                let with_runs = self
+                    .erased_in(scope.clone())
+                    .filter(|(run, _)| run.is_some());
+                with_runs
+                    .fold(offsets.clone(), |left, (_, known)| left - known)
+                    .len()
+            }
+        };
+        self.erased.iter().map(count).sum()
     }
 }
 
@@ -118,6 +145,8 @@ struct TableRows {
     /// The lost runs that were rewound: the numbers up to the rewind, and the positions from which they may have loaded.
     rewound_losses: Vec<(Range<RunNumber>, Vec<PartitionState>)>,
     rewound_runs: BTreeSet<RunNumber>,
+    /// The rows of those runs that a table without coordinates has.
+    rewound_rows: u64,
     /// The runs that were given up, and not rewound.
     lost_runs: BTreeSet<RunNumber>,
     has_coordinates: bool,
@@ -418,8 +447,12 @@ impl TableRows {
         self.report.rows += runs.len() as u64;
         let mut offsets: BTreeMap<(&str, i32), Vec<u64>> = BTreeMap::new();
         for (row, &run) in runs.iter().enumerate() {
-            if !self.has_coordinates && run.is_some_and(|run| self.lost_runs.contains(&run)) {
-                continue;
+            if let Some(run) = run.filter(|_| !self.has_coordinates) {
+                let is_rewound = self.rewound_runs.contains(&run);
+                self.rewound_rows += u64::from(is_rewound);
+                if is_rewound || self.lost_runs.contains(&run) {
+                    continue;
+                }
             }
             let found = coordinates.get(row).filter(|_| self.has_coordinates);
             let partition = found
@@ -471,15 +504,16 @@ impl TableRows {
                     findings
                         .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
                 );
-                self.erased += partition
-                    .erased
-                    .values()
-                    .map(RoaringTreemap::len)
-                    .sum::<u64>()
-                    .saturating_sub(partition.left);
+                self.erased += partition.count_erased().saturating_sub(partition.left);
             }
         }
         problems.sort();
+        if self.rewound_rows > 0 {
+            problems.push(format!(
+                "has {} rows of rewound runs (T1)",
+                self.rewound_rows
+            ));
+        }
         self.problems.append(&mut problems);
         let seen = self.seen.saturating_sub(excess);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);

@@ -17,7 +17,7 @@ pub(super) struct RewoundOffsets {
     /// The ranges of the runs, by topic.
     ranges: BTreeMap<String, Vec<(i32, Range<i64>)>>,
     /// The positions after the rewind, if it takes back a lost run, which may have loaded all offsets from there on.
-    restored: Option<BTreeMap<String, BTreeMap<i32, i64>>>,
+    positions_after: Option<BTreeMap<String, BTreeMap<i32, i64>>>,
     /// The columns with the offsets; `None` without runs.
     columns: Option<SchemaRef>,
     /// The reason that offsets do not identify the rows, if a run shows one.
@@ -51,9 +51,9 @@ impl RewoundOffsets {
             self.ambiguity =
                 Some("a lost run may have the offsets of older runs, from another cluster or log");
         }
-        let restored = self.restored.insert(BTreeMap::new());
+        let positions = self.positions_after.insert(BTreeMap::new());
         for PartitionState { key, end, .. } in &rewind.partitions {
-            let of_topic = restored.entry(key.topic.to_string()).or_default();
+            let of_topic = positions.entry(key.topic.to_string()).or_default();
             let least = of_topic.entry(key.partition).or_insert(*end);
             *least = (*least).min(*end);
         }
@@ -64,8 +64,8 @@ impl RewoundOffsets {
     }
 
     fn overlaps(&self, topic: &str, partition: i32, offsets: &Range<i64>) -> bool {
-        let is_after_position = self.restored.as_ref().is_some_and(|restored| {
-            let position = restored.get(topic).and_then(|ends| ends.get(&partition));
+        let is_after_position = self.positions_after.as_ref().is_some_and(|positions| {
+            let position = positions.get(topic).and_then(|ends| ends.get(&partition));
             position.is_none_or(|position| *position < offsets.end)
         });
         let mut ranges = self.ranges.get(topic).into_iter().flatten();
