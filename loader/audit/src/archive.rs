@@ -6,7 +6,7 @@ use broker_client::protocol::ids::TopicName;
 use serde_bytes::ByteBuf;
 
 use crate::error::Error;
-use crate::ledger::{HourWindows, Ledger};
+use crate::ledger::{HourWindows, Ledger, SettledHours};
 use crate::settings::AuditSettings;
 use crate::state::{StateDirectory, StateFile};
 
@@ -39,28 +39,28 @@ impl HourArchive<'_> {
         if new.is_empty() {
             return Ok(());
         }
-        let written = self
-            .state
-            .read(self.file())
-            .and_then(|stored: StoredHours| {
-                let mut hours = ledger
-                    .settled
-                    .hours
-                    .iter()
-                    .map(|(start, hour)| (*start, hour.crc));
-                if !hours.all(|key| stored.contains_key(&key) || new.contains_key(&key)) {
-                    return Err(self.discard_ledger());
-                }
-                let needed = stored.iter().filter(|(key, _)| ledger.settled.needs(**key));
-                self.state
-                    .write(self.file(), &needed.chain(&new).collect::<BTreeMap<_, _>>())
-            });
+        let written = self.add(&new, &ledger.settled);
         if written.is_err() {
             for key in new.keys() {
                 self.restore(ledger, &new, *key)?;
             }
         }
         written
+    }
+
+    /// Writes the `new` hours together with the stored ones that are still needed.
+    fn add(self, new: &StoredHours, settled: &SettledHours) -> Result<(), Error> {
+        let stored: StoredHours = self.state.read(self.file())?;
+        let needed = stored.iter().filter(|(key, _)| settled.needs(**key));
+        let all: BTreeMap<_, _> = needed.chain(new).collect();
+        match settled
+            .hours
+            .iter()
+            .all(|(start, hour)| all.contains_key(&(*start, hour.crc)))
+        {
+            true => self.state.write(self.file(), &all),
+            false => Err(self.discard_ledger()),
+        }
     }
 
     /// Reopens all settled hours if a record or a count is about to enter one of them.

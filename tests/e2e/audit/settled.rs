@@ -134,8 +134,8 @@ fn a_lost_file_is_noticed_once_when_the_next_hour_settles() {
     let job = settled_job(&broker);
     fs::remove_file(stored_hours(&job)).unwrap();
     Server::new(&broker, "web/1").send_and_count(*PAST_MS + 2 * HOUR_MS, 25..=26);
+    job.load().expect(0);
     let problems = &audit(&job, &[]).expect(69).json["problems"];
     assert_eq!(problems.as_array().unwrap().len(), 1, "{problems}");
-    job.load().expect(0);
     assert_eq!(audit(&job, &[]).expect(0).json["produced"], 26);
 }
