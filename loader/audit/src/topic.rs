@@ -83,14 +83,8 @@ pub(crate) async fn audit_topic(
         Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
-    if is_open && !is_stale(obstacle.as_ref()) {
-        match store(context, topic, &mut ledger).await {
-            Err(error @ Error::Stale { .. }) => obstacle = Some(ObserveError::Failed(error)),
-            stored => errors.extend(stored.err()),
-        }
-    }
-    if is_stale(obstacle.as_ref()) {
-        ledger = Ledger::default();
+    if is_open {
+        errors.extend(store_unless_stale(context, topic, &mut ledger, &mut obstacle).await);
     }
     let mut problem = obstacle.map(|obstacle| match obstacle {
         ObserveError::Down(tier) => format!("{tier} cannot be read"),
@@ -132,8 +126,21 @@ pub(crate) async fn audit_topic(
     }
 }
 
-const fn is_stale(obstacle: Option<&ObserveError<'_>>) -> bool {
-    matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. })))
+/// Returns an error of the state directory. A ledger that has lost its settled hours is emptied instead of stored.
+async fn store_unless_stale(
+    context: &AuditContext,
+    topic: &TopicName,
+    ledger: &mut Ledger,
+    obstacle: &mut Option<ObserveError<'_>>,
+) -> Option<Error> {
+    if !matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. }))) {
+        match store(context, topic, ledger).await {
+            Err(error @ Error::Stale { .. }) => *obstacle = Some(ObserveError::Failed(error)),
+            stored => return stored.err(),
+        }
+    }
+    *ledger = Ledger::default();
+    None
 }
 
 /// Stores the windows of the hours that have settled, and then the ledger.
