@@ -75,7 +75,7 @@ impl RewoundOffsets {
             })
     }
 
-    /// Returns the reason that offsets do not tell these rows from those of the runs up to `target`, if there is one.
+    /// Checks that the offsets separate the rewound rows from the rows of the runs up to `target`. Returns the obstacle, if any.
     pub(super) async fn ambiguity(
         &self,
         place: &DatasetLocation,
