@@ -44,6 +44,9 @@ pub(super) struct Prune {
     /// With --missing: let a table drop its rows of the newest runs even if the source lacks them.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_gap: bool,
+    /// With --missing: go on although another engine has rewritten rows of the newest runs, which you have deleted.
+    #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
+    accept_table: bool,
     /// With --missing: a job file for another cluster from which the table was loaded; may be repeated.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["keep_runs", "older_than", "before"])]
     also: Vec<std::path::PathBuf>,
@@ -95,8 +98,8 @@ impl Prune {
             let other_jobs = other_jobs.collect::<Result<Vec<_>, _>>()?;
             let mut loss = RunLoss::new(session, load::now_ms());
             loss.other_jobs = &other_jobs;
-            (loss.allow_erased, loss.accept_gap, loss.execute) =
-                (self.allow_erased, self.accept_gap, self.execute);
+            (loss.allow_erased, loss.execute) = (self.allow_erased, self.execute);
+            (loss.accept_gap, loss.accept_table) = (self.accept_gap, self.accept_table);
             let report = &loss.accept(place).await?;
             let given_up = PruneOutput {
                 dataset: location,

@@ -39,6 +39,9 @@ pub(super) struct RewindCommand {
     /// Also rewind runs from which rows were erased; the next load stores those rows again.
     #[arg(long)]
     allow_erased: bool,
+    /// Go on although another engine has rewritten rows of these runs in the Iceberg table, which you have deleted.
+    #[arg(long)]
+    accept_table: bool,
     /// Check the source, list the runs that would be undone, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -73,7 +76,7 @@ impl RewindCommand {
         let other_jobs = self.also.iter().map(|file| config::read_job_file(file));
         rewind.other_jobs = other_jobs.collect::<Result<_, _>>()?;
         (rewind.forget, rewind.dry_run) = (self.forget, self.dry_run);
-        rewind.allow_erased = self.allow_erased;
+        (rewind.allow_erased, rewind.accept_table) = (self.allow_erased, self.accept_table);
         let report = rewind.run(&place).await;
         // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
         let is_table_due =
@@ -94,10 +97,11 @@ impl RewindCommand {
             other => other.into(),
         })?;
         let followed = match report.published {
-            Some(_) => iceberg::follow(session.iceberg(), &place, None)
-                .await
-                .map(drop),
-            None => Ok(()),
+            Some(_) if self.accept_table => {
+                iceberg::follow_accepting(session.iceberg(), &place).await
+            }
+            Some(_) => iceberg::follow(session.iceberg(), &place, None).await,
+            None => Ok(None),
         };
         let rewound = RewindOutput {
             dataset,
@@ -106,7 +110,7 @@ impl RewindCommand {
         };
         ReportFormat::new(self.json, 1).print(&rewound, || print(dataset, report))?;
         let mut worst = Worst::default();
-        worst.add_aside(followed.map_err(|error| {
+        worst.add_aside(followed.map(drop).map_err(|error| {
             Failure::from(error)
                 .concerning("the Iceberg table still has the rewound rows")
                 .and_then_try("the next load tries again to remove the rewound rows")

@@ -242,6 +242,35 @@ fn rows_that_another_writer_has_mixed_up_are_refused_before_anything_changes() {
 }
 
 #[test]
+fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
+    let catalog = RestCatalog::start().unwrap();
+    for (command, arguments) in [("prune", GIVE_UP), ("rewind", ["--to", "1"])] {
+        let mut fixture =
+            Fixture::in_catalog(&catalog.url(), &format!("db.{command}"), "").without_coordinates();
+        fixture.load_runs(2);
+        fixture.ask(&json!(["compact"]));
+        fixture.load_runs(1);
+        if command == "prune" {
+            fixture.lose(true, &[2, 3]);
+        }
+        fixture
+            .run(command, &arguments)
+            .expect(2)
+            .says(&["delete the rows of these runs", "--accept-table"]);
+        fixture.ask(&json!(["delete", "n >= 6 and n < 12"]));
+        let accepted = [&arguments[..], &["--accept-table"]].concat();
+        assert_has(
+            &fixture.run(command, &accepted).expect(0).stderr,
+            "that you have not deleted",
+        );
+        assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..6), "{command}");
+        fixture.job.load().expect(0);
+        assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..18), "{command}");
+        assert_eq!(fixture.job.verify_report().0, 0);
+    }
+}
+
+#[test]
 fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
     let secret = |run: u64| format!("the secret of run {run}, of sufficient length");
     let mut fixture = Fixture::new(&format!(

@@ -54,15 +54,29 @@ pub fn follow<'a>(
     place: &'a DatasetLocation,
     published: Option<&'a Manifest>,
 ) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
+    follow_with(context, place, published, Access::Write)
+}
+
+/// Follows a rewind, and leaves the rewound rows that cannot be found to the user (`--accept-table`).
+pub fn follow_accepting<'a>(
+    context: &'a IcebergContext,
+    place: &'a DatasetLocation,
+) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
+    follow_with(context, place, None, Access::Accept)
+}
+
+fn follow_with<'a>(
+    context: &'a IcebergContext,
+    place: &'a DatasetLocation,
+    published: Option<&'a Manifest>,
+    access: Access,
+) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
     Box::pin(async move {
         let newest = match published {
             Some(run) => Some(run.clone()),
             None => latest_if_any(place).await?,
         };
-        let Some(follower) = context
-            .follower(place, newest.as_ref(), Access::Write)
-            .await?
-        else {
+        let Some(follower) = context.follower(place, newest.as_ref(), access).await? else {
             return Ok(None);
         };
         let state = follower.catch_up().await?;

@@ -46,6 +46,8 @@ pub struct RunLoss<'a> {
     pub allow_erased: bool,
     /// Lets a table drop its rows of the newest runs even if the source lacks them.
     pub accept_gap: bool,
+    /// Goes on even if a table has rows of the newest runs that cannot be found. The user deletes those.
+    pub accept_table: bool,
     /// False to check and list only.
     pub execute: bool,
     /// The time, in milliseconds since the epoch.
@@ -71,6 +73,7 @@ impl<'a> RunLoss<'a> {
             other_jobs: &[],
             allow_erased: false,
             accept_gap: false,
+            accept_table: false,
             execute: false,
             now_ms,
         }
@@ -110,7 +113,12 @@ impl<'a> RunLoss<'a> {
             }
             if self.execute {
                 Box::pin(self.publish_placeholders(place, &missing, &references)).await?;
-                Box::pin(finish(self.session, place)).await?;
+                let access = if self.accept_table {
+                    Access::Accept
+                } else {
+                    Access::Write
+                };
+                Box::pin(finish(self.session, place, access)).await?;
             }
             Ok(missing)
         })
@@ -147,10 +155,26 @@ impl<'a> RunLoss<'a> {
             refuse_erased(place, history).await?;
         }
         let rewind = history.manifest(newest, false);
-        refuse_untraceable(self.session.iceberg(), place, newest, &rewind).await?;
-        let Some(table) = table.filter(|_| !self.accept_gap) else {
-            return Ok(());
-        };
+        if let Some(table) = table.filter(|_| !self.accept_gap) {
+            self.check_sources(history, &rewind, table).await?;
+        }
+        refuse_untraceable(
+            self.session.iceberg(),
+            place,
+            newest,
+            &rewind,
+            self.accept_table,
+        )
+        .await
+    }
+
+    /// Checks that the rows which a table drops can be loaded again.
+    async fn check_sources(
+        self,
+        history: &RewindHistory,
+        rewind: &Manifest,
+        table: &Position,
+    ) -> Result<(), Error> {
         let kept = history.target.as_ref().map(|run| run.number);
         if let Some(run) = table.partition_added_in.filter(|run| Some(*run) > kept) {
             return Err(unproven_reload(&format!(
@@ -158,11 +182,8 @@ impl<'a> RunLoss<'a> {
                 run.directory()
             )));
         }
-        let mut sources = Vec::new();
-        for job in [self.session.job()].into_iter().chain(self.other_jobs) {
-            sources.push(RewindSource::connect(job).await?);
-        }
-        match prove_reloadable(&sources, history, &rewind, &rewind.partitions).await {
+        let own = RewindSource::connect(self.session.job()).await?;
+        match prove_reloadable(&own, self.other_jobs, history, rewind, &rewind.partitions).await {
             Err(Error::Refused { problem, remedy }) => Err(refused(
                 problem,
                 format!("{remedy}; if that cluster is gone, add --accept-gap"),
@@ -211,7 +232,7 @@ fn missing_numbers(
 }
 
 /// Gives all placeholders the markers that their runs had, and takes their files out of the tables.
-async fn finish(session: &Session, place: &DatasetLocation) -> Result<(), Error> {
+async fn finish(session: &Session, place: &DatasetLocation, access: Access) -> Result<(), Error> {
     let (mut placeholders, mut newest, mut rewinds) = (BTreeSet::new(), None, Vec::new());
     let mut is_pruned = false;
     for number in run_numbers(place).await?.into_iter().rev() {
@@ -243,7 +264,7 @@ async fn finish(session: &Session, place: &DatasetLocation) -> Result<(), Error>
     }
     if let Some(follower) = session
         .iceberg()
-        .follower(place, Some(&newest), Access::Write)
+        .follower(place, Some(&newest), access)
         .await?
     {
         follower.catch_up().await?;

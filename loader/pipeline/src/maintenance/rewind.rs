@@ -46,6 +46,8 @@ pub struct Rewind {
     pub forget: bool,
     /// Rewind runs with erased rows too, which the next load then stores again.
     pub allow_erased: bool,
+    /// Rewind even if the dataset's table has rows of these runs that cannot be found. The user deletes those.
+    pub accept_table: bool,
     /// Check everything and change nothing.
     pub dry_run: bool,
     /// The time, milliseconds since the epoch.
@@ -87,6 +89,7 @@ impl Rewind {
             to,
             forget: false,
             allow_erased: false,
+            accept_table: false,
             dry_run: false,
             now_ms,
         }
@@ -125,13 +128,23 @@ impl Rewind {
             if !self.allow_erased {
                 refuse_erased(place, &history).await?;
             }
-            refuse_untraceable(session.iceberg(), place, &newest, &manifest).await?;
             let own = RewindSource::connect(&self.job).await?;
-            let mut sources = vec![own.clone()];
-            for job in &self.other_jobs {
-                sources.push(RewindSource::connect(job).await?);
-            }
-            prove_reloadable(&sources, &history, &newest, &manifest.partitions).await?;
+            prove_reloadable(
+                &own,
+                &self.other_jobs,
+                &history,
+                &newest,
+                &manifest.partitions,
+            )
+            .await?;
+            refuse_untraceable(
+                session.iceberg(),
+                place,
+                &newest,
+                &manifest,
+                self.accept_table,
+            )
+            .await?;
             self.warn_of_old_rows(&history);
             if self.dry_run {
                 return Ok(report);

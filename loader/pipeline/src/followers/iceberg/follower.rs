@@ -30,7 +30,7 @@ const MAX_UNKNOWN: u32 = 3;
 pub(crate) enum Access {
     Read,
     Write,
-    /// It also accepts a table that was rolled back or replaced.
+    /// It also accepts a table that was rolled back or replaced, and the rows that a rewind cannot find or keep.
     Accept,
 }
 

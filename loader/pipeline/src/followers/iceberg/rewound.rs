@@ -170,16 +170,20 @@ impl RewoundRows {
     }
 
     /// Returns the reason that some of the rows cannot be found, if there is one.
-    pub(crate) async fn obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
+    pub(crate) async fn obstacle(
+        &self,
+        follower: &Follower,
+        lost: &[Arc<LiveFile>],
+    ) -> Result<Option<String>, Error> {
         let Some(cause) = self.offsets.ambiguity(&follower.place, self.target).await? else {
             return Ok(None);
         };
         let columns = run_column::append_to(&Fields::empty());
         for live in self.candidates(follower) {
-            let file = TableFile::of(follower, &self.files, live).await?;
-            if file.is_missing().await? {
+            if lost.iter().any(|file| file.uri == live.uri) {
                 continue;
             }
+            let file = TableFile::of(follower, &self.files, live).await?;
             let mut batches = file.rows(&columns).await?;
             while let Some(rows) = batches.try_next().await? {
                 if run_column::runs_of(&rows).contains(&None) {
@@ -204,7 +208,8 @@ impl RewoundRows {
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
         change.removed.clone_from(&self.whole);
-        if let Some(obstacle) = self.obstacle(follower).await? {
+        let lost = self.lost_files(follower).await?;
+        if let Some(obstacle) = self.obstacle(follower, &lost).await? {
             if !accepts {
                 return Err(refused(
                     format!(
@@ -216,7 +221,6 @@ impl RewoundRows {
             }
             self.offsets = RewoundOffsets::default();
         }
-        let lost = self.lost_files(follower).await?;
         match self.oldest_sharing(follower, &lost).await? {
             Some((run, uri)) if !accepts => return Err(shared_loss(run, &uri)),
             Some((run, uri)) => {

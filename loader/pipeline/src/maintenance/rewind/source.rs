@@ -35,7 +35,8 @@ struct RewoundRange<'a> {
 
 /// Fails unless every range of the rewound runs can be loaded again. `restored` has the positions after the rewind.
 pub(crate) async fn prove_reloadable(
-    sources: &[RewindSource],
+    own: &RewindSource,
+    other_jobs: &[JobConfig],
     history: &RewindHistory,
     newest: &Manifest,
     restored: &[PartitionState],
@@ -78,6 +79,10 @@ pub(crate) async fn prove_reloadable(
                 .map(|now| RewoundRange { run, range, now });
             by_cluster.entry(&key.cluster_id).or_default().extend(now);
         }
+    }
+    let mut sources = vec![own.clone()];
+    for job in other_jobs {
+        sources.push(RewindSource::connect(job).await?);
     }
     for (cluster, ranges) in by_cluster {
         let source = sources
