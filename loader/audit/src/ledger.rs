@@ -285,7 +285,7 @@ impl Ledger {
             server.seen = NumberSet::default();
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
-        self.settled.are_outdated = !self.settled.hours.is_empty();
+        self.settled.are_outdated = true;
         self.cursors.clear();
         self.last_records.clear();
         self.event_times.clear();
@@ -320,7 +320,6 @@ impl Ledger {
     pub(crate) fn expire(&mut self, since_ms: i64) {
         self.windows = self.windows.split_off(&since_ms);
         self.settled.hours = self.settled.hours.split_off(&since_ms);
-        self.settled.are_outdated &= !self.settled.hours.is_empty();
         self.unread.retain(|unread| unread.to_ms >= since_ms);
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
         self.dataset_delays.expire(since_ms);

@@ -327,6 +327,12 @@ pub struct AcceptedGap {
 }
 
 impl AcceptedGap {
+    /// Returns the loaded offsets that the run went back over, which a truncated or recreated log uses again.
+    #[must_use]
+    pub fn reused_offsets(&self) -> Option<Range<i64>> {
+        (self.start < self.previous_end).then_some(self.start..self.previous_end)
+    }
+
     /// Returns the number of loaded offsets that the run went back over in the same topic.
     #[must_use]
     pub const fn reread_offsets(&self) -> u64 {

@@ -5,6 +5,7 @@
 
 pub mod convert;
 pub mod erase;
+mod erased_offsets;
 pub mod maintain;
 pub mod missing_runs;
 pub mod prune_days;

@@ -19,7 +19,7 @@ use crate::manifest::{FileKind, Manifest};
 const HOUR_MS: i64 = 3_600_000;
 
 /// The values that tell rows of a table with equal offsets apart.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RowScope {

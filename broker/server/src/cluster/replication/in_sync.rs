@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_replication::BrokerId;
 use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -17,15 +18,18 @@ const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::f
 /// The interval grows by this much for each partition, because a check visits them all.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(100);
 
+/// Returns the brokers whose disks are full.
+fn full_disks(member: &Member) -> Vec<BrokerId> {
+    let view = member.view();
+    let brokers = view.brokers.iter();
+    let full = brokers.filter(|(_, broker)| broker.node.logferry.faults.full_disk);
+    full.map(|(id, _)| *id).collect()
+}
+
 /// Returns the interval until the next check, which stays well below the lag that a follower is allowed (R5).
 fn interval(node: &Node, member: &Member) -> Duration {
     let (shortest, longest) = INTERVALS;
-    let view = member.view();
-    if view
-        .brokers
-        .values()
-        .any(|broker| broker.node.logferry.faults.full_disk)
-    {
+    if !full_disks(member).is_empty() {
         return shortest;
     }
     let partitions: usize = node
@@ -61,12 +65,7 @@ async fn commit(node: &Node, member: &Member) {
 async fn store_proposals(node: &Node, member: &Member) {
     loop {
         sleep(interval(node, member)).await;
-        let (view, mut proposals) = (member.view(), Vec::new());
-        let full = view
-            .brokers
-            .iter()
-            .filter(|(_, broker)| broker.node.logferry.faults.full_disk);
-        let full_disks: Vec<_> = full.map(|(id, _)| *id).collect();
+        let (full_disks, mut proposals) = (full_disks(member), Vec::new());
         for topic in node.topics.all() {
             for partition in topic.online() {
                 let old = topic.stored(partition.id().partition);

@@ -73,7 +73,7 @@ fn repeats_offsets(run: &Manifest) -> bool {
         || run
             .accepted_gaps
             .iter()
-            .any(|gap| gap.start < gap.previous_end)
+            .any(|gap| gap.reused_offsets().is_some())
 }
 
 impl Position {

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::data_file::RowScope;
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::removals::Removal;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::metadata::MAIN;
-use roaring::RoaringTreemap;
 
 use super::search::{Matches, Search, SearchedFiles};
 use super::{Erasure, RetainedFiles};
@@ -18,6 +16,7 @@ use crate::error::{Error, Exit};
 use crate::followers::iceberg::follower::{Follower, now_ms};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 use crate::followers::iceberg::{TableFile, run_column};
+use crate::maintenance::erased_offsets::ErasedOffsets;
 
 /// The listings in which others may have added files that still have to be searched.
 const MAX_ROUNDS: usize = 100;
@@ -69,8 +68,7 @@ pub(super) async fn erase(
                 + eraser
                     .counted
                     .values()
-                    .flat_map(BTreeMap::values)
-                    .map(RoaringTreemap::len)
+                    .map(ErasedOffsets::rows)
                     .sum::<u64>();
             eraser.search.report.table = Some(RetainedFiles {
                 until_ms: table
@@ -96,8 +94,6 @@ pub(super) async fn erase(
     })
 }
 
-type OffsetsByRun = BTreeMap<Option<RunNumber>, RoaringTreemap>;
-
 struct TableEraser<'a> {
     erasure: Erasure<'a>,
     follower: &'a Follower,
@@ -105,8 +101,8 @@ struct TableEraser<'a> {
     staging: Option<&'a Staging>,
     /// The URIs of the files that have none of the values, or are damaged.
     examined: BTreeSet<String>,
-    /// The offsets that were found. A row is found again, without its run, if another writer has moved it meanwhile.
-    counted: BTreeMap<(String, i32, Option<RowScope>), OffsetsByRun>,
+    /// The offsets that were found, by topic and partition.
+    counted: BTreeMap<(String, i32), ErasedOffsets>,
     rows_without_offsets: u64,
 }
 
@@ -168,21 +164,12 @@ impl TableEraser<'_> {
         self.search.report.files += 1;
         for entry in matches.erased() {
             self.rows_without_offsets += entry.rows - entry.offsets.len() as u64;
-            let mut found: RoaringTreemap = entry
-                .offsets
-                .iter()
-                .map(|offset| offset.cast_unsigned())
-                .collect();
-            let mut scope = entry.in_table;
-            let run = scope.as_mut().and_then(|scope| scope.run.take());
-            let by_run = self
+            let found = entry.offsets.into_iter().map(i64::cast_unsigned);
+            let counted = self
                 .counted
-                .entry((entry.topic, entry.partition, scope))
+                .entry((entry.topic, entry.partition))
                 .or_default();
-            if run.is_none() {
-                by_run.values().for_each(|known| found -= known);
-            }
-            *by_run.entry(run).or_default() |= found;
+            counted.add(entry.in_table.unwrap_or_default(), found.collect());
         }
     }
 

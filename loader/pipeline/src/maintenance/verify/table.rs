@@ -18,6 +18,7 @@ use super::{Problem, Verifier};
 use crate::error::{Error, Exit, chain};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
 use crate::followers::iceberg::{IcebergContext, TableFile, checksums, run_column};
+use crate::maintenance::erased_offsets::ErasedOffsets;
 
 /// The maximum checks of a table whose snapshots keep expiring.
 const MAX_CHECKS: u32 = 5;
@@ -88,7 +89,7 @@ struct PartitionRows {
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
     /// The offsets that one cluster has had twice, from a truncated or recreated log.
     reused: RoaringTreemap,
-    erased: BTreeMap<RowScope, RoaringTreemap>,
+    erased: ErasedOffsets,
     /// All of `erased` in one set.
     any_erased: RoaringTreemap,
     /// The erased rows that the table still has.
@@ -96,44 +97,13 @@ struct PartitionRows {
 }
 
 impl PartitionRows {
-    /// Returns the erased offsets of each run in the cluster and the hour of `scope`.
-    fn erased_in(
-        &self,
-        scope: RowScope,
-    ) -> impl Iterator<Item = (Option<RunNumber>, &RoaringTreemap)> {
-        let mut first = scope;
-        first.run = None;
-        let later = self.erased.range(first.clone()..);
-        later
-            .take_while(move |(other, _)| {
-                (&other.cluster, other.hour_ms) == (&first.cluster, first.hour_ms)
-            })
-            .map(|(scope, offsets)| (scope.run, offsets))
-    }
-
     /// Returns true if an erasure has recorded this row. Without the runs, a reused offset may belong to another.
     fn was_erased(&self, offset: u64, scope: RowScope) -> bool {
         let own = scope.run;
-        self.erased_in(scope).any(|(run, offsets)| {
+        self.erased.by_run(scope).any(|(run, offsets)| {
             let is_same = own.zip(run).map(|(one, other)| one == other);
             offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
         })
-    }
-
-    /// Counts the erased rows. A repeated erasure may have recorded one both with and without its run.
-    fn count_erased(&self) -> u64 {
-        let count = |(scope, offsets): (&RowScope, &RoaringTreemap)| match scope.run {
-            Some(_) => offsets.len(),
-            None => {
-                let with_runs = self
-                    .erased_in(scope.clone())
-                    .filter(|(run, _)| run.is_some());
-                with_runs
-                    .fold(offsets.clone(), |left, (_, known)| left - known)
-                    .len()
-            }
-        };
-        self.erased.iter().map(count).sum()
     }
 }
 
@@ -349,13 +319,10 @@ impl TableRows {
                 }) += file.rows;
             }
             self.rewound_runs.extend(rewind.map(|_| number));
-            for gap in run
-                .accepted_gaps
-                .iter()
-                .filter(|gap| gap.start < gap.previous_end)
-            {
-                self.partition(gap.topic.as_str(), gap.partition).reused |=
-                    offsets_of(gap.start..gap.previous_end);
+            for gap in &run.accepted_gaps {
+                if let Some(offsets) = gap.reused_offsets() {
+                    self.partition(gap.topic.as_str(), gap.partition).reused |= offsets_of(offsets);
+                }
             }
             match rewind {
                 Some(rewind) if run.given_up => self
@@ -439,7 +406,7 @@ impl TableRows {
                 .map(i64::cast_unsigned)
                 .collect();
             partition.any_erased |= &offsets;
-            *partition.erased.entry(place).or_default() |= offsets;
+            partition.erased.add(place, offsets);
         }
     }
 
@@ -504,7 +471,7 @@ impl TableRows {
                     findings
                         .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
                 );
-                self.erased += partition.count_erased().saturating_sub(partition.left);
+                self.erased += partition.erased.rows().saturating_sub(partition.left);
             }
         }
         problems.sort();
