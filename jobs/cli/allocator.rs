@@ -1,4 +1,4 @@
-//! The settings of glibc's allocator.
+//! The settings of glibc's allocator, which the binary uses for all but small blocks.
 
 /// Prepares the allocator for a command that passes large buffers between threads. Call it before any thread starts.
 ///
