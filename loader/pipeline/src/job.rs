@@ -307,7 +307,7 @@ pub struct EngineConfig {
     /// Default: the system's temporary directory (`TMPDIR`).
     pub spill_dir: Option<PathBuf>,
     /// The bytes of batches prefetched per running task. Default: a sixteenth of the task's share of
-    /// `memory`, at most 16 MiB.
+    /// `memory`, at most 4 MiB.
     #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
     pub prefetch_bytes: Option<ByteSize>,
     /// A staging directory whose lease is older belongs to a dead run and is taken over. Default 60 s.

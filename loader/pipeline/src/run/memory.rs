@@ -22,7 +22,7 @@ use crate::quantity::in_bytes;
 use crate::run::task::spool::DiskBytes;
 
 /// The largest useful prefetch, in bytes.
-const MAX_PREFETCH: usize = 16 << 20;
+const MAX_PREFETCH: usize = 4 << 20;
 /// The largest useful amount of decoded rows to buffer before sorting, in bytes.
 const MAX_PENDING: usize = 16 << 20;
 /// A smaller part would cause tiny fetches and tiny batches.
