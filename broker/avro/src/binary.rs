@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads up to eight bytes without a branch for each.
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Result<u64, Malformed> {
         let word = self
             .rest

@@ -39,6 +39,8 @@ pub enum WireFormat {
 
 /// The identity of a writer schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// With a tag of one byte, each record's id would be copied in pieces that overlap, which stalls the processor.
+#[repr(u64)]
 pub enum SchemaId {
     /// Confluent's id, or Apicurio's content id.
     Number(i64),
@@ -95,8 +97,10 @@ impl WireFormat {
         }
     }
 
-    #[inline]
-    fn prefix(self, value: &[u8]) -> Option<(SchemaId, &[u8])> {
+    /// Splits off the id at the start of a value, for a record without headers.
+    #[must_use]
+    #[inline(always)]
+    pub fn prefix(self, value: &[u8]) -> Option<(SchemaId, &[u8])> {
         match (self, value) {
             (Self::Confluent | Self::ApicurioContent4, [0, rest @ ..]) => {
                 let (id, datum) = rest.split_first_chunk()?;

@@ -171,7 +171,7 @@ pub struct RecordsIter<'a> {
 }
 
 impl<'a> RecordsIter<'a> {
-    #[inline]
+    #[inline(always)]
     fn read(&mut self) -> Result<Record<'a>, RecordFault> {
         let mut cursor = Cursor(self.rest);
         if cursor.0.is_empty() {
@@ -221,7 +221,7 @@ impl<'a> RecordsIter<'a> {
 impl<'a> Iterator for RecordsIter<'a> {
     type Item = Result<Record<'a>>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.done {
             return None;

@@ -169,7 +169,7 @@ impl VarBytes {
     }
 
     /// Ends a value whose bytes were appended to [`Self::data_mut`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn close_value(&mut self) -> Result<(), Fault> {
         let end = i32::try_from(self.data.len()).map_err(|_| FaultKind::TooLarge.at(0))?;
         self.offsets.push(end);

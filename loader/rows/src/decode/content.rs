@@ -172,8 +172,17 @@ impl<'a> Payload<'a> {
     }
 
     /// Splits off a schema's id, whatever its language.
-    #[inline]
+    #[inline(always)]
     fn split(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
+        if self.headers.is_empty()
+            && let Some((id, datum)) = framing.prefix(self.bytes)
+        {
+            return Ok((id, datum, None));
+        }
+        self.split_with_headers(framing)
+    }
+
+    fn split_with_headers(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
         let split = framing
             .split(self.bytes, self.id_headers())
             .map(|(id, datum)| (id, datum, None));

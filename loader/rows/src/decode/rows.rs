@@ -127,7 +127,7 @@ impl RowBuilder {
         self.expansion() > self.scratch.expansion.reserved
     }
 
-    #[inline]
+    #[inline(always)]
     fn push_rest(&mut self) -> Result<(), String> {
         if self.exceeds_reserved() {
             return Err("the row exceeds the reserved memory".to_owned());

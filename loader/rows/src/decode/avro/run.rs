@@ -101,7 +101,10 @@ fn record(
             Destination::OnlyNull if took_null(&step.written, from)? => Ok(()),
             Destination::OnlyNull => Err(misfit("the reader allows only null")),
         };
-        done.inspect_err(|_| scratch.path.push(step.quoted.trim_matches('"').to_owned()))?;
+        if let Err(error) = done {
+            scratch.path.push(step.quoted.trim_matches('"').to_owned());
+            return Err(error);
+        }
         if scratch.rest.len() > leftover {
             scratch.rest.make_member(rest_start, leftover, &step.quoted);
         }
@@ -144,6 +147,8 @@ fn value_or_rest(
 ) -> DatumResult {
     let (left, mark) = (from.rest().len(), scratch.mark());
     match value(op, column, from, scratch) {
+        // Passing a success on would copy the whole result, and stall on the byte that was just written.
+        Ok(()) => Ok(()),
         Err(DatumError::Misfit(_)) if column.is_guessed => {
             column.discard_misfit(mark, scratch);
             from.rewind_to(left);
@@ -154,7 +159,7 @@ fn value_or_rest(
                 &mut scratch.rest.text,
             )?)
         }
-        done => done,
+        Err(error) => Err(error),
     }
 }
 
