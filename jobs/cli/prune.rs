@@ -44,7 +44,7 @@ pub(super) struct Prune {
     /// With --missing: let a table drop its rows of the newest runs even if the source lacks them.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_gap: bool,
-    /// With --missing: go on although another engine has rewritten rows of the newest runs, which you have deleted.
+    /// With --missing: accept what `load --accept-table` and `rewind --accept-table` accept of an Iceberg table.
     #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "before"])]
     accept_table: bool,
     /// With --missing: a job file for another cluster from which the table was loaded; may be repeated.

@@ -96,12 +96,13 @@ impl RewindCommand {
             }
             other => other.into(),
         })?;
-        let followed = match report.published {
-            Some(_) if self.accept_table => {
-                iceberg::follow_accepting(session.iceberg(), &place).await
-            }
-            Some(_) => iceberg::follow(session.iceberg(), &place, None).await,
-            None => Ok(None),
+        // An earlier, killed rewind may have left the table behind.
+        let followed = if self.accept_table && !self.dry_run {
+            iceberg::follow_untraceable(session.iceberg(), &place).await
+        } else if report.published.is_some() {
+            iceberg::follow(session.iceberg(), &place, None).await
+        } else {
+            Ok(None)
         };
         let rewound = RewindOutput {
             dataset,

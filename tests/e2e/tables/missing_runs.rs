@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::RestCatalog;
 
 use super::{Fixture, PLACEHOLDER_STEP, SHORT_LEASE, TABLE};
-use crate::harness::{Job, Loaded, assert_has};
+use crate::harness::{Job, Loaded, assert_has, events};
 
 const GIVE_UP: [&str; 2] = ["--missing", "--execute"];
 
@@ -247,7 +247,12 @@ fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
     for (command, arguments) in [("prune", GIVE_UP), ("rewind", ["--to", "1"])] {
         let mut fixture =
             Fixture::in_catalog(&catalog.url(), &format!("db.{command}"), "").without_coordinates();
-        fixture.load_runs(2);
+        // Both runs have one event time, so the files that stay may still have rows of the second.
+        for first in [0, 6] {
+            fixture.broker.add(&events(first, first + 6, u64::MAX));
+            fixture.job.load().expect(0);
+        }
+        fixture.records = 12;
         fixture.ask(&json!(["compact"]));
         fixture.load_runs(1);
         if command == "prune" {
@@ -259,6 +264,7 @@ fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
             .says(&["delete the rows of these runs", "--accept-table"]);
         fixture.ask(&json!(["delete", "n >= 6 and n < 12"]));
         let accepted = [&arguments[..], &["--accept-table"]].concat();
+        fixture.kill_at("table.before_commit", command, &accepted);
         assert_has(
             &fixture.run(command, &accepted).expect(0).stderr,
             "that you have not deleted",
@@ -268,6 +274,23 @@ fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
         assert_eq!(fixture.stored_numbers(), Vec::from_iter(0..18), "{command}");
         assert_eq!(fixture.job.verify_report().0, 0);
     }
+}
+
+#[test]
+fn a_lost_run_is_given_up_together_with_a_rollback() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut fixture = Fixture::in_catalog(&catalog.url(), "db.both", "");
+    fixture.load_runs(3);
+    fixture.ask(&json!(["rollback", -2]));
+    std::fs::remove_dir_all(Path::new(&fixture.job.dataset).join("run=000003")).unwrap();
+    fixture
+        .run("prune", &GIVE_UP)
+        .expect(2)
+        .says(&["--accept-table"]);
+    let accepted = [&GIVE_UP[..], &["--accept-table"]].concat();
+    fixture.run("prune", &accepted).expect(0);
+    fixture.job.load().expect(0);
+    assert_eq!(fixture.numbers(), Vec::from_iter(0..18));
 }
 
 #[test]

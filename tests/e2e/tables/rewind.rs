@@ -3,6 +3,7 @@
 use serde_json::json;
 use test_support::RestCatalog;
 
+use super::clients::LineClient;
 use super::{Fixture, KEEP_ONE_SNAPSHOT, TABLE};
 use crate::harness::{assert_has, now_ms};
 
@@ -75,6 +76,81 @@ fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten
         table.job.load_with(accepts).expect(0);
         assert_eq!(table.stored_numbers(), Vec::from_iter(0..24), "{advice}");
     }
+}
+
+#[test]
+fn an_accepted_rollback_does_not_bring_rewound_rows_back() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.undone", "");
+    table.load_runs(3);
+    table.run("maintain", &[]).expect(0);
+    for kept in ["2", "1"] {
+        table.run("rewind", &["--to", kept]).expect(0);
+    }
+    table.ask(&json!(["rollback", -3]));
+    assert_eq!(table.numbers(), Vec::from_iter(0..18));
+    table.job.load().expect(2).says(&["--accept-table"]);
+    table.job.load_with(&["--accept-table"]).expect(0);
+    table.prove("after the reload");
+}
+
+#[test]
+fn an_accepted_rollback_names_the_rewind_that_loads_the_lost_rows_again() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.reloaded", "");
+    table.load_runs(3);
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+    table.ask(&json!(["rollback", -3]));
+    let accepted = table.job.load_with(&["--accept-table"]).expect(0);
+    assert_has(&accepted.stderr, "`logferry rewind JOB --to 1`");
+    assert_eq!(table.numbers(), Vec::from_iter(0..6));
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+    table.prove("after the advice");
+}
+
+#[test]
+#[ignore = "fetches Spark, 450 MB: tests/long table_spark"]
+fn long_table_spark_updates_a_row_of_a_rewound_run() {
+    let catalog = RestCatalog::start().unwrap();
+    let properties = "properties = { 'write.update.mode' = 'merge-on-read' }\n";
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.t", properties);
+    let mut spark = LineClient::spark(&["type=rest".to_owned(), format!("uri={}", catalog.url())]);
+    table.load_runs(2);
+    spark.sql("update c.db.t set n = 100 where n = 7").unwrap();
+    table.run("rewind", &["--to", "1"]).expect(0);
+    assert_eq!(
+        spark.sql("select count(*), max(n) from c.db.t"),
+        Ok(json!([[6, 5]]))
+    );
+}
+
+#[test]
+fn a_rollback_to_unknown_runs_stops_the_load_that_would_double_rewound_rows() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.tagged", "");
+    table.load_runs(2);
+    table.ask(&json!(["compact"]));
+    table.ask(&json!(["tag", "weekly"]));
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    table.ask(&json!(["restore", "weekly"]));
+    let accepted = table.job.load_with(&["--accept-table"]).expect(2);
+    accepted.says(&["which runs the table has", "delete those rows"]);
+    table.ask(&json!(["delete", "n >= 6"]));
+    table.job.load().expect(0);
+    table.prove("after the advice");
+}
+
+#[test]
+fn a_rewind_warns_of_rows_that_it_has_not_found() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.unfound", "");
+    table.load_runs(2);
+    table.ask(&json!(["delete", "n >= 10"]));
+    let rewound = table.run("rewind", &["--to", "1"]).expect(0);
+    assert_has(&rewound.stderr, "2 of the rewound rows were not found");
 }
 
 #[test]

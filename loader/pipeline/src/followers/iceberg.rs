@@ -3,7 +3,7 @@
 //! ```text
 //! context ─► follower: read the table, check its position, decide, commit, and read again
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
-//!               ├─ lost_runs                      │
+//!               ├─ lost_runs                      ├─ rollback ─► rewound
 //!               └─ rewrite ─► rows ─► run_column  └─ contents: for queries
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
@@ -19,6 +19,7 @@ mod partitions;
 pub(crate) mod position;
 pub(crate) mod rewound;
 pub(crate) mod rewrite;
+mod rollback;
 pub(crate) mod rows;
 pub(crate) mod run_column;
 
@@ -58,11 +59,11 @@ pub fn follow<'a>(
 }
 
 /// Follows a rewind, and leaves the rewound rows that cannot be found to the user (`--accept-table`).
-pub fn follow_accepting<'a>(
+pub fn follow_untraceable<'a>(
     context: &'a IcebergContext,
     place: &'a DatasetLocation,
 ) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
-    follow_with(context, place, None, Access::Accept)
+    follow_with(context, place, None, Access::AcceptUntraceable)
 }
 
 fn follow_with<'a>(

@@ -113,15 +113,17 @@ impl<'a> RunLoss<'a> {
             }
             if self.execute {
                 Box::pin(self.publish_placeholders(place, &missing, &references)).await?;
-                let access = if self.accept_table {
-                    Access::Accept
-                } else {
-                    Access::Write
-                };
-                Box::pin(finish(self.session, place, access)).await?;
+                Box::pin(finish(self.session, place, self.access_or(Access::Write))).await?;
             }
             Ok(missing)
         })
+    }
+
+    const fn access_or(self, usual: Access) -> Access {
+        match self.accept_table {
+            true => Access::Accept,
+            false => usual,
+        }
     }
 
     /// Returns the position of the dataset's table, if it has one.
@@ -134,7 +136,7 @@ impl<'a> RunLoss<'a> {
             match self
                 .session
                 .iceberg()
-                .follower(place, Some(&newest), Access::Read)
+                .follower(place, Some(&newest), self.access_or(Access::Read))
                 .await?
             {
                 Some(follower) => Some(follower.open().await?.position),
@@ -163,7 +165,7 @@ impl<'a> RunLoss<'a> {
             place,
             newest,
             &rewind,
-            self.accept_table,
+            self.access_or(Access::Read),
         )
         .await
     }

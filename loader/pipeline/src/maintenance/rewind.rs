@@ -27,6 +27,7 @@ pub(super) use self::removed_rows::{refuse_erased, refuse_untraceable};
 pub(super) use self::source::{RewindSource, prove_reloadable};
 use crate::error::Error;
 use crate::followers::hive::RegisteredRuns;
+use crate::followers::iceberg::follower::Access;
 use crate::job::JobConfig;
 use crate::quantity::Period;
 use crate::run::load::{export_offsets, lease_timeout};
@@ -137,14 +138,11 @@ impl Rewind {
                 &manifest.partitions,
             )
             .await?;
-            refuse_untraceable(
-                session.iceberg(),
-                place,
-                &newest,
-                &manifest,
-                self.accept_table,
-            )
-            .await?;
+            let access = match self.accept_table {
+                true => Access::AcceptUntraceable,
+                false => Access::Read,
+            };
+            refuse_untraceable(session.iceberg(), place, &newest, &manifest, access).await?;
             self.warn_of_old_rows(&history);
             if self.dry_run {
                 return Ok(report);

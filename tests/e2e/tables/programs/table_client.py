@@ -77,6 +77,8 @@ def change(table: Table, action: str, *values: Any) -> None:
         table.manage_snapshots().rollback_to_snapshot(table.snapshots()[values[0]].snapshot_id).commit()
     elif action == "tag":
         table.manage_snapshots().create_tag(table.snapshots()[-1].snapshot_id, values[0]).commit()
+    elif action == "restore":
+        table.manage_snapshots().set_current_snapshot(ref_name=values[0]).commit()
     elif action == "delete":
         table.delete(values[0])
     elif action == "compact":

@@ -15,7 +15,7 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::follower::{Access, Follower, TableChange, TableState};
+use super::follower::{Follower, TableChange, TableState};
 use super::partitions::PartitionLayout;
 use super::rewound::RewoundRows;
 use crate::error::{Error, Exit, chain, refused};
@@ -111,7 +111,7 @@ impl TableChange for CatchUp {
             follower.last_run(state).await?;
         }
         if !state.has_position {
-            return follower.empty_snapshot(state).await.map(Some);
+            return follower.store_position(state).await.map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
             return Ok(None);
@@ -119,14 +119,7 @@ impl TableChange for CatchUp {
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
             let rows = RewoundRows::find(follower, state, &run, rewind).await?;
-            change = rows
-                .removal(
-                    follower,
-                    state,
-                    follower.access == Access::Accept,
-                    &mut position,
-                )
-                .await?;
+            change = rows.removal(follower, state, &mut position).await?;
         } else {
             let table = state.metadata();
             let pin = run

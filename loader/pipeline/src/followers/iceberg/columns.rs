@@ -49,7 +49,7 @@ pub(crate) fn planned_pin(
 
 impl TablePlanning<'_> {
     /// Lets the table catch up, gives it the plan's columns, and returns the plan's pin. If the table cannot be reached, a
-    /// run with the same columns as the last can still be planned.
+    /// run with the same columns as the last can still be planned, unless there is a change to accept.
     pub(crate) async fn pin(self, plan: &Plan, has_work: bool) -> Result<TablePin, Error> {
         let last_pin = self.newest.and_then(|run| run.table.as_ref());
         let access = if self.accepts {
@@ -63,8 +63,10 @@ impl TablePlanning<'_> {
             .await?;
         let mut change = FitColumns::new(plan, self.newest)?;
         let prepared = async {
-            if last_pin.is_some() {
-                follower.catch_up().await?;
+            match last_pin {
+                Some(_) if self.accepts => follower.catch_up_accepting().await?,
+                Some(_) => drop(follower.catch_up().await?),
+                None => {}
             }
             if !has_work {
                 return planned_pin(self.newest, &plan.schema);
@@ -86,7 +88,7 @@ impl TablePlanning<'_> {
             .newest
             .filter(|run| run.pins() && run.schema.to_arrow() == plan.schema.to_arrow());
         match (prepared.await, same_columns.and(last_pin)) {
-            (Err(error), Some(pin)) if error.exit() != Exit::Usage => {
+            (Err(error), Some(pin)) if error.exit() != Exit::Usage && !self.accepts => {
                 tracing::info!(
                     error = chain(&error),
                     "cannot prepare the table; planning with the columns of the last run"
@@ -281,7 +283,7 @@ impl TableChange for FitColumns<'_> {
         self.field_ids = ids_of(&fitted.written);
         let layout = PartitionLayout::new(self.grouping, self.schema, &self.field_ids);
         if !state.has_position {
-            return follower.empty_snapshot(state).await.map(Some);
+            return follower.store_position(state).await.map(Some);
         } else if fitted.table != *table.schema()? {
             commit.set_schema(table, fitted.table, fitted.last_column_id);
         } else if table.spec_like(&layout.fields).is_none() {

@@ -24,13 +24,17 @@ use crate::job::{EngineConfig, IcebergConfig};
 const MAX_CONFLICTS: usize = 50;
 /// The attempts of one commit that may stay without an answer.
 const MAX_UNKNOWN: u32 = 3;
+/// The key under which a snapshot's summary has its last run.
+const RUN_KEY: &str = "logferry.run";
 
 /// The things that a command may do to a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
     Read,
     Write,
-    /// It also accepts a table that was rolled back or replaced, and the rows that a rewind cannot find or keep.
+    /// It also follows a rewind whose rows cannot all be found, and leaves those to the user.
+    AcceptUntraceable,
+    /// It also accepts rewound rows that cannot be found, a rollback or a replacement, and the loss of a merged file.
     Accept,
 }
 
@@ -63,6 +67,13 @@ pub(crate) struct TableState {
 impl TableState {
     pub(crate) const fn metadata(&self) -> &TableMetadata {
         &self.table.metadata
+    }
+
+    /// Returns the last run that the current snapshot has. After a rollback, that is not the position's.
+    pub(super) fn run_of_snapshot(&self) -> Option<RunNumber> {
+        let table = self.metadata();
+        let mut ancestors = table.ancestors(table.main_id());
+        ancestors.find_map(|snapshot| snapshot.summary.get(RUN_KEY)?.parse().ok().map(RunNumber))
     }
 
     /// Begins a commit that fits only on this state.
@@ -226,7 +237,7 @@ impl Follower {
                         position.run.directory()
                     ),
                     format!(
-                        "make snapshot {snapshot} current again; to go on without the rows that the table lost, run `logferry load JOB --accept-table` once"
+                        "make snapshot {snapshot} current again; to go on without the rows that the table lost, run `logferry load JOB --accept-table` once, or give that option to `prune --missing`"
                     ),
                 ));
             }
@@ -299,7 +310,7 @@ impl Follower {
         let (base, mut commit) = (state.metadata(), state.commit());
         change
             .summary
-            .insert("logferry.run".to_owned(), position.run.0.to_string());
+            .insert(RUN_KEY.to_owned(), position.run.0.to_string());
         let snapshot = change.write(&self.io, base, &commit).await?;
         (position.snapshot_id, position.sequence_number) =
             (Some(snapshot.snapshot_id), snapshot.sequence_number);

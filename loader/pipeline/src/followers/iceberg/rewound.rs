@@ -21,7 +21,7 @@ use roaring::RoaringTreemap;
 use uuid::Uuid;
 
 use self::offsets::RewoundOffsets;
-use super::follower::{Follower, TableState};
+use super::follower::{Access, Follower, TableState};
 use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
@@ -34,8 +34,10 @@ pub(crate) struct RewoundRows {
     files: LiveFiles,
     /// The files of the runs that the table still has.
     whole: Vec<Arc<LiveFile>>,
-    /// The least and the greatest event time of each of their other files, in milliseconds.
+    /// The least and the greatest event time of each of their files whose rows may be elsewhere, in milliseconds.
     times: Vec<(i64, i64)>,
+    /// The rows of their files that the table no longer has.
+    moved_rows: u64,
     /// The offsets of the runs whose rows another writer may have rewritten.
     offsets: RewoundOffsets,
     target: RunNumber,
@@ -53,7 +55,7 @@ fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
         .is_none_or(|(least, greatest)| from <= greatest && least <= to)
 }
 
-/// Returns the data files of a run that were merged, rewritten or removed.
+/// Returns the data files of a run that are not among `live_paths`: they were merged, rewritten or removed.
 fn moved_files<'a>(
     follower: &Follower,
     run: &'a Manifest,
@@ -88,8 +90,12 @@ impl RewoundRows {
         rewind: &Rewound,
     ) -> Result<Self, Error> {
         let (files, position) = (follower.list(state).await?, &state.position);
+        // A writer that updates a row without rewriting its file deletes it there, and adds it to a file of its own.
+        let unchanged =
+            (files.data.values()).filter(|live| files.deletes_for(live).next().is_none());
+        let unchanged_paths: BTreeSet<_> = unchanged.map(|live| path_of(&live.uri)).collect();
         let live_paths: BTreeSet<_> = files.data.keys().map(|uri| path_of(uri)).collect();
-        let (mut times, mut offsets) = (Vec::new(), RewoundOffsets::default());
+        let (mut times, mut moved_rows, mut offsets) = (Vec::new(), 0, RewoundOffsets::default());
         for run in rewind
             .taken_back
             .iter()
@@ -109,7 +115,9 @@ impl RewoundRows {
                 continue;
             };
             let known = times.len();
-            times.extend(moved_files(follower, &stored, &live_paths).map(times_of));
+            times.extend(moved_files(follower, &stored, &unchanged_paths).map(times_of));
+            let moved = moved_files(follower, &stored, &live_paths);
+            moved_rows += moved.map(|file| file.rows).sum::<u64>();
             if may_lack_run_column && times.len() > known {
                 offsets.add_run(&stored);
             }
@@ -119,6 +127,7 @@ impl RewoundRows {
             whole: files.data.values().filter(is_rewound).cloned().collect(),
             files,
             times,
+            moved_rows,
             offsets,
             target: rewind.to,
         })
@@ -169,7 +178,7 @@ impl RewoundRows {
         Ok(oldest)
     }
 
-    /// Returns the reason that some of the rows cannot be found, if there is one.
+    /// Returns the reason that some of the rows cannot be found, if there is one. It skips the `lost` files.
     pub(crate) async fn obstacle(
         &self,
         follower: &Follower,
@@ -197,20 +206,19 @@ impl RewoundRows {
         Ok(None)
     }
 
-    /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay, and a lost file goes even
-    /// if it may have had rows of the runs that stay, which `position` then records.
+    /// Writes the files that the removal needs. If the follower's access allows it, rows that cannot be found stay, and a
+    /// lost file goes even if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
         mut self,
         follower: &Follower,
         state: &TableState,
-        accepts: bool,
         position: &mut Position,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
         change.removed.clone_from(&self.whole);
         let lost = self.lost_files(follower).await?;
         if let Some(obstacle) = self.obstacle(follower, &lost).await? {
-            if !accepts {
+            if !matches!(follower.access, Access::AcceptUntraceable | Access::Accept) {
                 return Err(refused(
                     format!(
                         "the table {} may have rows of rewound runs that cannot be told from others: {obstacle}",
@@ -219,10 +227,15 @@ impl RewoundRows {
                     "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once",
                 ));
             }
+            tracing::warn!(
+                "loading the rewound runs again doubles their rows that you have not deleted: {obstacle}"
+            );
             self.offsets = RewoundOffsets::default();
         }
         match self.oldest_sharing(follower, &lost).await? {
-            Some((run, uri)) if !accepts => return Err(shared_loss(run, &uri)),
+            Some((run, uri)) if follower.access != Access::Accept => {
+                return Err(shared_loss(run, &uri));
+            }
             Some((run, uri)) => {
                 tracing::warn!(
                     "giving up the rows of {} and later runs that were in the missing file {uri}; `logferry verify` counts them",
@@ -234,6 +247,7 @@ impl RewoundRows {
         }
         // The commit needs the state that was read before these files were written, so a sweep of them makes it fail.
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
+        let mut unfound = self.moved_rows;
         for live in self.candidates(follower) {
             if lost.iter().any(|file| file.uri == live.uri) {
                 tracing::warn!(uri = live.uri, "removing a lost file from the table");
@@ -246,12 +260,18 @@ impl RewoundRows {
                 rewriter.require_intact(&file).await?;
             }
             let positions = positions?;
+            unfound = unfound.saturating_sub(positions.len());
             if !positions.is_empty() {
                 rewriter
                     .copy_without(&self.files, &file, positions)
                     .await?
                     .add_to(&self.files, &mut change);
             }
+        }
+        if unfound > 0 && lost.is_empty() && self.offsets.columns().is_some() {
+            tracing::warn!(
+                "{unfound} of the rewound rows were not found in the table; that is harmless if they were deleted, erased, expired or lost in a rollback, but if another writer has changed their `_event_time` or their coordinates, delete them before the next load"
+            );
         }
         Ok(change)
     }

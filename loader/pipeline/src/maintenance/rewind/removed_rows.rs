@@ -56,47 +56,38 @@ pub(crate) async fn refuse_erased(
     })
 }
 
-/// Refuses a rewind whose rows the dataset's table could not find again, unless the user `accepts` that. Call it after
+/// Refuses a rewind whose rows the dataset's table could not find again, unless `access` accepts that. Call it after
 /// the checks of the source, because its advice is to delete rows.
 pub(crate) async fn refuse_untraceable(
     context: &IcebergContext,
     place: &DatasetLocation,
     newest: &Manifest,
     manifest: &Manifest,
-    accepts: bool,
+    access: Access,
 ) -> Result<(), Error> {
     let (Some(follower), Some(rewind)) = (
-        context.follower(place, Some(newest), Access::Read).await?,
+        context.follower(place, Some(newest), access).await?,
         &manifest.rewind,
     ) else {
         return Ok(());
     };
     let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
     let lost = rows.lost_files(&follower).await?;
-    if let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await? {
-        let effect = if accepts {
-            "loses rows"
-        } else {
-            "stops the table"
-        };
+    if access != Access::Accept
+        && let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await?
+    {
         tracing::warn!(
-            "this rewind {effect}, because the table's missing file {uri} may also have had rows of {}",
+            "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
             run.directory()
         );
     }
-    match rows.obstacle(&follower, &lost).await? {
-        Some(obstacle) if accepts => {
-            tracing::warn!(
-                "the next load doubles the rows of these runs that you have not deleted: {obstacle}"
-            );
-            Ok(())
-        }
-        Some(obstacle) => Err(refused(
-            format!(
-                "the table may have rows of these runs that cannot be told from others: {obstacle}"
-            ),
-            "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; or delete the rows of these runs with that writer, then add --accept-table; nothing was changed",
-        )),
-        None => Ok(()),
+    if access != Access::Read {
+        return Ok(());
     }
+    rows.obstacle(&follower, &lost).await?.map_or(Ok(()), |obstacle| {
+        Err(refused(
+            format!("the table may have rows of these runs that cannot be told from others: {obstacle}"),
+            "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; or delete the rows of these runs with that writer, then add --accept-table; nothing was changed",
+        ))
+    })
 }
