@@ -1,11 +1,13 @@
 //! The conditions that a record must meet to be loaded.
 
 use std::collections::HashSet;
+use std::ops::Range;
 
 use broker_avro::binary::Reader;
 use broker_avro::schema::Schema;
 use broker_avro::to_json;
 use broker_protocol::record::{Headers, Record};
+use jiff::Timestamp;
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +18,7 @@ use crate::decode::{
     Decoder, RecordPart, Refusal, UnusableFormat, ValueFormat, compile_pattern, is_change_field,
 };
 
-/// One test of a field or a header. Exactly one of the two is set, and exactly one of the tests.
+/// One test of a field or a header, or else a range of record timestamps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
@@ -27,6 +29,9 @@ pub struct Condition {
     /// The name of a header. The last header of that name counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub header: Option<String>,
+    /// The record's timestamp lies in this range. The condition then has nothing else.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub record_time: Option<TimeRange>,
     /// The value is one of these.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub is: Option<Vec<Literal>>,
@@ -42,6 +47,29 @@ pub struct Condition {
     /// True if Debezium's deletes have the whole row, and must meet the condition too. Otherwise they pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tests_deletes: Option<bool>,
+}
+
+/// A range of time with at least one bound.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct TimeRange {
+    /// Its first instant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<Timestamp>,
+    /// The first instant after it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<Timestamp>,
+}
+
+impl TimeRange {
+    fn in_ms(self) -> Range<i64> {
+        // Record timestamps are whole milliseconds, so both bounds round up.
+        let ms = |time: Timestamp| {
+            time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)
+        };
+        self.from.map_or(i64::MIN, ms)..self.to.map_or(i64::MAX, ms)
+    }
 }
 
 /// A value in a condition. Values are compared as text, so `200` and `"200"` are the same.
@@ -63,6 +91,8 @@ pub enum Literal {
 /// Conditions that must all hold.
 #[derive(Debug, Default)]
 pub struct Filter {
+    /// The ranges of record timestamps, in milliseconds.
+    times: Vec<Range<i64>>,
     headers: Vec<(String, Test)>,
     values: Vec<FieldTest>,
     keys: Vec<FieldTest>,
@@ -94,8 +124,23 @@ impl Condition {
     /// # Errors
     /// Names the mistake.
     pub fn check(&self) -> Result<(), String> {
+        if let Some(range) = self.record_time {
+            let alone = Self {
+                record_time: Some(range),
+                ..Self::default()
+            };
+            return match *self == alone
+                && range != TimeRange::default()
+                && !range.in_ms().is_empty()
+            {
+                true => Ok(()),
+                false => Err(NEEDS_RANGE.to_owned()),
+            };
+        }
         match self.field.is_some() == self.header.is_some() {
-            true => Err("a condition needs one of `field` and `header`".to_owned()),
+            true => {
+                Err("a condition needs one of `field` and `header`, or `record_time`".to_owned())
+            }
             false => self.test().map(drop),
         }
     }
@@ -143,6 +188,8 @@ impl Condition {
 }
 
 const NEEDS_TEST: &str = "a condition needs exactly one of `is`, `is_not`, `matches` and `exists`; a list must not be empty";
+const NEEDS_RANGE: &str =
+    "`record_time` needs `from`, a later `to` or both, and a condition of its own";
 
 impl Filter {
     /// Prepares conditions for values in a format.
@@ -157,6 +204,10 @@ impl Filter {
         let (reader, mut filter) = (format.reader()?, Self::default());
         filter.has_changes = format.has_changes();
         for condition in conditions {
+            if let Some(range) = condition.record_time {
+                filter.times.push(range.in_ms());
+                continue;
+            }
             let test = condition.test().map_err(UnusableFormat::Setting)?;
             let Some(field) = &condition.field else {
                 filter
@@ -182,12 +233,16 @@ impl Filter {
         Ok(filter)
     }
 
-    /// Tests the conditions on a record's headers and on its value. A tombstone has no fields to test.
+    /// Tests the conditions on a record's timestamp, headers and value. A tombstone has no fields to test.
     ///
     /// # Errors
     /// See [`Refusal`].
     pub fn takes_value(&self, record: &Record<'_>, values: &mut Decoder) -> Result<bool, Refusal> {
-        if !self.takes_headers(record.headers) {
+        let is_in_time = self
+            .times
+            .iter()
+            .all(|range| range.contains(&record.timestamp));
+        if !is_in_time || !self.takes_headers(record.headers) {
             return Ok(false);
         }
         let Some(value) = RecordPart::Value

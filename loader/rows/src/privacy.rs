@@ -6,6 +6,7 @@
 //! ```
 //! A masked field is decoded as `json`, which takes any value, so that it never reaches the rest column as a misfit.
 
+mod copies;
 mod redact;
 mod rules;
 

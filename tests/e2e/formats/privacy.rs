@@ -9,7 +9,7 @@ use super::{job, json_lines};
 use crate::avro::{
     Governed, REJECT, datum, framed, http, plain, register, save, send, send_records,
 };
-use crate::harness::{Job, OurBroker, assert_success, files_below, now_ms};
+use crate::harness::{Job, OurBroker, assert_has, assert_success, files_below, now_ms};
 
 const SECRET: &str = "the-secret-of-this-test";
 
@@ -327,4 +327,22 @@ fn a_chain_of_aliases_is_followed_and_an_unrelated_field_of_the_same_name_stays(
         job.select("title, p.title"),
         json!([["a", "b"], ["a", "b"], ["a", "b"]])
     );
+}
+
+#[test]
+fn a_field_that_repeats_a_private_value_is_named() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let user = json!({"mail": format!("{MARK}@ada"), "url": format!("/users/{MARK}%40ADA")});
+    broker.add(&[json!({"user": user, "id": 123_456, "page": "/u/123456", "n": 91_234_567})]);
+    let job = private_job(&broker, "", "mask = ['user.mail', 'id']");
+    let warned = job.load().expect(0).stderr;
+    assert_has(&warned, "fields that are stored: `page`, `user.url`;");
+    assert!(!warned.contains(MARK));
+    let job = private_job(
+        &broker,
+        "",
+        "mask = ['user.mail', 'id', 'user.url', 'page']",
+    );
+    assert!(!job.load().expect(0).stderr.contains("also occur"));
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{job, json_lines};
 use crate::avro::{Governed, datum, framed, plain, register, save, send, send_records};
-use crate::harness::{Job, OurBroker, now_ms};
+use crate::harness::{Job, OurBroker, assert_has, assert_success, now_ms, produce};
 
 #[test]
 fn a_path_is_a_column_the_event_time_and_a_grouping_key() {
@@ -158,7 +158,7 @@ fn a_range_of_time_loads_into_a_dataset_of_its_own() {
     job.edit("[output]", &format!("{wrong_year}\n[output]"));
     job.load().expect(2).says(&["no record lies between"]);
     job.edit(wrong_year, &format!("start = '{start}'\nend = '{end}'"));
-    job.load().expect(0);
+    assert_has(&job.load().expect(0).stderr, "out of order may be missing");
     broker.add(&[json!({"n": 6})]);
     job.load().expect(0);
     assert_eq!(job.select("n"), json!([[1], [2], [3]]));
@@ -168,6 +168,32 @@ fn a_range_of_time_loads_into_a_dataset_of_its_own() {
     );
     job.edit(&end.to_string(), "2001-01-01T00:00:00Z");
     job.load().expect(2).says(&["source.end"]);
+}
+
+#[test]
+fn records_that_are_out_of_order_are_selected_by_their_own_times() {
+    let broker = OurBroker::start();
+    broker.create_topic("t", 1, &[]);
+    let first = now_ms() / 3_600_000 - 10;
+    let time = |hour: i64| jiff::Timestamp::from_millisecond((first + hour) * 3_600_000).unwrap();
+    let lines = [0, 5, 2, 0, 3, 4, 1].map(|n| json!({"n": n, "at": {"time": time(n)}}).to_string());
+    let options = ["--format", "json", "--timestamp", "at.time"];
+    assert_success(&produce(&broker.address, "t", &options, &lines));
+    let (start, end) = (time(1), format!("end = '{}'", time(4)));
+    let job = job(&broker, "# filter");
+    job.edit("[output]", &format!("start = '{start}'\n{end}\n[output]"));
+    let filter = format!(
+        r#"filter = [{{ record_time = {{ from = "{start}", to = "{}" }} }}]"#,
+        time(4)
+    );
+    job.load().expect(2).says(&[&filter]);
+    job.edit(&end, "");
+    job.edit("# filter", &filter);
+    job.load().expect(0);
+    assert_eq!(job.select("n"), json!([[2], [3], [1]]));
+    job.verify();
+    job.edit("record_time", "field = 'n', record_time");
+    job.load().expect(2).says(&["a condition of its own"]);
 }
 
 #[test]

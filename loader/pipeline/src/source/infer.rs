@@ -131,6 +131,8 @@ impl<'a> InferenceInput<'a> {
             self.refuse_columns_of_filtered()?;
         }
         self.apply_privacy(&mut found).await?;
+        self.warn_of_private_copies(&mut found).await?;
+        found.warnings.extend(self.warning_of_end_time());
         found.schema.file_order.clear();
         found.schema.inferred_despite_table = self.infers_despite_table();
         if let Some(pinned) = self.pinned {
@@ -265,11 +267,32 @@ impl<'a> InferenceInput<'a> {
         {
             true => Err(Error::Refused {
                 problem: "no record lies between `source.start` and `source.end`".to_owned(),
-                remedy: "correct them; they apply to record timestamps, not to event times"
-                    .to_owned(),
+                remedy: format!(
+                    "correct them; they apply to record timestamps, not to event times{}",
+                    self.warning_of_end_time()
+                        .map(|warning| format!("; {warning}"))
+                        .unwrap_or_default()
+                ),
             }),
             false => Ok(()),
         }
+    }
+
+    /// Tells a first run that a time in `source.end` does not select records one by one, and what does.
+    fn warning_of_end_time(&self) -> Option<String> {
+        let source = &self.job.source;
+        let (None, Some(EndAt::Time(end))) = (self.pinned, &source.end) else {
+            return None;
+        };
+        let from = match &source.start {
+            StartAt::Time(start) => format!("from = \"{start}\", "),
+            _ => String::new(),
+        };
+        Some(format!(
+            "`source.end` cuts each partition at its first record at or after that time, so records that are out of order \
+             may be missing or extra; to select by each record's time, replace it with \
+             `records.filter = [{{ record_time = {{ {from}to = \"{end}\" }} }}]`, and filter the job that goes on from there too"
+        ))
     }
 
     /// Samples the new run's ranges, or for a first run the whole logs. Each call fetches again, so that no more than one

@@ -8,6 +8,7 @@ use loader_dataset::layout::RunNumber;
 
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, KEY_FIELD, TableSchema, is_of_key};
+use crate::decode::RecordPart;
 use crate::error::Error;
 use crate::job::{JobConfig, MaskSecret, PrivacyConfig};
 
@@ -72,6 +73,42 @@ impl InferenceInput<'_> {
                 ("keys", "hashes")
             };
             found.warnings.push(format!("`_key` holds {now} from this run on, and {before} in earlier runs; see `privacy.keep_key`"));
+        }
+        Ok(())
+    }
+
+    /// Warns of the sampled fields that repeat a private value, if the rules are new.
+    pub(super) async fn warn_of_private_copies(&self, found: &mut RowFormat) -> Result<(), Error> {
+        const MAX_NAMED: usize = 8;
+        let before = self
+            .pinned
+            .and_then(|pinned| pinned.schema.privacy.as_ref());
+        let Some(rules) = found
+            .schema
+            .privacy
+            .as_ref()
+            .filter(|rules| Some(*rules) != before && !self.is_idle())
+        else {
+            return Ok(());
+        };
+        let mut paths = BTreeSet::new();
+        let mut add = |json: &str| paths.extend(rules.copies_in(json));
+        self.sample_as_json(&found.format, RecordPart::Value, &mut add)
+            .await?;
+        if !paths.is_empty() {
+            let named: Vec<_> = paths
+                .iter()
+                .take(MAX_NAMED)
+                .map(|path| format!("`{path}`"))
+                .collect();
+            let more = match paths.len() - named.len() {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            found.warnings.push(format!(
+                "in a sample, values that `[privacy]` hides also occur in fields that are stored: {}{more}; mask or exclude those too, and rewind the runs that have them",
+                named.join(", ")
+            ));
         }
         Ok(())
     }

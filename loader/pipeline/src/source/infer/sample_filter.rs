@@ -70,7 +70,7 @@ impl InferenceInput<'_> {
         match self.may_grow() && !has_fixed_columns {
             true => Err(Error::Refused {
                 problem: "the columns cannot be inferred: no sampled record meets `records.filter`".to_owned(),
-                remedy: "compare its values with those that `logferry cat` prints; if they are right, declare the columns in `[schema]`".to_owned(),
+                remedy: "compare its values with those that `logferry cat` prints; if they are right, declare the columns in `[schema]`, or let `source.start` begin at such a record".to_owned(),
             }),
             false => Ok(()),
         }
