@@ -20,7 +20,7 @@ use clap::{Args, ValueEnum};
 use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use tokio_util::sync::CancellationToken;
 
 use self::csv::CsvArguments;
@@ -58,14 +58,14 @@ pub(super) struct Produce {
     /// header, whose rows become JSON objects.
     #[arg(long, default_value = "lines")]
     format: InputFormat,
-    /// With `json` and `csv`: the field whose value is the record's key. Same keys go to the same partition.
+    /// With `json` and `csv`: the field or path whose value is the record's key. Same keys go to the same partition.
     #[arg(long, value_name = "FIELD", conflicts_with = "key_separator")]
     key: Option<String>,
     /// With `lines`: text that separates key and value. Understands `\t`, `\0`, `\xHH` and `\\`.
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<Separator>,
-    /// With `json` and `csv`: the field with the record's timestamp, in milliseconds since the epoch or RFC 3339.
-    /// Default: now.
+    /// With `json` and `csv`: the field or path with the record's timestamp, in milliseconds since the epoch or
+    /// RFC 3339. Default: now.
     #[arg(long, value_name = "FIELD")]
     timestamp: Option<String>,
     /// Unit of the numbers in that field. Default: `ms`, and numbers that look like another unit are refused.
@@ -352,7 +352,7 @@ impl Produce {
                     "correct the line, or the field's name",
                 )
             };
-            object.get(name).ok_or_else(missing)
+            field_at(&object, name).ok_or_else(missing)
         };
         if let Some(name) = &self.key {
             record.key = Some(match field(name)? {
@@ -370,4 +370,16 @@ impl Produce {
         }
         Ok(record)
     }
+}
+
+/// Finds a field by its key, or else by its path.
+fn field_at<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    object.get(path).or_else(|| {
+        path.match_indices('.').find_map(|(at, _)| {
+            field_at(
+                object.get(path.get(..at)?)?.as_object()?,
+                path.get(at + 1..)?,
+            )
+        })
+    })
 }

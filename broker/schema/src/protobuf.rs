@@ -7,6 +7,7 @@
 //! No length is trusted: each one is checked against the bytes that are left.
 
 pub(crate) mod compatibility;
+mod defaults;
 pub mod files;
 pub mod indexes;
 mod schema;

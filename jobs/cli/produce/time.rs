@@ -35,7 +35,7 @@ pub(super) fn time_ms(
         let shown: String = value.to_string().chars().take(100).collect();
         BadLine::new(
             format!("has no time in the field `{field}`: {shown}"),
-            "write a number since the epoch, or a time with its zone such as 2026-11-30T12:00:00Z",
+            "write a number since the epoch, or a time with its zone such as 2026-11-30T12:00:00Z; for CSV, --time-format names another form",
         )
     };
     let number = match value {

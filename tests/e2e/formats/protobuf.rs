@@ -115,7 +115,7 @@ fn a_list_that_the_reader_takes_for_a_single_field_is_kept_and_counted() {
 }
 
 #[test]
-fn produce_warns_only_if_a_zero_loses_its_sign() {
+fn produce_warns_only_if_a_zero_loses_its_sign_or_a_null_becomes_a_default() {
     let broker = OurBroker::start();
     broker.create_topic("t", 1, &[]);
     let schema = "syntax = 'proto3'; message M { double plain = 1; optional double kept = 2; }";
@@ -133,10 +133,17 @@ fn produce_warns_only_if_a_zero_loses_its_sign() {
             &broker.address,
             "t",
             &options,
-            &[json!({field: -0.0}).to_string()],
+            &[
+                json!({field: -0.0}).to_string(),
+                json!({field: null}).to_string(),
+            ],
         );
         assert_success(&output);
         assert_eq!(stderr(&output).contains("-0.0 is written as 0"), warns);
+        assert_eq!(
+            stderr(&output).contains(&format!("null in `{field}`")),
+            warns
+        );
     }
 }
 

@@ -130,6 +130,21 @@ fn what_is_ambiguous_is_named_with_the_argument_that_decides_it() {
 }
 
 #[test]
+fn a_mark_that_may_separate_thousands_gets_both_choices() {
+    let broker = OurBroker::start();
+    let file = b"far;fare\n1,400;3.78\n";
+    let (output, _) = produced(&broker, file, &[]);
+    assert_has(
+        &stderr(&output),
+        "if it separates thousands, give `--decimal-mark .`",
+    );
+    let (_, records) = produced(&broker, file, &["--decimal-mark", "."]);
+    assert_eq!(records, json!([{"far": 1400, "fare": 3.78}]));
+    let (output, _) = produced(&broker, file, &["--decimal-mark", ","]);
+    assert_has(&stderr(&output), "contradicts --decimal-mark");
+}
+
+#[test]
 fn a_file_that_is_no_table_is_refused_with_its_line() {
     let broker = OurBroker::start();
     let utf16: Vec<u8> = "\u{feff}a\tb\r\n"

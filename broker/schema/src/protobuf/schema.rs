@@ -1,19 +1,15 @@
 //! A linked Protobuf schema in the form that decoding needs.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Once;
 
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::DescriptorProto;
 use prost_reflect::{
     self as reflect, DynamicMessage, FieldDescriptor, FileDescriptor, MessageDescriptor,
 };
-use serde_json::Value;
 
 use super::files;
 use crate::SchemaBundle;
-
-static SIGN_WARNING: Once = Once::new();
 
 /// A file and its imports.
 #[derive(Debug)]
@@ -380,14 +376,7 @@ impl Schema {
             .encode_to_vec();
         // The library does not check required fields.
         let written = super::to_json::message(self, id, &bytes).map_err(|why| why.to_string())?;
-        if json.contains("-0")
-            && !SIGN_WARNING.is_completed()
-            && negative_zeros(json) > negative_zeros(&written)
-        {
-            SIGN_WARNING.call_once(|| {
-                tracing::warn!("-0.0 is written as 0 in a message `{}`; declare the field `optional` to keep the sign", self.message(id).name);
-            });
-        }
+        super::defaults::warn_of_changes(&self.message(id).name, json, &written);
         out.extend(bytes);
         Ok(())
     }
@@ -419,22 +408,6 @@ impl Kind {
             _ => None,
         }
     }
-}
-
-/// Counts the numbers in a JSON text that are -0.0, which the library takes for a default value.
-fn negative_zeros(json: &str) -> usize {
-    let (mut open, mut count) = (Vec::from_iter(serde_json::from_str(json).ok()), 0);
-    while let Some(value) = open.pop() {
-        match value {
-            Value::Array(elements) => open.extend(elements),
-            Value::Object(members) => open.extend(members.into_values()),
-            other => {
-                count +=
-                    usize::from(other.as_f64().map(f64::to_bits) == Some((-0.0_f64).to_bits()));
-            }
-        }
-    }
-    count
 }
 
 fn numbered(names: impl Iterator<Item = String>) -> HashMap<String, usize> {

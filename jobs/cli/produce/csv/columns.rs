@@ -86,6 +86,8 @@ impl CsvColumn {
             .as_ref()
             .and_then(|mark| mark.chars().next());
         let numbers = stated.map_or(CellKind::Number('.'), CellKind::GroupedNumber);
+        let other_mark =
+            stated.map(|mark| CellKind::GroupedNumber(if mark == '.' { ',' } else { '.' }));
         let misfits = |kind: CellKind| {
             cells
                 .iter()
@@ -95,7 +97,7 @@ impl CsvColumn {
         let ambiguous = dotted.clone().next().filter(|_| {
             stated.is_none() && delimiter != ',' && dotted.all(|(_, cell)| may_have_thousands(cell))
         });
-        let stays_text = |(line, cell): &(u64, &str), advice| {
+        let stays_text = |(line, cell): &(u64, &str), advice: &str| {
             warn(&format!(
                 "column {name:?} stays text, because line {line} has {cell:?}; {advice}"
             ));
@@ -105,15 +107,25 @@ impl CsvColumn {
             (None, None) => column.kind = numbers,
             (None, Some(cell)) => stays_text(
                 cell,
-                "if its point is the decimal mark, give --decimal-mark .",
+                "if its point is the decimal mark, give `--decimal-mark .`; if it separates thousands, give `--decimal-mark ,`",
             ),
             _ if misfits(CellKind::Boolean).next().is_none() => column.kind = CellKind::Boolean,
             (Some(cell), _)
                 if stated.is_none() && misfits(CellKind::Number(',')).next().is_none() =>
             {
+                let other = match misfits(CellKind::GroupedNumber('.')).next() {
+                    None => "; if it separates thousands, give `--decimal-mark .`",
+                    Some(_) => "",
+                };
                 stays_text(
                     cell,
-                    "if its comma is the decimal mark, give --decimal-mark ,",
+                    &format!("if its comma is the decimal mark, give `--decimal-mark ,`{other}"),
+                );
+            }
+            (Some(cell), _) if other_mark.is_some_and(|kind| misfits(kind).next().is_none()) => {
+                stays_text(
+                    cell,
+                    "that contradicts --decimal-mark; check that option, because other columns may be read 1,000 times too small or too large",
                 );
             }
             (Some(cell), _)
