@@ -1,6 +1,6 @@
 //! The binary's allocator: mimalloc for small blocks, and the system's for all others.
 //!
-//! A load confines glibc to one arena, whose lock its threads would fight over for every small block of nested rows.
+//! A load confines glibc to one arena, and its threads would contend for that lock at every small block of nested rows.
 //! mimalloc alone would exceed the memory bound (I8), because its threads keep the large blocks that they have freed.
 #![expect(unsafe_code, reason = "an allocator cannot be written without it")]
 
@@ -23,9 +23,9 @@ struct SplitAllocator;
 enum Origin {
     Mimalloc,
     System,
-    /// An aligned part of a larger block from the system; the word before it holds its distance from that block's start.
-    /// glibc's `memalign` would cut small pieces off, which stay in the threads' caches and keep free blocks from joining.
-    Padded,
+    /// An aligned part of a larger block from the system; the word before it holds its offset from that block's start.
+    /// glibc's `memalign` would cut small pieces off, which stay in the threads' caches and keep free blocks from coalescing.
+    OverAligned,
 }
 
 impl Origin {
@@ -33,36 +33,36 @@ impl Origin {
         match (size <= MAX_SMALL_BYTES, align <= MALLOC_ALIGN) {
             (true, _) => Self::Mimalloc,
             (false, true) => Self::System,
-            (false, false) => Self::Padded,
+            (false, false) => Self::OverAligned,
         }
     }
 }
 
-/// Returns the layout of the block around a padded one, unless that is too large.
+/// Returns the layout of the block around an over-aligned one, unless that is too large.
 fn with_padding(layout: Layout) -> Option<Layout> {
     Layout::from_size_align(layout.size() + layout.align(), MALLOC_ALIGN).ok()
 }
 
 impl SplitAllocator {
-    /// Gets a block from the allocator that its layout selects, by means of `take`.
+    /// Gets a block from the allocator that its layout selects, by means of `alloc`.
     #[inline]
-    fn allocate(layout: Layout, take: impl Fn(&dyn GlobalAlloc, Layout) -> *mut u8) -> *mut u8 {
+    fn allocate(layout: Layout, alloc: impl Fn(&dyn GlobalAlloc, Layout) -> *mut u8) -> *mut u8 {
         match Origin::of(layout.size(), layout.align()) {
-            Origin::Mimalloc => take(&MiMalloc, layout),
-            Origin::System => take(&System, layout),
-            Origin::Padded => {
-                let outer = with_padding(layout).map_or(null_mut(), |outer| take(&System, outer));
+            Origin::Mimalloc => alloc(&MiMalloc, layout),
+            Origin::System => alloc(&System, layout),
+            Origin::OverAligned => {
+                let outer = with_padding(layout).map_or(null_mut(), |outer| alloc(&System, outer));
                 if outer.is_null() {
                     return outer;
                 }
-                let distance = layout.align() - outer.addr() % layout.align();
-                // SAFETY: the distance is at least `MALLOC_ALIGN`, and at most the padding.
+                let offset = layout.align() - outer.addr() % layout.align();
+                // SAFETY: the offset is at least `MALLOC_ALIGN`, and at most the padding.
                 unsafe {
-                    let block = outer.add(distance);
+                    let block = outer.add(offset);
                     block
                         .sub(size_of::<usize>())
                         .cast::<[u8; size_of::<usize>()]>()
-                        .write(distance.to_ne_bytes());
+                        .write(offset.to_ne_bytes());
                     block
                 }
             }
@@ -86,20 +86,20 @@ unsafe impl GlobalAlloc for SplitAllocator {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: the layout selects the allocator that made the block, and `allocate` has stored a padded one's distance.
+        // SAFETY: the layout selects the allocator that made the block, and `allocate` has stored an over-aligned one's offset.
         unsafe {
             match Origin::of(layout.size(), layout.align()) {
                 Origin::Mimalloc => MiMalloc.dealloc(block, layout),
                 Origin::System => System.dealloc(block, layout),
-                Origin::Padded => {
-                    let distance = usize::from_ne_bytes(
+                Origin::OverAligned => {
+                    let offset = usize::from_ne_bytes(
                         block
                             .sub(size_of::<usize>())
                             .cast::<[u8; size_of::<usize>()]>()
                             .read(),
                     );
                     if let Some(outer) = with_padding(layout) {
-                        System.dealloc(block.sub(distance), outer);
+                        System.dealloc(block.sub(offset), outer);
                     }
                 }
             }
@@ -132,6 +132,9 @@ unsafe impl GlobalAlloc for SplitAllocator {
 
 #[cfg(test)]
 mod tests {
+    use std::alloc::{Layout, alloc_zeroed, dealloc};
+    use std::hint::black_box;
+
     use super::MAX_SMALL_BYTES;
 
     #[derive(Debug, Clone, Copy, PartialEq)]
@@ -142,7 +145,8 @@ mod tests {
     fn grow_and_shrink<T: PartialEq>(item: fn(u8) -> T) {
         let items = || (0..=u8::MAX).cycle().map(item);
         let is_intact = |block: &[T]| {
-            block.as_ptr().is_aligned() && block.iter().zip(items()).all(|(a, b)| *a == b)
+            black_box(block.as_ptr()).is_aligned()
+                && block.iter().zip(items()).all(|(a, b)| *a == b)
         };
         let mut block = Vec::new();
         for item in items().take(3 * MAX_SMALL_BYTES / size_of::<T>()) {
@@ -160,5 +164,21 @@ mod tests {
     fn a_block_keeps_its_bytes_and_alignment_on_its_way_between_the_allocators() {
         grow_and_shrink(|byte| byte);
         grow_and_shrink(|byte| Aligned([byte; 128]));
+    }
+
+    #[test]
+    fn a_reused_over_aligned_block_is_zeroed() {
+        let layout = Layout::new::<[Aligned; 32]>();
+        for _ in 0..8 {
+            // SAFETY: the block is checked for null, has the layout's size, and is freed once.
+            unsafe {
+                let block = black_box(alloc_zeroed(layout));
+                assert!(!block.is_null());
+                let bytes = std::slice::from_raw_parts_mut(block, layout.size());
+                assert!(bytes.iter().all(|byte| *byte == 0));
+                black_box(bytes).fill(1);
+                dealloc(block, layout);
+            }
+        }
     }
 }

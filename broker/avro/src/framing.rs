@@ -39,7 +39,7 @@ pub enum WireFormat {
 
 /// The identity of a writer schema.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// With a tag of one byte, each record's id would be copied in pieces that overlap, which stalls the processor.
+// With a tag of one byte, each record's id would be copied in overlapping pieces, with store-forwarding stalls.
 #[repr(u64)]
 pub enum SchemaId {
     /// Confluent's id, or Apicurio's content id.
@@ -93,14 +93,14 @@ impl WireFormat {
         }
         match in_header {
             Some(id) => Ok((id, value)),
-            None => self.prefix(value).ok_or_else(|| self.mismatch(value)),
+            None => self.split_prefix(value).ok_or_else(|| self.mismatch(value)),
         }
     }
 
     /// Splits off the id at the start of a value, for a record without headers.
     #[must_use]
     #[inline(always)]
-    pub fn prefix(self, value: &[u8]) -> Option<(SchemaId, &[u8])> {
+    pub fn split_prefix(self, value: &[u8]) -> Option<(SchemaId, &[u8])> {
         match (self, value) {
             (Self::Confluent | Self::ApicurioContent4, [0, rest @ ..]) => {
                 let (id, datum) = rest.split_first_chunk()?;
@@ -138,7 +138,9 @@ impl WireFormat {
         let number = || content.try_into().ok().map(i64::from_be_bytes);
         let id = match (self, name) {
             (Self::Confluent, b"__value_schema_id") => {
-                let whole = self.prefix(content).filter(|(_, rest)| rest.is_empty());
+                let whole = self
+                    .split_prefix(content)
+                    .filter(|(_, rest)| rest.is_empty());
                 whole.map(|(id, _)| id)
             }
             (Self::Confluent | Self::SingleObject | Self::Bare, _) => return Ok(None),

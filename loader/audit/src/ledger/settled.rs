@@ -16,7 +16,7 @@ pub(crate) type HourWindows = BTreeMap<i64, Box<Window>>;
 pub(crate) struct SettledHours {
     /// By their start.
     pub(crate) hours: BTreeMap<i64, SettledHour>,
-    /// True if the ledger has forgotten its records since the first of them was stored. The stored windows still have them.
+    /// True if the stored windows have records that the ledger has forgotten. It means nothing while `hours` is empty.
     pub(crate) are_outdated: bool,
     /// The checksums of the hours that this pass has reopened. The stored ledger needs them until it is replaced.
     #[serde(skip)]
@@ -105,6 +105,7 @@ impl Ledger {
                 );
             }
             let crc = store(start, &self.windows.extract_if(hour, |_, _| true).collect())?;
+            // The flag concerns only the hours that were stored earlier.
             self.settled.are_outdated &= !self.settled.hours.is_empty();
             self.settled
                 .hours

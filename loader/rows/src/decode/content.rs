@@ -175,14 +175,14 @@ impl<'a> Payload<'a> {
     #[inline(always)]
     fn split(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
         if self.headers.is_empty()
-            && let Some((id, datum)) = framing.prefix(self.bytes)
+            && let Some((id, datum)) = framing.split_prefix(self.bytes)
         {
             return Ok((id, datum, None));
         }
-        self.split_with_headers(framing)
+        self.split_slow(framing)
     }
 
-    fn split_with_headers(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
+    fn split_slow(self, framing: WireFormat) -> Result<FramedParts<'a>, String> {
         let split = framing
             .split(self.bytes, self.id_headers())
             .map(|(id, datum)| (id, datum, None));

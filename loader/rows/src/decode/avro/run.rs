@@ -147,7 +147,7 @@ fn value_or_rest(
 ) -> DatumResult {
     let (left, mark) = (from.rest().len(), scratch.mark());
     match value(op, column, from, scratch) {
-        // Passing a success on would copy the whole result, and stall on the byte that was just written.
+        // Here and in `record`, passing a success on would copy the whole result, with a store-forwarding stall.
         Ok(()) => Ok(()),
         Err(DatumError::Misfit(_)) if column.is_guessed => {
             column.discard_misfit(mark, scratch);
