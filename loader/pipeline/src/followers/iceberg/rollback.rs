@@ -54,7 +54,7 @@ impl Follower {
                     self.name(),
                     rewind.to.directory()
                 ),
-                "delete those rows with the engine that has changed the table, if it has any; then load again",
+                "pause scheduled loads, because the next one does not stop; delete those rows, from the offsets that `logferry status` shows, with the engine that has changed the table; then load again",
             )),
             _ => Ok(()),
         }
