@@ -46,7 +46,7 @@ pub struct RunLoss<'a> {
     pub allow_erased: bool,
     /// Lets a table drop its rows of the newest runs even if the source lacks them.
     pub accept_gap: bool,
-    /// Goes on even if a table has rows of the newest runs that cannot be found. The user deletes those.
+    /// Accepts a table's rollback, a lost file, and rows of the newest runs that cannot be found, which the user deletes.
     pub accept_table: bool,
     /// False to check and list only.
     pub execute: bool,
