@@ -26,6 +26,8 @@ const RECORDS: u64 = 200;
 const PATIENCE: Duration = Duration::from_secs(150);
 /// The number of loads that share one fault, each at a different step. Starting nodes dominates the run time.
 const AT_ONCE: usize = 9;
+/// The `[engine]` settings of a load that outlasts every transient fault.
+const PATIENT: &str = "store_timeout = '30s'\nstore_patience = '60s'";
 const LEASE: Duration = Duration::from_millis(1_000);
 
 /// Steps of a load that takes a dead run over.
@@ -119,9 +121,24 @@ impl Fault {
         stops_calls && step == "assemble.file_moved"
     }
 
+    /// Returns true if only a timeout reveals the fault.
+    fn is_silent(self) -> bool {
+        matches!(self, NameNodeSleeps | AnswersLost)
+    }
+
+    /// The `[engine]` settings of the faulted load. With a short timeout and little patience together, a node that a
+    /// busy machine has held up would fail the load.
+    fn store_settings(self) -> &'static str {
+        match (self.stays(), self.is_silent()) {
+            (true, _) => "store_timeout = '30s'\nstore_patience = '2s'",
+            (_, true) => "store_timeout = '2s'\nstore_patience = '60s'",
+            _ => PATIENT,
+        }
+    }
+
     /// The duration of a transient fault.
     fn lasts(self) -> Duration {
-        if matches!(self, NameNodeSleeps | AnswersLost) {
+        if self.is_silent() {
             // Beyond `store_timeout`.
             return Duration::from_millis(2_500);
         }
@@ -212,11 +229,10 @@ impl<'a> Bench<'a> {
         let parent = format!("/{}", test_support::random_topic("faults"));
         hdfs.dfs(&["-mkdir", &parent]).unwrap();
         hdfs.dfs(&["-chown", "loader", &parent]).unwrap();
-        let patience = if fault.stays() { "2s" } else { "60s" };
         let settings = format!(
-            "[limits]\ntask_bytes = '4KiB'\n[engine]\nlease_timeout = '{}ms'\nthreads = 2\n\
-             store_timeout = '2s'\nstore_patience = '{patience}'\n",
-            LEASE.as_millis()
+            "[limits]\ntask_bytes = '4KiB'\n[engine]\nlease_timeout = '{}ms'\nthreads = 2\n{}\n",
+            LEASE.as_millis(),
+            fault.store_settings()
         );
         // A proxy in front of a dead NameNode would still accept connections.
         let address = match &self.hdfs {
@@ -347,7 +363,7 @@ impl<'a> Bench<'a> {
             pause(fault.lasts());
             if let Some(meeting) = met.iter().find(|met| fault.is_felt_at(&met.step)) {
                 // The result is checked below.
-                let _felt = wait_until(LEASE * 4, || said_in(&meeting.job).contains(WAITED));
+                let _felt = wait_until(LEASE * 20, || said_in(&meeting.job).contains(WAITED));
             }
             self.lift(fault, &parents);
         }
@@ -371,6 +387,7 @@ impl<'a> Bench<'a> {
         let judged = ended.iter().map(|(step, job, parent, load)| {
             catching(|| {
                 check(load, fault, step);
+                job.edit(fault.store_settings(), PATIENT);
                 self.put_right(job, parent, load);
                 load.code
             })
@@ -380,8 +397,6 @@ impl<'a> Bench<'a> {
 
     /// Asserts that the next load completes the dataset without duplicates or leftovers.
     fn put_right(&self, job: &Job, parent: &str, met: &Loaded) {
-        // The faulted load used short timeouts so that it would notice the fault.
-        job.edit("store_timeout = '2s'", "store_timeout = '30s'");
         job.load().expect(0);
         assert_eq!(job.rows(), RECORDS, "after\n{}", met.stderr);
         // Leftovers that could not be deleted during the fault are removed once their lease expires.
