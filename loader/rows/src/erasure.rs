@@ -12,6 +12,7 @@ use arrow_array::RecordBatch;
 use arrow_schema::Fields;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_schema::protobuf::wire::numbers_in_unknown;
 
 use self::columns::ColumnSearch;
 pub use self::places::FieldPlace;
@@ -260,10 +261,18 @@ impl ErasureFilter {
     fn judge_unnamed(&self, json: &str) -> Verdict {
         let has_value = |element: &&str| match STANDARD.decode(element.trim_matches('"')) {
             Ok(bytes) if element.starts_with('"') => {
+                let mut numbers = Vec::new();
+                numbers_in_unknown(&bytes, &mut numbers);
                 self.values.find_text(&bytes)
                     || self.values.is_mentioned(&String::from_utf8_lossy(&bytes))
+                    || numbers.into_iter().any(|bits| self.values.find_bits(bits))
             }
-            _ => self.values.find_scalar(element),
+            _ => {
+                self.values.find_scalar(element)
+                    || element
+                        .parse()
+                        .is_ok_and(|bits| self.values.find_bits(bits))
+            }
         };
         Verdict::of(elements(json).is_some_and(|all| all.iter().any(has_value)))
             .min(Verdict::Unknown)
@@ -285,7 +294,9 @@ impl ErasureFilter {
 
 #[cfg(test)]
 mod tests {
-    use super::{ErasureFilter, Verdict};
+    use base64::Engine as _;
+
+    use super::{ErasureFilter, STANDARD, SeenValues, Verdict};
 
     #[test]
     fn a_rejected_record_that_has_a_value_never_passes() {
@@ -317,6 +328,34 @@ mod tests {
             values.map(|value| filter.has_found(&value)),
             [true, true, false]
         );
+    }
+
+    #[test]
+    fn a_number_in_an_unknown_protobuf_field_is_noticed_in_every_encoding() {
+        let quoted = |bytes: &[u8]| format!("\"{}\"", STANDARD.encode(bytes));
+        let cases = [
+            ("300", "300".to_owned(), Verdict::Unknown),
+            ("300", "600".to_owned(), Verdict::Unknown),
+            ("-300", "599".to_owned(), Verdict::Unknown),
+            ("-1", u64::MAX.to_string(), Verdict::Unknown),
+            ("-1", u32::MAX.to_string(), Verdict::Unknown),
+            ("1.5", 1.5_f64.to_bits().to_string(), Verdict::Unknown),
+            ("1.5", 1.5_f32.to_bits().to_string(), Verdict::Unknown),
+            ("7", quoted(&[0x12, 2, 0x08, 7]), Verdict::Unknown),
+            ("7", quoted(&[1, 7, 2]), Verdict::Unknown),
+            ("300", quoted(&[0xac, 2, 5]), Verdict::Unknown),
+            ("300", quoted(&[0x2c, 1, 0, 0]), Verdict::Unknown),
+            ("300", quoted(&300_u64.to_le_bytes()), Verdict::Unknown),
+            ("300", "301".to_owned(), Verdict::Differs),
+            ("101", quoted(b"no letter"), Verdict::Differs),
+            ("18", quoted(&[0x12, 2, 0x08, 7]), Verdict::Differs),
+        ];
+        for (value, stored, verdict) in cases {
+            let filter = ErasureFilter::new(["id".to_owned()], &[value.to_owned()], &[]);
+            let rest = format!(r#"{{"9": [{stored}]}}"#);
+            let found = filter.judge_json(&rest, "id", &mut SeenValues::default());
+            assert_eq!(found, verdict, "{value} in {stored}");
+        }
     }
 
     #[test]

@@ -211,6 +211,61 @@ impl<'a> Cursor<'a> {
     }
 }
 
+/// Adds the bits of every number that the bytes of an unknown field may hold, as a message or as a packed list.
+///
+/// Most bytes of text and of messages would pass as packed numbers below 128, so those count only in other bytes.
+pub fn numbers_in_unknown(bytes: &[u8], numbers: &mut Vec<u64>) {
+    add_numbers(bytes, 0, numbers);
+}
+
+fn add_numbers(bytes: &[u8], depth: usize, numbers: &mut Vec<u64>) {
+    let known = numbers.len();
+    let is_message = add_numbers_of_message(bytes, depth, numbers).is_ok();
+    if !is_message {
+        numbers.truncate(known);
+    }
+    let is_text = str::from_utf8(bytes)
+        .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
+    let least = if is_message || is_text { 128 } else { 0 };
+    let mut cursor = Cursor { bytes, at: 0 };
+    numbers.extend(std::iter::from_fn(|| cursor.varint().ok()).filter(|bits| *bits >= least));
+    if let (all, []) = bytes.as_chunks() {
+        numbers.extend(all.iter().map(|one| u64::from(u32::from_le_bytes(*one))));
+    }
+    if let (all, []) = bytes.as_chunks() {
+        numbers.extend(all.iter().copied().map(u64::from_le_bytes));
+    }
+}
+
+fn add_numbers_of_message(
+    bytes: &[u8],
+    depth: usize,
+    numbers: &mut Vec<u64>,
+) -> Result<(), Malformed> {
+    let mut cursor = Cursor { bytes, at: 0 };
+    while !cursor.is_at_end() {
+        let tag = cursor.tag()?;
+        let bits = cursor.value(tag, depth)?;
+        let field = Occurrence {
+            position: UNKNOWN,
+            tag,
+            bits,
+        };
+        match field.wire_type() {
+            DELIMITED | START_GROUP if depth >= MAX_DEPTH => return Err(Malformed::TooDeep),
+            DELIMITED | START_GROUP => {
+                add_numbers(
+                    bytes.get(field.span()).unwrap_or_default(),
+                    depth + 1,
+                    numbers,
+                );
+            }
+            _ => numbers.push(bits),
+        }
+    }
+    Ok(())
+}
+
 const fn wire_type(kind: Kind) -> u32 {
     match kind {
         Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => FIXED64,

@@ -104,6 +104,20 @@ impl WantedValues {
         self.floats.find(&float.to_bits())
     }
 
+    /// Looks up the bits of a Protobuf number as each type that it may have.
+    pub(super) fn find_bits(&self, bits: u64) -> bool {
+        let zigzag = (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed();
+        let is_wide = [bits.into(), bits.cast_signed().into(), zigzag.into()]
+            .into_iter()
+            .any(|number| self.find_number(number));
+        is_wide
+            || self.find_float(f64::from_bits(bits))
+            || u32::try_from(bits).is_ok_and(|bits| {
+                self.find_number(bits.cast_signed().into())
+                    || self.find_float(f32::from_bits(bits).into())
+            })
+    }
+
     /// Looks up a JSON string, number or boolean.
     pub(super) fn find_scalar(&self, json: &str) -> bool {
         match (string_of(json), whole_number(json)) {
