@@ -31,7 +31,8 @@ pub struct LiveFile {
     pub is_parquet: bool,
     /// The manifest that lists it.
     pub(crate) manifest: Arc<str>,
-    sequence_number: i64,
+    /// The sequence number of its data. It has no rows that later snapshots have added.
+    pub sequence_number: i64,
     has_equality_deletes: bool,
 }
 

@@ -118,7 +118,12 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
     let mut table = Fixture::in_catalog(&catalog.url(), "db.t", properties);
     let mut spark = LineClient::spark(&["type=rest".to_owned(), format!("uri={}", catalog.url())]);
     table.load_runs(2);
-    spark.sql("update c.db.t set n = 100 where n = 7").unwrap();
+    for change in [
+        "n = 100 where n = 7",
+        "_event_time = timestamp '2001-01-01' where n = 8",
+    ] {
+        spark.sql(&format!("update c.db.t set {change}")).unwrap();
+    }
     table.run("rewind", &["--to", "1"]).expect(0);
     assert_eq!(
         spark.sql("select count(*), max(n) from c.db.t"),
@@ -126,21 +131,102 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
     );
 }
 
-#[test]
-fn a_rollback_to_unknown_runs_stops_the_load_that_would_double_rewound_rows() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.tagged", "");
+/// Rewinds the second of two runs, and restores a snapshot of another writer that has both and names no run.
+fn undo_a_rewind_by_a_tag(table: &mut Fixture, between: impl FnOnce(&Fixture)) {
     table.load_runs(2);
     table.ask(&json!(["compact"]));
     table.ask(&json!(["tag", "weekly"]));
-    table.run("rewind", &["--to", "1"]).expect(0);
+    between(table);
     table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
     table.ask(&json!(["restore", "weekly"]));
-    let accepted = table.job.load_with(&["--accept-table"]).expect(2);
-    accepted.says(&["which runs the table has", "delete those rows"]);
+}
+
+#[test]
+fn a_rollback_to_unknown_runs_doubles_no_rewound_row() {
+    let catalog = RestCatalog::start().unwrap();
+    for (name, reloads) in [("db.rewound", false), ("db.reloaded", true)] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+        undo_a_rewind_by_a_tag(&mut table, |table| {
+            table.run("rewind", &["--to", "1"]).expect(0);
+            if reloads {
+                table.job.load().expect(0);
+            }
+        });
+        table.add().load_with(&["--accept-table"]).expect(0);
+        table.prove(name);
+    }
+}
+
+#[test]
+fn returned_rows_that_cannot_be_found_stop_every_load_until_they_are_accepted() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.bare", "").without_coordinates();
+    undo_a_rewind_by_a_tag(&mut table, |table| {
+        table.ask(&json!(["delete", "n >= 6"]));
+        let accepted = ["--to", "1", "--accept-table"];
+        table.run("rewind", &accepted).expect(0);
+    });
+    for options in [&["--accept-table"][..], &[], &[]] {
+        let stopped = table.job.load_with(options).expect(2);
+        stopped.says(&["t-0@6", "event times from", "delete those rows"]);
+    }
+    table
+        .run("verify", &[])
+        .expect(65)
+        .says(&["nothing is damaged"]);
     table.ask(&json!(["delete", "n >= 6"]));
+    table.job.load_with(&["--accept-table"]).expect(0);
+    table.load_runs(1);
+    assert_eq!(table.stored_numbers(), Vec::from_iter(0..18));
+    assert_eq!(table.job.verify_report().0, 0);
+}
+
+#[test]
+fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
+    let catalog = RestCatalog::start().unwrap();
+    for (name, change) in [
+        ("db.compacted", json!(["compact"])),
+        ("db.deleted", json!(["delete", "n = 7"])),
+    ] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+        table.load_runs(2);
+        table.run("rewind", &["--to", "1"]).expect(0);
+        for step in [json!(["rollback", -2]), change, json!(["expire"])] {
+            table.ask(&step);
+        }
+        table
+            .run("verify", &[])
+            .expect(65)
+            .says(&["nothing is damaged"]);
+        let loaded = table.job.load().expect(0);
+        assert_has(&loaded.stderr, "a rollback has brought back");
+        table.prove(name);
+    }
+}
+
+#[test]
+fn an_expiry_stops_no_load_once_a_rewind_cannot_be_undone() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.final", "").without_coordinates();
+    table.load_runs(2);
+    table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
-    table.prove("after the advice");
+    for _ in 0..2 {
+        table.ask(&json!(["compact"]));
+        table.ask(&json!(["expire"]));
+        table.load_runs(1);
+    }
+    assert_eq!(table.stored_numbers(), Vec::from_iter(0..24));
+}
+
+#[test]
+fn a_rewind_finds_a_row_whose_event_time_another_writer_has_changed() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.moved", "");
+    table.load_runs(2);
+    table.ask(&json!(["postpone", "n = 7"]));
+    table.run("rewind", &["--to", "1"]).expect(0);
+    assert_eq!(table.numbers(), Vec::from_iter(0..6));
 }
 
 #[test]

@@ -59,7 +59,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns true if an erasure, a prune or a rewind was interrupted, and finishing it solves the problem.
+    /// Returns true if an erasure, a prune or a rewind was interrupted or undone, and finishing it solves the problem.
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
         [
@@ -67,6 +67,7 @@ impl Problem {
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
             rewinds::UNFINISHED,
+            table::UNSEARCHED,
         ]
         .iter()
         .any(|end| self.problem.ends_with(end))

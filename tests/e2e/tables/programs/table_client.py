@@ -2,6 +2,7 @@
 
 import json
 import sys
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -84,6 +85,10 @@ def change(table: Table, action: str, *values: Any) -> None:
     elif action == "compact":
         rows = table.scan().to_arrow()
         table.overwrite(rows)
+    elif action == "postpone":
+        rows = table.scan(row_filter=values[0]).to_arrow()
+        moved = [{**row, "_event_time": row["_event_time"] + timedelta(days=3)} for row in rows.to_pylist()]
+        table.overwrite(pa.Table.from_pylist(moved, rows.schema), values[0])
     elif action == "append":
         table.append(pa.Table.from_pylist([values[0]], table.schema().as_arrow()))
     elif action == "expire":

@@ -68,6 +68,8 @@ impl Follower {
 struct CatchUp {
     /// The runs after the table's position that have been read, each with its target if it is a rewind.
     pending: BTreeMap<RunNumber, Option<RunNumber>>,
+    /// True once it has accepted a rollback. The user could not know of rewound rows then, so has not accepted them.
+    has_met_rollback: bool,
 }
 
 impl CatchUp {
@@ -81,7 +83,7 @@ impl CatchUp {
         loop {
             let target = match self.pending.get(&number) {
                 Some(target) => *target,
-                None if place.store.stat(&place.layout.run(number)).await?.is_none() => break,
+                None if !follower.has_run(number).await? => break,
                 None => read_manifest(place, number)
                     .await?
                     .rewind
@@ -111,7 +113,13 @@ impl TableChange for CatchUp {
             follower.last_run(state).await?;
         }
         if !state.has_position {
+            self.has_met_rollback = true;
             return follower.store_position(state).await.map(Some);
+        }
+        let accepts = follower.access.accepts_untraceable();
+        if state.position.may_have_rewound_rows() {
+            let accepts = accepts && !self.has_met_rollback;
+            return follower.repeat_rewinds(state, accepts).await.map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
             return Ok(None);
@@ -119,7 +127,9 @@ impl TableChange for CatchUp {
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
             let rows = RewoundRows::find(follower, state, &run, rewind).await?;
-            change = rows.removal(follower, state, &mut position).await?;
+            change = rows
+                .removal(follower, state, &mut position, accepts)
+                .await?;
         } else {
             let table = state.metadata();
             let pin = run
@@ -149,7 +159,7 @@ impl TableChange for CatchUp {
         change
             .summary
             .extend(offsets(&run).map(|json| ("logferry.offsets".to_owned(), json)));
-        position.advance_to(&run);
+        position.advance_to(&run, state.metadata());
         follower.snapshot(state, change, position).await.map(Some)
     }
 }

@@ -63,10 +63,8 @@ impl TablePlanning<'_> {
             .await?;
         let mut change = FitColumns::new(plan, self.newest)?;
         let prepared = async {
-            match last_pin {
-                Some(_) if self.accepts => follower.catch_up_accepting().await?,
-                Some(_) => drop(follower.catch_up().await?),
-                None => {}
+            if last_pin.is_some() {
+                follower.catch_up().await?;
             }
             if !has_work {
                 return planned_pin(self.newest, &plan.schema);

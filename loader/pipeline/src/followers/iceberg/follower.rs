@@ -38,6 +38,12 @@ pub(crate) enum Access {
     Accept,
 }
 
+impl Access {
+    pub(super) const fn accepts_untraceable(self) -> bool {
+        matches!(self, Self::AcceptUntraceable | Self::Accept)
+    }
+}
+
 /// A dataset and its table.
 #[derive(Debug)]
 pub(crate) struct Follower {
@@ -71,9 +77,22 @@ impl TableState {
 
     /// Returns the last run that the current snapshot has. After a rollback, that is not the position's.
     pub(super) fn run_of_snapshot(&self) -> Option<RunNumber> {
+        self.own_ancestors().next().map(|(run, _)| run)
+    }
+
+    /// Returns a sequence number up to which files have no rows of the runs after `run`.
+    pub(super) fn sequence_number_through(&self, run: RunNumber) -> i64 {
+        let found = self.own_ancestors().find(|(last, _)| *last <= run);
+        found.map_or(0, |(_, sequence_number)| sequence_number)
+    }
+
+    /// Returns the last run and the sequence number of each ancestor that names its run, newest first.
+    fn own_ancestors(&self) -> impl Iterator<Item = (RunNumber, i64)> {
         let table = self.metadata();
-        let mut ancestors = table.ancestors(table.main_id());
-        ancestors.find_map(|snapshot| snapshot.summary.get(RUN_KEY)?.parse().ok().map(RunNumber))
+        table.ancestors(table.main_id()).filter_map(|snapshot| {
+            let run = snapshot.summary.get(RUN_KEY)?.parse().ok()?;
+            Some((RunNumber(run), snapshot.sequence_number))
+        })
     }
 
     /// Begins a commit that fits only on this state.
@@ -120,6 +139,12 @@ impl Follower {
 
     pub(crate) async fn list(&self, state: &TableState) -> Result<LiveFiles, Error> {
         Ok(self.lister.list(state.metadata()).await?)
+    }
+
+    /// Returns true if the dataset has the directory of this run.
+    pub(super) async fn has_run(&self, run: RunNumber) -> Result<bool, Error> {
+        let directory = self.place.layout.run(run);
+        Ok(self.place.store.stat(&directory).await?.is_some())
     }
 
     /// Reads and checks the table.
@@ -308,9 +333,11 @@ impl Follower {
         mut position: Position,
     ) -> Result<Commit, Error> {
         let (base, mut commit) = (state.metadata(), state.commit());
-        change
-            .summary
-            .insert(RUN_KEY.to_owned(), position.run.0.to_string());
+        // After a rollback to this snapshot, its run would prove that the rewound rows are gone.
+        if !position.may_have_rewound_rows() {
+            let run = position.run.0.to_string();
+            change.summary.insert(RUN_KEY.to_owned(), run);
+        }
         let snapshot = change.write(&self.io, base, &commit).await?;
         (position.snapshot_id, position.sequence_number) =
             (Some(snapshot.snapshot_id), snapshot.sequence_number);

@@ -3,12 +3,13 @@
 
 mod offsets;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_schema::{ArrowError, Fields, SchemaRef};
 use futures::TryStreamExt as _;
+use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
@@ -20,7 +21,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
-use self::offsets::RewoundOffsets;
+use self::offsets::{RewoundOffsets, RewoundRuns};
 use super::follower::{Access, Follower, TableState};
 use super::position::Position;
 use super::rewrite::Rewriter;
@@ -32,15 +33,19 @@ use crate::error::{Error, refused};
 #[derive(Debug)]
 pub(crate) struct RewoundRows {
     files: LiveFiles,
-    /// The files of the runs that the table still has.
-    whole: Vec<Arc<LiveFile>>,
+    /// The paths of the table's files, each with true if delete files may hide some of its rows.
+    paths: BTreeMap<String, bool>,
+    runs: RewoundRuns,
     /// The least and the greatest event time of each of their files whose rows may be elsewhere, in milliseconds.
     times: Vec<(i64, i64)>,
+    /// If another writer may have changed their event times: the sequence number after which any file may have them.
+    updated_after: Option<i64>,
     /// The rows of their files that the table no longer has.
     moved_rows: u64,
     /// The offsets of the runs whose rows another writer may have rewritten.
     offsets: RewoundOffsets,
-    target: RunNumber,
+    /// True if the rows have left the table before, and a rollback may have brought them back.
+    have_returned: bool,
 }
 
 /// Returns the least and the greatest event time that a file may have.
@@ -55,16 +60,14 @@ fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
         .is_none_or(|(least, greatest)| from <= greatest && least <= to)
 }
 
-/// Returns the data files of a run that are not among `live_paths`: they were merged, rewritten or removed.
-fn moved_files<'a>(
+/// Returns the data files of a run, each with its path in the store.
+fn data_files<'a>(
     follower: &Follower,
     run: &'a Manifest,
-    live_paths: &'a BTreeSet<String>,
-) -> impl Iterator<Item = &'a PublishedFile> + use<'a> {
+) -> impl Iterator<Item = (&'a PublishedFile, String)> + use<'a> {
     let directory = follower.place.layout.run(run.number);
-    run.files.iter().filter(move |file| {
-        file.kind == FileKind::Data && !live_paths.contains(&format!("{directory}/{}", file.path))
-    })
+    let files = run.files.iter().filter(|file| file.kind == FileKind::Data);
+    files.map(move |file| (file, format!("{directory}/{}", file.path)))
 }
 
 fn shared_loss(run: RunNumber, uri: &str) -> Error {
@@ -81,6 +84,28 @@ fn shared_loss(run: RunNumber, uri: &str) -> Error {
 }
 
 impl RewoundRows {
+    /// Begins with the runs after `target`, of which it knows no file yet.
+    async fn new(
+        follower: &Follower,
+        state: &TableState,
+        target: RunNumber,
+    ) -> Result<Self, Error> {
+        let files = follower.list(state).await?;
+        let paths = (files.data.values())
+            .map(|live| (path_of(&live.uri), files.deletes_for(live).next().is_some()))
+            .collect();
+        Ok(Self {
+            files,
+            paths,
+            runs: RewoundRuns::after(target),
+            times: Vec::new(),
+            updated_after: None,
+            moved_rows: 0,
+            offsets: RewoundOffsets::default(),
+            have_returned: false,
+        })
+    }
+
     /// Finds the files and the offsets of the runs that a rewind takes back. A run whose uuid is nil is lost, and has
     /// no placeholder yet.
     pub(crate) async fn find(
@@ -89,55 +114,89 @@ impl RewoundRows {
         manifest: &Manifest,
         rewind: &Rewound,
     ) -> Result<Self, Error> {
-        let (files, position) = (follower.list(state).await?, &state.position);
-        // A writer that updates a row without rewriting its file deletes it there, and adds it to a file of its own.
-        let unchanged =
-            (files.data.values()).filter(|live| files.deletes_for(live).next().is_none());
-        let unchanged_paths: BTreeSet<_> = unchanged.map(|live| path_of(&live.uri)).collect();
-        let live_paths: BTreeSet<_> = files.data.keys().map(|uri| path_of(uri)).collect();
-        let (mut times, mut moved_rows, mut offsets) = (Vec::new(), 0, RewoundOffsets::default());
-        for run in rewind
-            .taken_back
-            .iter()
-            .filter(|run| run.number <= position.run)
-        {
-            let stored = match run.uuid.is_nil() {
-                true => None,
-                false => Some(read_run(&follower.place, *run).await?),
-            };
-            let may_lack_run_column = run.number <= position.rewritten_through;
-            let Some(stored) = stored.filter(|stored| !stored.given_up) else {
-                times.push((i64::MIN, i64::MAX));
-                if may_lack_run_column {
-                    offsets
-                        .add_lost_run(manifest, position.offsets_repeated_in >= Some(run.number));
-                }
-                continue;
-            };
-            let known = times.len();
-            times.extend(moved_files(follower, &stored, &unchanged_paths).map(times_of));
-            let moved = moved_files(follower, &stored, &live_paths);
-            moved_rows += moved.map(|file| file.rows).sum::<u64>();
-            if may_lack_run_column && times.len() > known {
-                offsets.add_run(&stored);
+        let mut rows = Self::new(follower, state, rewind.to).await?;
+        for run in &rewind.taken_back {
+            if run.number <= state.position.run {
+                let stored = match run.uuid.is_nil() {
+                    true => None,
+                    false => Some(read_run(&follower.place, *run).await?),
+                };
+                rows.add_run(follower, state, (run.number, stored), manifest);
             }
         }
-        let is_rewound = |live: &&Arc<LiveFile>| follower.run_of(&live.uri) > Some(rewind.to);
-        Ok(Self {
-            whole: files.data.values().filter(is_rewound).cloned().collect(),
-            files,
-            times,
-            moved_rows,
-            offsets,
-            target: rewind.to,
-        })
+        Ok(rows)
+    }
+
+    /// Finds the rows of the rewinds that may have been undone. `last` is the table's last run.
+    pub(super) async fn find_returned(
+        follower: &Follower,
+        state: &TableState,
+        last: &Manifest,
+    ) -> Result<Self, Error> {
+        let mut rows = Self::new(follower, state, last.number).await?;
+        rows.have_returned = true;
+        let undone = state
+            .position
+            .rewinds
+            .iter()
+            .filter(|one| one.may_be_undone);
+        let numbers = undone.flat_map(|rewind| rewind.to.0 + 1..rewind.run.0);
+        rows.runs.earlier = numbers.map(RunNumber).collect();
+        for number in rows.runs.earlier.clone() {
+            let stored = match follower.has_run(number).await? {
+                true => Some(read_manifest(&follower.place, number).await?),
+                false => None,
+            };
+            rows.add_run(follower, state, (number, stored), last);
+        }
+        Ok(rows)
+    }
+
+    /// Adds a run with its manifest, unless that is lost. Loads continue from the positions of `resumed`.
+    fn add_run(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+        (number, stored): (RunNumber, Option<Manifest>),
+        resumed: &Manifest,
+    ) {
+        let (position, known) = (&state.position, self.times.len());
+        let stored = stored.filter(|stored| !stored.given_up);
+        if let Some(stored) = &stored {
+            for (file, path) in data_files(follower, stored) {
+                match self.paths.get(&path) {
+                    Some(false) => continue,
+                    // A writer that updates a row without rewriting its file deletes it there, and adds it to a file of its own.
+                    Some(true) => {}
+                    None => self.moved_rows += file.rows,
+                }
+                self.times.push(times_of(file));
+            }
+        } else {
+            self.times.push((i64::MIN, i64::MAX));
+        }
+        if number > position.rewritten_through || self.times.len() == known {
+            return;
+        }
+        match &stored {
+            // A row whose offset was loaded again is there once, whichever run has written it.
+            Some(stored) => (self.offsets).add_run(stored, self.have_returned.then_some(resumed)),
+            None => {
+                (self.offsets).add_lost_run(resumed, position.offsets_repeated_in >= Some(number));
+            }
+        }
+        if position.has_foreign_deletes && self.offsets.columns().is_some() {
+            let before = state.sequence_number_through(RunNumber(number.0 - 1));
+            self.updated_after = Some(self.updated_after.map_or(before, |other| other.min(before)));
+        }
     }
 
     /// Returns the merged and rewritten files that may have some of the rows.
     fn candidates(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
         self.files.data.values().filter(move |live| {
             follower.run_of(&live.uri).is_none()
-                && self.times.iter().any(|times| may_hold(live, *times))
+                && ((self.updated_after).is_some_and(|after| live.sequence_number > after)
+                    || self.times.iter().any(|times| may_hold(live, *times)))
         })
     }
 
@@ -163,14 +222,14 @@ impl RewoundRows {
         if files.is_empty() {
             return Ok(None);
         }
-        let live_paths: BTreeSet<_> = self.files.data.keys().map(|uri| path_of(uri)).collect();
         let (mut runs, mut oldest) = (Runs::remaining(&follower.place).await?, None);
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            let mut merged = moved_files(follower, &run, &live_paths);
-            if run.number <= self.target
+            let mut merged =
+                data_files(follower, &run).filter(|(_, path)| !self.paths.contains_key(path));
+            if !self.runs.contains(run.number)
                 && state == RunState::Published
-                && let Some(live) =
-                    merged.find_map(|file| files.iter().find(|live| may_hold(live, times_of(file))))
+                && let Some(live) = merged
+                    .find_map(|(file, _)| files.iter().find(|live| may_hold(live, times_of(file))))
             {
                 oldest = Some((run.number, live.uri.clone()));
             }
@@ -184,7 +243,7 @@ impl RewoundRows {
         follower: &Follower,
         lost: &[Arc<LiveFile>],
     ) -> Result<Option<String>, Error> {
-        let Some(cause) = self.offsets.ambiguity(&follower.place, self.target).await? else {
+        let Some(cause) = self.offsets.ambiguity(&follower.place, &self.runs).await? else {
             return Ok(None);
         };
         let columns = run_column::append_to(&Fields::empty());
@@ -197,8 +256,10 @@ impl RewoundRows {
             while let Some(rows) = batches.try_next().await? {
                 if run_column::runs_of(&rows).contains(&None) {
                     return Ok(Some(format!(
-                        "{} has rows without their runs, as another writer leaves them, and {cause}",
-                        live.uri
+                        "{} has rows without their runs, as another writer leaves them, and {cause}; the rewound rows have {}{}",
+                        live.uri,
+                        self.offsets,
+                        self.describe_times()
                     )));
                 }
             }
@@ -206,26 +267,52 @@ impl RewoundRows {
         Ok(None)
     }
 
-    /// Writes the files that the removal needs. If the follower's access allows it, rows that cannot be found stay, and a
-    /// lost file goes even if it may have had rows of the runs that stay, which `position` then records.
+    fn describe_times(&self) -> String {
+        let time = |ms: Option<i64>| jiff::Timestamp::from_millisecond(ms?).ok();
+        let least = time(self.times.iter().map(|times| times.0).min());
+        let greatest = time(self.times.iter().map(|times| times.1).max());
+        least.zip(greatest).map_or_else(String::new, |(from, to)| {
+            format!(", and were loaded with event times from {from} to {to}")
+        })
+    }
+
+    fn untraceable(&self, follower: &Follower, obstacle: &str) -> Error {
+        let (cause, remedy) = match self.have_returned {
+            true => (
+                "a rollback may have brought back",
+                "delete those rows if the table has them, then run `logferry load JOB --accept-table` once more",
+            ),
+            false => (
+                "it may have",
+                "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once",
+            ),
+        };
+        refused(
+            format!(
+                "the table {} takes no run, because {cause} rows of rewound runs that cannot be told from others: {obstacle}",
+                follower.name()
+            ),
+            remedy,
+        )
+    }
+
+    /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay. If the follower's access
+    /// allows it, a lost file goes even if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
         mut self,
         follower: &Follower,
         state: &TableState,
         position: &mut Position,
+        accepts: bool,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
-        change.removed.clone_from(&self.whole);
+        let whole = (self.files.data.values())
+            .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)));
+        change.removed.extend(whole.cloned());
         let lost = self.lost_files(follower).await?;
         if let Some(obstacle) = self.obstacle(follower, &lost).await? {
-            if !matches!(follower.access, Access::AcceptUntraceable | Access::Accept) {
-                return Err(refused(
-                    format!(
-                        "the table {} may have rows of rewound runs that cannot be told from others: {obstacle}",
-                        follower.name()
-                    ),
-                    "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once",
-                ));
+            if !accepts {
+                return Err(self.untraceable(follower, &obstacle));
             }
             tracing::warn!(
                 "loading the rewound runs again doubles their rows that you have not deleted: {obstacle}"
@@ -268,9 +355,10 @@ impl RewoundRows {
                     .add_to(&self.files, &mut change);
             }
         }
-        if unfound > 0 && lost.is_empty() && self.offsets.columns().is_some() {
+        if unfound > 0 && !self.have_returned && lost.is_empty() && self.offsets.columns().is_some()
+        {
             tracing::warn!(
-                "{unfound} of the rewound rows were not found in the table; that is harmless if they were deleted, erased, expired or lost in a rollback, but if another writer has changed their `_event_time` or their coordinates, delete them before the next load"
+                "{unfound} of the rewound rows were not found in the table; that is harmless if they were deleted, erased, expired or lost in a rollback, but if another writer has changed their coordinates, delete them before the next load"
             );
         }
         Ok(change)
@@ -304,7 +392,7 @@ impl RewoundRows {
             .map(|columns| Coordinates::of(rows, columns))
             .transpose()?;
         let is_rewound = |(row, run): &(usize, Option<RunNumber>)| match run {
-            Some(run) => *run > self.target,
+            Some(run) => self.runs.contains(*run),
             None => (coordinates.as_ref())
                 .and_then(|all| all.get(*row))
                 .is_some_and(|(topic, partition, offset)| {

@@ -65,6 +65,9 @@ pub(crate) async fn refuse_untraceable(
     manifest: &Manifest,
     access: Access,
 ) -> Result<(), Error> {
+    if access == Access::Accept {
+        return Ok(());
+    }
     let (Some(follower), Some(rewind)) = (
         context.follower(place, Some(newest), access).await?,
         &manifest.rewind,
@@ -73,9 +76,7 @@ pub(crate) async fn refuse_untraceable(
     };
     let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
     let lost = rows.lost_files(&follower).await?;
-    if access != Access::Accept
-        && let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await?
-    {
+    if let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await? {
         tracing::warn!(
             "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
             run.directory()

@@ -17,11 +17,16 @@ use super::offsets::NOT_ERASED;
 use super::{Problem, Verifier};
 use crate::error::{Error, Exit, chain};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
+use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::{IcebergContext, TableFile, checksums, run_column};
 use crate::maintenance::erased_offsets::ErasedOffsets;
 
 /// The maximum checks of a table whose snapshots keep expiring.
 const MAX_CHECKS: u32 = 5;
+
+/// The end of the problem of a table that a load has yet to search for rewound rows.
+pub(super) const UNSEARCHED: &str =
+    "(a rollback may have undone a rewind); `logferry load` removes them, or says which to delete";
 
 /// The state of a dataset's table. The counts of rows are 0 if its files were not read.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -244,7 +249,7 @@ impl Verifier<'_> {
             }
         }
         if reads_rows {
-            rows.compare(state.position.has_foreign_deletes);
+            rows.compare(&state.position);
         }
         Ok(rows)
     }
@@ -451,8 +456,13 @@ impl TableRows {
         }
     }
 
-    fn compare(&mut self, has_foreign_deletes: bool) {
+    fn compare(&mut self, position: &Position) {
         let (mut excess, mut problems) = (0, Vec::new());
+        let cause = match position.may_have_rewound_rows() {
+            true => UNSEARCHED,
+            false => "(T1)",
+        };
+        let unloaded = format!("are in no run that the table has {cause}");
         for (topic, of_topic) in &mut self.partitions {
             for (number, partition) in of_topic {
                 let (outside, twice) = partition.seen.excess(&partition.loaded);
@@ -462,7 +472,7 @@ impl TableRows {
                     .add(std::mem::take(&mut partition.given_up));
                 let (outside, twice) = partition.seen.excess(&partition.loaded);
                 let findings = [
-                    (outside, "are in no run that the table has (T1)"),
+                    (outside, unloaded.as_str()),
                     (twice, "are in the table twice (T1)"),
                     (partition.left, NOT_ERASED),
                 ];
@@ -475,19 +485,20 @@ impl TableRows {
             }
         }
         problems.sort();
+        let seen = self.seen.saturating_sub(excess);
         if self.rewound_rows > 0 {
-            problems.push(format!(
-                "has {} rows of rewound runs (T1)",
-                self.rewound_rows
-            ));
+            let rows = self.rewound_rows;
+            problems.push(format!("has {rows} rows of rewound runs {cause}"));
+        } else if position.may_have_rewound_rows() && seen > self.loaded {
+            let rows = seen - self.loaded;
+            problems.push(format!("has {rows} more rows than were loaded {cause}"));
         }
         self.problems.append(&mut problems);
-        let seen = self.seen.saturating_sub(excess);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);
         self.report.erased_rows = self.erased.min(self.loaded.saturating_sub(seen));
         match self.loaded.saturating_sub(seen) - self.report.erased_rows {
             0 => {}
-            missing if has_foreign_deletes => self.report.deleted_rows = missing,
+            missing if position.has_foreign_deletes => self.report.deleted_rows = missing,
             missing => self.problems.push(format!(
                 "lacks {missing} loaded rows that have neither expired nor been erased (T1)"
             )),

@@ -1,6 +1,7 @@
-//! The offsets of rewound runs, which identify the rows that another writer has rewritten.
+//! The numbers of rewound runs, and their offsets, which identify the rows that another writer has rewritten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Range;
 
 use arrow_schema::SchemaRef;
@@ -8,9 +9,34 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PartitionState};
+use loader_dataset::manifest::{FileKind, Manifest, PartitionKey, PartitionState};
 
 use crate::error::Error;
+
+/// The partitions that a message names.
+const MAX_NAMED: usize = 16;
+
+/// The runs whose rows a table must not have.
+#[derive(Debug)]
+pub(super) struct RewoundRuns {
+    /// All runs after this one.
+    target: RunNumber,
+    /// The runs before it that earlier rewinds have taken back.
+    pub(super) earlier: BTreeSet<RunNumber>,
+}
+
+impl RewoundRuns {
+    pub(super) const fn after(target: RunNumber) -> Self {
+        Self {
+            target,
+            earlier: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn contains(&self, run: RunNumber) -> bool {
+        run > self.target || self.earlier.contains(&run)
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct RewoundOffsets {
@@ -36,11 +62,21 @@ impl RewoundOffsets {
         }
     }
 
-    pub(super) fn add_run(&mut self, run: &Manifest) {
-        self.add_columns(run);
+    /// Adds the offsets of a run, except those that were loaded again up to the run `reloaded`.
+    pub(super) fn add_run(&mut self, run: &Manifest, reloaded: Option<&Manifest>) {
         for range in &run.ranges {
-            let of_topic = self.ranges.entry(range.topic.to_string()).or_default();
-            of_topic.push((range.partition, range.start..range.end));
+            let key = PartitionKey {
+                cluster_id: run.cluster_id.clone(),
+                topic: range.topic.clone(),
+                partition: range.partition,
+            };
+            let position = reloaded.and_then(|last| last.partition(&key));
+            let start = position.map_or(range.start, |state| state.end.max(range.start));
+            if start < range.end {
+                self.add_columns(run);
+                let of_topic = self.ranges.entry(range.topic.to_string()).or_default();
+                of_topic.push((range.partition, start..range.end));
+            }
         }
     }
 
@@ -75,11 +111,11 @@ impl RewoundOffsets {
             })
     }
 
-    /// Checks that the offsets separate the rewound rows from the rows of the runs up to `target`. Returns the obstacle, if any.
+    /// Checks that the offsets separate the rewound rows from those of the runs that stay. Returns the obstacle, if any.
     pub(super) async fn ambiguity(
         &self,
         place: &DatasetLocation,
-        target: RunNumber,
+        rewound: &RewoundRuns,
     ) -> Result<Option<String>, Error> {
         if self.columns.is_none() || self.ambiguity.is_some() {
             return Ok(self.ambiguity.map(str::to_owned));
@@ -95,7 +131,8 @@ impl RewoundOffsets {
         };
         let mut runs = Runs::remaining(place).await?;
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            if run.number <= target && state == RunState::Published && shares_offsets(&run) {
+            if !rewound.contains(run.number) && state == RunState::Published && shares_offsets(&run)
+            {
                 return Ok(Some(format!(
                     "{} has rows with the same offsets, from another cluster or log",
                     run.number.directory()
@@ -103,5 +140,39 @@ impl RewoundOffsets {
             }
         }
         Ok(None)
+    }
+}
+
+impl fmt::Display for RewoundOffsets {
+    /// Names the first offset of each partition. The runs have loaded consecutive ranges from there.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let of_ranges = self.ranges.iter().flat_map(|(topic, ranges)| {
+            (ranges.iter()).map(move |(partition, range)| ((topic, *partition), range.start))
+        });
+        let of_lost_runs = self
+            .positions_after
+            .iter()
+            .flatten()
+            .flat_map(|(topic, ends)| {
+                (ends.iter()).map(move |(partition, end)| ((topic, *partition), *end))
+            });
+        let mut firsts = BTreeMap::new();
+        for (partition, start) in of_ranges.chain(of_lost_runs) {
+            let first = firsts.entry(partition).or_insert(start);
+            *first = start.min(*first);
+        }
+        let named: Vec<_> = (firsts.iter().take(MAX_NAMED))
+            .map(|((topic, partition), first)| format!("{topic}-{partition}@{first}"))
+            .collect();
+        match firsts.len() {
+            0 => write!(f, "any offset"),
+            1..=MAX_NAMED => write!(f, "the offsets from {}", named.join(", ")),
+            all => write!(
+                f,
+                "the offsets from {} and in {} more partitions",
+                named.join(", "),
+                all - MAX_NAMED
+            ),
+        }
     }
 }
