@@ -184,7 +184,7 @@ impl Erase {
                 report.unjudged_samples.join(", "),
             );
             out::line(&format!(
-                "  cannot judge {records}, such as {samples}; --unjudged removes them too"
+                "  cannot judge {records}, such as {samples}; --unjudged removes them too, although they may be other people's"
             ))?;
         }
         let Some(RetainedFiles { until_ms, refs, .. }) = &report.table else {

@@ -12,7 +12,7 @@ use arrow_array::RecordBatch;
 use arrow_schema::Fields;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_schema::protobuf::wire::numbers_in_unknown;
+use broker_schema::protobuf::wire::unknown_has_number;
 
 use self::columns::ColumnSearch;
 pub use self::places::FieldPlace;
@@ -249,8 +249,14 @@ impl ErasureFilter {
             (members, _) => {
                 Verdict::greatest(members.into_iter().flatten().filter_map(|(key, value)| {
                     match after(path, key) {
+                        // Its type is unknown, so even an equal number may stand for another.
+                        Some(_) if is_field_number(key) => {
+                            seen.has_object = true;
+                            Some(self.judge_unnamed(value))
+                        }
                         Some(inner) => Some(self.judge_json(value, inner, seen)),
-                        None => is_field_number(key).then(|| self.judge_unnamed(value)),
+                        None => (is_field_number(key) && !path.starts_with('#'))
+                            .then(|| self.judge_unnamed(value)),
                     }
                 }))
             }
@@ -259,20 +265,14 @@ impl ErasureFilter {
 
     /// Judges the numbers, or the bytes in base64, of a Protobuf field without a name. It may be the searched field.
     fn judge_unnamed(&self, json: &str) -> Verdict {
+        let is_wanted = |bits| self.values.find_bits(bits);
         let has_value = |element: &&str| match STANDARD.decode(element.trim_matches('"')) {
             Ok(bytes) if element.starts_with('"') => {
-                let mut numbers = Vec::new();
-                numbers_in_unknown(&bytes, &mut numbers);
                 self.values.find_text(&bytes)
                     || self.values.is_mentioned(&String::from_utf8_lossy(&bytes))
-                    || numbers.into_iter().any(|bits| self.values.find_bits(bits))
+                    || unknown_has_number(&bytes, &is_wanted)
             }
-            _ => {
-                self.values.find_scalar(element)
-                    || element
-                        .parse()
-                        .is_ok_and(|bits| self.values.find_bits(bits))
-            }
+            _ => self.values.find_scalar(element) || element.parse().is_ok_and(is_wanted),
         };
         Verdict::of(elements(json).is_some_and(|all| all.iter().any(has_value)))
             .min(Verdict::Unknown)
@@ -340,7 +340,7 @@ mod tests {
             ("-1", u64::MAX.to_string(), Verdict::Unknown),
             ("-1", u32::MAX.to_string(), Verdict::Unknown),
             ("1.5", 1.5_f64.to_bits().to_string(), Verdict::Unknown),
-            ("1.5", 1.5_f32.to_bits().to_string(), Verdict::Unknown),
+            ("0.1", 0.1_f32.to_bits().to_string(), Verdict::Unknown),
             ("7", quoted(&[0x12, 2, 0x08, 7]), Verdict::Unknown),
             ("7", quoted(&[1, 7, 2]), Verdict::Unknown),
             ("300", quoted(&[0xac, 2, 5]), Verdict::Unknown),
@@ -352,9 +352,14 @@ mod tests {
         ];
         for (value, stored, verdict) in cases {
             let filter = ErasureFilter::new(["id".to_owned()], &[value.to_owned()], &[]);
-            let rest = format!(r#"{{"9": [{stored}]}}"#);
-            let found = filter.judge_json(&rest, "id", &mut SeenValues::default());
-            assert_eq!(found, verdict, "{value} in {stored}");
+            let rest = format!(r##"{{"#9": [{stored}]}}"##);
+            let found = ["id", "#9", "#8"]
+                .map(|path| filter.judge_json(&rest, path, &mut SeenValues::default()));
+            assert_eq!(
+                found,
+                [verdict, verdict, Verdict::Differs],
+                "{value} in {stored}"
+            );
         }
     }
 

@@ -211,38 +211,35 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Adds the bits of every number that the bytes of an unknown field may hold, as a message or as a packed list.
+/// Returns true if the bytes of an unknown field, read as a message or as a packed list, have a number with wanted bits.
 ///
 /// Most bytes of text and of messages would pass as packed numbers below 128, so those count only in other bytes.
-pub fn numbers_in_unknown(bytes: &[u8], numbers: &mut Vec<u64>) {
-    add_numbers(bytes, 0, numbers);
+pub fn unknown_has_number(bytes: &[u8], is_wanted: &dyn Fn(u64) -> bool) -> bool {
+    has_number(bytes, 0, is_wanted)
 }
 
-fn add_numbers(bytes: &[u8], depth: usize, numbers: &mut Vec<u64>) {
-    let known = numbers.len();
-    let is_message = add_numbers_of_message(bytes, depth, numbers).is_ok();
-    if !is_message {
-        numbers.truncate(known);
-    }
+fn has_number(bytes: &[u8], depth: usize, is_wanted: &dyn Fn(u64) -> bool) -> bool {
+    let in_message = message_has_number(bytes, depth, is_wanted);
     let is_text = str::from_utf8(bytes)
         .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
-    let least = if is_message || is_text { 128 } else { 0 };
+    let least = if in_message.is_ok() || is_text {
+        128
+    } else {
+        0
+    };
     let mut cursor = Cursor { bytes, at: 0 };
-    numbers.extend(std::iter::from_fn(|| cursor.varint().ok()).filter(|bits| *bits >= least));
-    if let (all, []) = bytes.as_chunks() {
-        numbers.extend(all.iter().map(|one| u64::from(u32::from_le_bytes(*one))));
-    }
-    if let (all, []) = bytes.as_chunks() {
-        numbers.extend(all.iter().copied().map(u64::from_le_bytes));
-    }
+    in_message == Ok(true)
+        || std::iter::from_fn(|| cursor.varint().ok()).any(|bits| bits >= least && is_wanted(bits))
+        || matches!(bytes.as_chunks(), (all, []) if all.iter().any(|one| is_wanted(u32::from_le_bytes(*one).into())))
+        || matches!(bytes.as_chunks(), (all, []) if all.iter().any(|one| is_wanted(u64::from_le_bytes(*one))))
 }
 
-fn add_numbers_of_message(
+fn message_has_number(
     bytes: &[u8],
     depth: usize,
-    numbers: &mut Vec<u64>,
-) -> Result<(), Malformed> {
-    let mut cursor = Cursor { bytes, at: 0 };
+    is_wanted: &dyn Fn(u64) -> bool,
+) -> Result<bool, Malformed> {
+    let (mut cursor, mut is_found) = (Cursor { bytes, at: 0 }, false);
     while !cursor.is_at_end() {
         let tag = cursor.tag()?;
         let bits = cursor.value(tag, depth)?;
@@ -251,19 +248,17 @@ fn add_numbers_of_message(
             tag,
             bits,
         };
-        match field.wire_type() {
+        is_found |= match field.wire_type() {
             DELIMITED | START_GROUP if depth >= MAX_DEPTH => return Err(Malformed::TooDeep),
-            DELIMITED | START_GROUP => {
-                add_numbers(
-                    bytes.get(field.span()).unwrap_or_default(),
-                    depth + 1,
-                    numbers,
-                );
-            }
-            _ => numbers.push(bits),
-        }
+            DELIMITED | START_GROUP => has_number(
+                bytes.get(field.span()).unwrap_or_default(),
+                depth + 1,
+                is_wanted,
+            ),
+            _ => is_wanted(bits),
+        };
     }
-    Ok(())
+    Ok(is_found)
 }
 
 const fn wire_type(kind: Kind) -> u32 {

@@ -64,12 +64,29 @@ fn float_bits(text: &str) -> Option<u64> {
         .map(f64::to_bits)
 }
 
+/// Returns the bits of a number as `uint64`, `int64`, `sint64`, `sfixed32`, `double` and `float`, where it fits.
+fn protobuf_bits(text: &str) -> [Option<u64>; 6] {
+    let whole = whole_number(text);
+    let signed = whole.and_then(|number| i64::try_from(number).ok());
+    let short = whole.and_then(|number| i32::try_from(number).ok());
+    let float = text.parse().ok().filter(|float: &f32| float.is_finite());
+    [
+        whole.and_then(|number| number.try_into().ok()),
+        signed.map(i64::cast_unsigned),
+        signed.map(|number| (number << 1 ^ number >> 63).cast_unsigned()),
+        short.map(|number| number.cast_unsigned().into()),
+        float_bits(text),
+        float.map(|float| float.to_bits().into()),
+    ]
+}
+
 /// Every lookup that succeeds marks its value as found.
 #[derive(Debug)]
 pub(super) struct WantedValues {
     texts: MarkedSet<Vec<u8>>,
     numbers: MarkedSet<i128>,
     floats: MarkedSet<u64>,
+    protobuf_bits: MarkedSet<u64>,
     secrets: Vec<MaskKey>,
 }
 
@@ -88,6 +105,7 @@ impl WantedValues {
             texts: MarkedSet::new(all().flat_map(|text| texts(text, secrets))),
             numbers: MarkedSet::new(all().filter_map(|text| whole_number(&text))),
             floats: MarkedSet::new(all().filter_map(|text| float_bits(&text))),
+            protobuf_bits: MarkedSet::new(all().flat_map(|text| protobuf_bits(&text)).flatten()),
             secrets: secrets.to_vec(),
         }
     }
@@ -104,18 +122,9 @@ impl WantedValues {
         self.floats.find(&float.to_bits())
     }
 
-    /// Looks up the bits of a Protobuf number as each type that it may have.
+    /// Looks up the bits of a Protobuf number whose type is unknown.
     pub(super) fn find_bits(&self, bits: u64) -> bool {
-        let zigzag = (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed();
-        let is_wide = [bits.into(), bits.cast_signed().into(), zigzag.into()]
-            .into_iter()
-            .any(|number| self.find_number(number));
-        is_wide
-            || self.find_float(f64::from_bits(bits))
-            || u32::try_from(bits).is_ok_and(|bits| {
-                self.find_number(bits.cast_signed().into())
-                    || self.find_float(f32::from_bits(bits).into())
-            })
+        self.protobuf_bits.find(&bits)
     }
 
     /// Looks up a JSON string, number or boolean.
@@ -155,6 +164,8 @@ impl WantedValues {
         spellings(value).any(|text| {
             whole_number(&text).is_some_and(|number| self.numbers.was_found(&number))
                 || float_bits(&text).is_some_and(|bits| self.floats.was_found(&bits))
+                || (protobuf_bits(&text).iter().flatten())
+                    .any(|bits| self.protobuf_bits.was_found(bits))
                 || texts(text, &self.secrets).any(|text| self.texts.was_found(&text))
         })
     }
