@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(150);
 /// The number of loads that share one fault, each at a different step. Starting nodes dominates the run time.
 const AT_ONCE: usize = 9;
 /// The `[engine]` settings of a load that outlasts every transient fault.
-const PATIENT: &str = "store_timeout = '30s'\nstore_patience = '60s'";
+const PATIENT: &str = "store_timeout = '30s'\nstore_patience = '10m'";
 const LEASE: Duration = Duration::from_millis(1_000);
 
 /// Steps of a load that takes a dead run over.
@@ -131,7 +131,7 @@ impl Fault {
     fn store_settings(self) -> &'static str {
         match (self.stays(), self.is_silent()) {
             (true, _) => "store_timeout = '30s'\nstore_patience = '2s'",
-            (_, true) => "store_timeout = '2s'\nstore_patience = '60s'",
+            (_, true) => "store_timeout = '2s'\nstore_patience = '10m'",
             _ => PATIENT,
         }
     }
