@@ -47,7 +47,7 @@ pub(super) struct LoadCommand {
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.
     #[arg(long)]
     accept_cluster: bool,
-    /// Go on with an Iceberg table that was rolled back, replaced or has lost a file, without the rows that it lost.
+    /// Go on with an Iceberg table that was rolled back, replaced or has lost a file, or whose rewound rows you have deleted.
     #[arg(long)]
     accept_table: bool,
     /// Skip these offsets and record that in the manifest; END is exclusive. May be repeated.

@@ -97,12 +97,10 @@ impl RewindCommand {
             other => other.into(),
         })?;
         // An earlier, killed rewind may have left the table behind.
-        let followed = if self.accept_table && !self.dry_run {
-            iceberg::follow_untraceable(session.iceberg(), &place).await
-        } else if report.published.is_some() {
-            iceberg::follow(session.iceberg(), &place, None).await
-        } else {
-            Ok(None)
+        let followed = match (self.dry_run, self.accept_table) {
+            (true, _) => Ok(None),
+            (false, true) => iceberg::follow_untraceable(session.iceberg(), &place).await,
+            (false, false) => iceberg::follow(session.iceberg(), &place, None).await,
         };
         let rewound = RewindOutput {
             dataset,

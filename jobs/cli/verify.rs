@@ -185,7 +185,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             table.pending_runs,
             "run",
-            "that the next load adds to the table",
+            "that the next load applies to the table",
         ),
     ];
     for (count, noun, fate) in exceptions.into_iter().filter(|(count, ..)| *count > 0) {

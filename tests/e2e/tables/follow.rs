@@ -63,7 +63,7 @@ fn an_hour_is_complete_and_a_load_has_succeeded_only_once_the_table_has_the_run(
     assert_has(&String::from_utf8_lossy(&verdict.stdout), "CRITICAL");
     assert_has(
         &table.job.prints("verify", &[]),
-        "except for 1 run that the next load adds",
+        "except for 1 run that the next load applies",
     );
     assert_eq!(
         table.query(&[], "select count(*) n from job"),

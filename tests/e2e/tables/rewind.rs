@@ -166,6 +166,7 @@ fn returned_rows_that_cannot_be_found_stop_every_load_until_they_are_accepted() 
         let accepted = ["--to", "1", "--accept-table"];
         table.run("rewind", &accepted).expect(0);
     });
+    table.kill_at("table.committed", "load", &["--accept-table"]);
     for options in [&["--accept-table"][..], &[], &[]] {
         let stopped = table.job.load_with(options).expect(2);
         stopped.says(&["t-0@6", "event times from", "delete those rows"]);
@@ -179,6 +180,24 @@ fn returned_rows_that_cannot_be_found_stop_every_load_until_they_are_accepted() 
     table.load_runs(1);
     assert_eq!(table.stored_numbers(), Vec::from_iter(0..18));
     assert_eq!(table.job.verify_report().0, 0);
+}
+
+#[test]
+fn a_rollback_behind_a_reload_does_not_pass_rewound_rows_off_as_the_new_ones() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.stale", "");
+    table.load_runs(2);
+    table.ask(&json!(["compact"]));
+    table.ask(&json!(["tag", "compacted"]));
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+    table.ask(&json!(["restore", "compacted"]));
+    table
+        .run("verify", &[])
+        .expect(65)
+        .says(&["nothing is damaged"]);
+    table.job.load_with(&["--accept-table"]).expect(0);
+    assert_eq!(table.numbers(), Vec::from_iter(0..6));
 }
 
 #[test]
@@ -205,18 +224,56 @@ fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
 }
 
 #[test]
-fn an_expiry_stops_no_load_once_a_rewind_cannot_be_undone() {
+fn expiries_that_may_hide_a_rollback_stop_loads_at_most_once() {
     let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.final", "").without_coordinates();
-    table.load_runs(2);
-    table.run("rewind", &["--to", "1"]).expect(0);
-    table.job.load().expect(0);
-    for _ in 0..2 {
-        table.ask(&json!(["compact"]));
-        table.ask(&json!(["expire"]));
-        table.load_runs(1);
+    for (name, loses_run) in [("db.whole", false), ("db.lost", true)] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
+        table.load_runs(2);
+        table.run("rewind", &["--to", "1"]).expect(0);
+        table.job.load().expect(0);
+        if loses_run {
+            std::fs::remove_dir_all(format!("{}/run=000002", table.job.dataset)).unwrap();
+            table.run("prune", &["--missing", "--execute"]).expect(0);
+        }
+        for round in 0..3 {
+            table.ask(&json!(["compact"]));
+            table.ask(&json!(["expire"]));
+            if loses_run && round == 0 {
+                table.job.load().expect(2).says(&["or if it was not"]);
+                table.job.load_with(&["--accept-table"]).expect(0);
+            }
+            table.load_runs(1);
+        }
+        assert_eq!(table.stored_numbers(), Vec::from_iter(0..30));
     }
-    assert_eq!(table.stored_numbers(), Vec::from_iter(0..24));
+}
+
+#[test]
+fn accepting_a_rollback_does_not_accept_the_untraceable_rows_of_a_pending_rewind() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.pending", "").without_coordinates();
+    table.load_runs(2);
+    for step in [
+        json!(["compact"]),
+        json!(["tag", "old"]),
+        json!(["rollback", 1]),
+    ] {
+        table.ask(&step);
+    }
+    table.load_runs(1);
+    table.kill_at("table.before_commit", "rewind", &["--to", "1"]);
+    table.ask(&json!(["restore", "old"]));
+    let stopped = table.job.load_with(&["--accept-table"]).expect(2);
+    stopped.says(&["delete those rows"]);
+}
+
+#[test]
+fn a_killed_rewind_is_finished_by_the_same_command() {
+    let mut table = Fixture::new(TABLE);
+    table.load_runs(2);
+    table.kill_at("table.before_commit", "rewind", &["--to", "1"]);
+    table.run("rewind", &["--to", "1"]).expect(0);
+    assert_eq!(table.numbers(), Vec::from_iter(0..6));
 }
 
 #[test]

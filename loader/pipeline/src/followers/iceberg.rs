@@ -13,6 +13,7 @@ pub(crate) mod checksums;
 mod columns;
 mod contents;
 mod context;
+mod followed_rewinds;
 pub(crate) mod follower;
 pub(crate) mod lost_runs;
 mod partitions;

@@ -59,7 +59,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Returns true if an erasure, a prune or a rewind was interrupted or undone, and finishing it solves the problem.
+    /// Returns true if an erasure, a prune or a rewind was interrupted, or a table was rolled back, and a command solves
+    /// the problem.
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
         [
@@ -67,7 +68,8 @@ impl Problem {
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
             rewinds::UNFINISHED,
-            table::UNSEARCHED,
+            table::REWIND_MAY_BE_UNDONE,
+            crate::followers::iceberg::follower::ACCEPT_ROLLBACK,
         ]
         .iter()
         .any(|end| self.problem.ends_with(end))

@@ -15,7 +15,7 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::follower::{Follower, TableChange, TableState};
+use super::follower::{Access, Follower, TableChange, TableState};
 use super::partitions::PartitionLayout;
 use super::rewound::RewoundRows;
 use crate::error::{Error, Exit, chain, refused};
@@ -68,8 +68,8 @@ impl Follower {
 struct CatchUp {
     /// The runs after the table's position that have been read, each with its target if it is a rewind.
     pending: BTreeMap<RunNumber, Option<RunNumber>>,
-    /// True once it has accepted a rollback. The user could not know of rewound rows then, so has not accepted them.
-    has_met_rollback: bool,
+    /// True once it has changed what the user must decide on, so that only a later command can accept untraceable rows.
+    has_new_findings: bool,
 }
 
 impl CatchUp {
@@ -113,13 +113,12 @@ impl TableChange for CatchUp {
             follower.last_run(state).await?;
         }
         if !state.has_position {
-            self.has_met_rollback = true;
+            self.has_new_findings = true;
             return follower.store_position(state).await.map(Some);
         }
-        let accepts = follower.access.accepts_untraceable();
         if state.position.may_have_rewound_rows() {
-            let accepts = accepts && !self.has_met_rollback;
-            return follower.repeat_rewinds(state, accepts).await.map(Some);
+            let repeated = follower.repeat_rewinds(state, &mut self.has_new_findings);
+            return repeated.await.map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
             return Ok(None);
@@ -127,6 +126,8 @@ impl TableChange for CatchUp {
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
             let rows = RewoundRows::find(follower, state, &run, rewind).await?;
+            let accepts = !self.has_new_findings
+                && matches!(follower.access, Access::AcceptUntraceable | Access::Accept);
             change = rows
                 .removal(follower, state, &mut position, accepts)
                 .await?;

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
+use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::Manifest;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
 use loader_iceberg::commit::Commit;
@@ -15,6 +17,7 @@ use loader_iceberg::metadata::TableMetadata;
 use loader_iceberg::snapshot::SnapshotChange;
 use uuid::Uuid;
 
+use super::followed_rewinds::{RUN_KEY, last_run_of};
 use super::position::Position;
 use crate::encode::parquet::ParquetSettings;
 use crate::error::{Error, Exit, refused};
@@ -24,8 +27,8 @@ use crate::job::{EngineConfig, IcebergConfig};
 const MAX_CONFLICTS: usize = 50;
 /// The attempts of one commit that may stay without an answer.
 const MAX_UNKNOWN: u32 = 3;
-/// The key under which a snapshot's summary has its last run.
-const RUN_KEY: &str = "logferry.run";
+/// The end of the advice for a table that was rolled back.
+pub(crate) const ACCEPT_ROLLBACK: &str = "to go on from its present state, without the rows that it has lost, run `logferry load JOB --accept-table` once, or give that option to `prune --missing` if runs are lost too";
 
 /// The things that a command may do to a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,12 +39,6 @@ pub(crate) enum Access {
     AcceptUntraceable,
     /// It also accepts rewound rows that cannot be found, a rollback or a replacement, and the loss of a merged file.
     Accept,
-}
-
-impl Access {
-    pub(super) const fn accepts_untraceable(self) -> bool {
-        matches!(self, Self::AcceptUntraceable | Self::Accept)
-    }
 }
 
 /// A dataset and its table.
@@ -89,10 +86,8 @@ impl TableState {
     /// Returns the last run and the sequence number of each ancestor that names its run, newest first.
     fn own_ancestors(&self) -> impl Iterator<Item = (RunNumber, i64)> {
         let table = self.metadata();
-        table.ancestors(table.main_id()).filter_map(|snapshot| {
-            let run = snapshot.summary.get(RUN_KEY)?.parse().ok()?;
-            Some((RunNumber(run), snapshot.sequence_number))
-        })
+        (table.ancestors(table.main_id()))
+            .filter_map(|snapshot| Some((last_run_of(snapshot)?, snapshot.sequence_number)))
     }
 
     /// Begins a commit that fits only on this state.
@@ -147,6 +142,14 @@ impl Follower {
         Ok(self.place.store.stat(&directory).await?.is_some())
     }
 
+    /// Reads the manifest of a run, unless the run is lost.
+    pub(super) async fn read_run_if_any(&self, run: RunNumber) -> Result<Option<Manifest>, Error> {
+        Ok(match self.has_run(run).await? {
+            true => Some(read_manifest(&self.place, run).await?),
+            false => None,
+        })
+    }
+
     /// Reads and checks the table.
     pub(crate) async fn open(&self) -> Result<TableState, Error> {
         self.open_if_any()
@@ -192,6 +195,26 @@ impl Follower {
                 self.name()
             ),
             "check `iceberg.catalog` and `iceberg.table`; if it was dropped, register its last metadata file again, or load into a new dataset",
+        )
+    }
+
+    fn rolled_back(&self, table: &TableMetadata, position: &Position) -> Error {
+        let snapshot = position.snapshot_id.unwrap_or_default();
+        let undo = match table
+            .snapshots
+            .iter()
+            .any(|one| one.snapshot_id == snapshot)
+        {
+            true => format!("make snapshot {snapshot} current again"),
+            false => "that snapshot has expired".to_owned(),
+        };
+        refused(
+            format!(
+                "the table {} was rolled back or replaced: it no longer descends from snapshot {snapshot}, which has {}",
+                self.name(),
+                position.run.directory()
+            ),
+            format!("{undo}; {ACCEPT_ROLLBACK}"),
         )
     }
 
@@ -255,16 +278,7 @@ impl Follower {
         }
         if !position.follow_ancestry(metadata) {
             if self.access != Access::Accept {
-                let snapshot = position.snapshot_id.unwrap_or_default();
-                return Err(refused(
-                    format!(
-                        "the table {name} was rolled back or replaced: it no longer descends from snapshot {snapshot}, which has {}",
-                        position.run.directory()
-                    ),
-                    format!(
-                        "make snapshot {snapshot} current again; to go on without the rows that the table lost, run `logferry load JOB --accept-table` once, or give that option to `prune --missing`"
-                    ),
-                ));
+                return Err(self.rolled_back(metadata, &position));
             }
             (position.has_foreign_deletes, has_position) = (true, false);
         }
@@ -333,7 +347,7 @@ impl Follower {
         mut position: Position,
     ) -> Result<Commit, Error> {
         let (base, mut commit) = (state.metadata(), state.commit());
-        // After a rollback to this snapshot, its run would prove that the rewound rows are gone.
+        // While rewound rows may be present, the run is omitted, or a rollback to this snapshot would skip their search.
         if !position.may_have_rewound_rows() {
             let run = position.run.0.to_string();
             change.summary.insert(RUN_KEY.to_owned(), run);

@@ -9,6 +9,7 @@ use loader_iceberg::metadata::TableMetadata;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::followed_rewinds::{FollowedRewind, RewindState};
 use crate::privacy::Privacy;
 
 const PREFIX: &str = "logferry.";
@@ -48,19 +49,6 @@ pub(crate) struct Position {
     /// The rewinds that a rollback can still undo, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) rewinds: Vec<FollowedRewind>,
-}
-
-/// A rewind whose rows have left the table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct FollowedRewind {
-    /// It has taken back the runs between `to` and `run`, which is its own.
-    pub(super) to: RunNumber,
-    pub(super) run: RunNumber,
-    /// Snapshots with lower sequence numbers may have those rows.
-    pub(super) sequence_number: i64,
-    /// True if the table may have them again, and has not been searched for them since.
-    pub(super) may_be_undone: bool,
 }
 
 /// A position without the field comes from a build whose rewritten files have no runs.
@@ -115,13 +103,13 @@ impl Position {
     /// Records that the next snapshot of `table` has this run.
     pub(super) fn advance_to(&mut self, run: &Manifest, table: &TableMetadata) {
         (self.run, self.run_uuid) = (run.number, Some(run.uuid));
-        self.forget_final_rewinds(table);
+        self.rewinds.retain(|rewind| rewind.can_be_undone(table));
         self.rewinds
             .extend(run.rewind.as_ref().map(|rewind| FollowedRewind {
                 to: rewind.to,
                 run: run.number,
                 sequence_number: table.last_sequence_number + 1,
-                may_be_undone: false,
+                state: RewindState::Applied,
             }));
         if std::mem::replace(&mut self.partitions, run.partitions.len()) < run.partitions.len() {
             self.partition_added_in = Some(run.number);
@@ -140,26 +128,15 @@ impl Position {
         }
     }
 
-    /// Forgets the rewinds that every snapshot descends from.
-    fn forget_final_rewinds(&mut self, table: &TableMetadata) {
-        if !self.rewinds.is_empty()
-            && table.ancestors(table.main_id()).count() == table.snapshots.len()
-        {
-            let oldest = table.snapshots.iter().map(|one| one.sequence_number).min();
-            self.rewinds
-                .retain(|rewind| oldest < Some(rewind.sequence_number));
-        }
-    }
-
     /// Returns true if a rollback may have brought back rewound rows.
     pub(crate) fn may_have_rewound_rows(&self) -> bool {
-        self.rewinds.iter().any(|rewind| rewind.may_be_undone)
+        self.rewinds.iter().any(FollowedRewind::is_in_doubt)
     }
 
-    /// Marks the rewinds whose rows are in a snapshot that ends with the run `last`, or all if that run is unknown.
-    pub(super) fn mark_undone_rewinds(&mut self, last: Option<RunNumber>) {
+    /// Notes a possible rollback to a snapshot whose last run is `last`, if that is known.
+    pub(super) fn note_rollback(&mut self, last: Option<RunNumber>) {
         for rewind in &mut self.rewinds {
-            rewind.may_be_undone |= last.is_none_or(|last| rewind.to < last && last < rewind.run);
+            rewind.note_rollback(last);
         }
     }
 
@@ -210,7 +187,7 @@ impl Position {
         // The walk has ended at an expired snapshot, unless it has reached a root beside the own one.
         (self.has_foreign_deletes, self.rewritten_through) = (true, self.run);
         if oldest.is_none_or(|oldest| oldest.parent_snapshot_id != Some(own)) {
-            self.mark_undone_rewinds(None);
+            self.note_rollback(None);
         }
         let own_exists = table
             .snapshots

@@ -2,6 +2,7 @@
 //! their offsets if another writer has rewritten them.
 
 mod offsets;
+mod runs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,6 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use arrow_schema::{ArrowError, Fields, SchemaRef};
 use futures::TryStreamExt as _;
-use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
@@ -21,7 +21,8 @@ use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
-use self::offsets::{RewoundOffsets, RewoundRuns};
+use self::offsets::RewoundOffsets;
+use self::runs::RewoundRuns;
 use super::follower::{Access, Follower, TableState};
 use super::position::Position;
 use super::rewrite::Rewriter;
@@ -127,38 +128,40 @@ impl RewoundRows {
         Ok(rows)
     }
 
-    /// Finds the rows of the rewinds that may have been undone. `last` is the table's last run.
+    /// Finds the rows of the rewinds that are in doubt.
     pub(super) async fn find_returned(
         follower: &Follower,
         state: &TableState,
-        last: &Manifest,
     ) -> Result<Self, Error> {
-        let mut rows = Self::new(follower, state, last.number).await?;
+        let (position, known_last) = (&state.position, state.run_of_snapshot());
+        let mut rows = Self::new(follower, state, known_last.unwrap_or(position.run)).await?;
         rows.have_returned = true;
-        let undone = state
-            .position
-            .rewinds
-            .iter()
-            .filter(|one| one.may_be_undone);
-        let numbers = undone.flat_map(|rewind| rewind.to.0 + 1..rewind.run.0);
-        rows.runs.earlier = numbers.map(RunNumber).collect();
-        for number in rows.runs.earlier.clone() {
-            let stored = match follower.has_run(number).await? {
-                true => Some(read_manifest(&follower.place, number).await?),
-                false => None,
-            };
-            rows.add_run(follower, state, (number, stored), last);
+        let Some(last) = follower.last_run(state).await? else {
+            return Ok(rows);
+        };
+        if known_last.is_none() {
+            // The table may have the later runs instead. A row whose offset they have loaded again is there once either way.
+            rows.offsets = RewoundOffsets::beyond(last.clone());
+        }
+        for rewind in position.rewinds.iter().filter(|one| one.is_in_doubt()) {
+            let manifest = follower.read_run_if_any(rewind.run).await?;
+            for number in (rewind.to.0 + 1..rewind.run.0).map(RunNumber) {
+                if rows.runs.insert(number) {
+                    let run = (number, follower.read_run_if_any(number).await?);
+                    rows.add_run(follower, state, run, manifest.as_ref().unwrap_or(&last));
+                }
+            }
         }
         Ok(rows)
     }
 
-    /// Adds a run with its manifest, unless that is lost. Loads continue from the positions of `resumed`.
+    /// Adds a run that `rewind` takes back, with its manifest unless that is lost.
     fn add_run(
         &mut self,
         follower: &Follower,
         state: &TableState,
         (number, stored): (RunNumber, Option<Manifest>),
-        resumed: &Manifest,
+        rewind: &Manifest,
     ) {
         let (position, known) = (&state.position, self.times.len());
         let stored = stored.filter(|stored| !stored.given_up);
@@ -178,12 +181,10 @@ impl RewoundRows {
         if number > position.rewritten_through || self.times.len() == known {
             return;
         }
+        let may_repeat_offsets = position.offsets_repeated_in >= Some(number);
         match &stored {
-            // A row whose offset was loaded again is there once, whichever run has written it.
-            Some(stored) => (self.offsets).add_run(stored, self.have_returned.then_some(resumed)),
-            None => {
-                (self.offsets).add_lost_run(resumed, position.offsets_repeated_in >= Some(number));
-            }
+            Some(stored) => self.offsets.add_run(stored),
+            None => self.offsets.add_lost_run(rewind, may_repeat_offsets),
         }
         if position.has_foreign_deletes && self.offsets.columns().is_some() {
             let before = state.sequence_number_through(RunNumber(number.0 - 1));
@@ -272,7 +273,7 @@ impl RewoundRows {
         let least = time(self.times.iter().map(|times| times.0).min());
         let greatest = time(self.times.iter().map(|times| times.1).max());
         least.zip(greatest).map_or_else(String::new, |(from, to)| {
-            format!(", and were loaded with event times from {from} to {to}")
+            format!(", and were loaded with event times from {from} to {to}, which rows of other runs may have too")
         })
     }
 
@@ -280,7 +281,7 @@ impl RewoundRows {
         let (cause, remedy) = match self.have_returned {
             true => (
                 "a rollback may have brought back",
-                "delete those rows if the table has them, then run `logferry load JOB --accept-table` once more",
+                "if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more",
             ),
             false => (
                 "it may have",

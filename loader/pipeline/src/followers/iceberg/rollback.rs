@@ -4,7 +4,8 @@ use loader_dataset::layout::RunNumber;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::follower::{Follower, TableState};
+use super::followed_rewinds::RewindState;
+use super::follower::{Access, Follower, TableState};
 use super::rewound::RewoundRows;
 use crate::error::Error;
 
@@ -12,7 +13,7 @@ impl Follower {
     /// Returns the commit that stores the position, and marks the rewinds that a rollback may have undone.
     pub(super) async fn store_position(&self, state: &TableState) -> Result<Commit, Error> {
         let (mut position, last) = (state.position.clone(), state.run_of_snapshot());
-        position.mark_undone_rewinds(last);
+        position.note_rollback(last);
         match last {
             Some(last) => warn_of_lacking_runs(state, last),
             None if position.run == RunNumber(0) => {}
@@ -24,32 +25,40 @@ impl Follower {
             .await
     }
 
-    /// Returns the commit that removes the rows of the marked rewinds. With `accepts`, rows that cannot be found stay.
+    /// Returns the commit that removes the rows of the rewinds that are in doubt, or that records them as untraceable.
+    /// `--accept-table` passes over them only if an earlier command has recorded that, so that the user knows of them.
     pub(super) async fn repeat_rewinds(
         &self,
         state: &TableState,
-        accepts: bool,
+        has_new_findings: &mut bool,
     ) -> Result<Commit, Error> {
-        let mut position = state.position.clone();
-        let mut change = SnapshotChange::default();
-        if let Some(last) = self.last_run(state).await? {
-            let rows = RewoundRows::find_returned(self, state, &last).await?;
-            change = rows.removal(self, state, &mut position, accepts).await?;
-        }
-        let (table, has_rows) = (state.metadata(), !change.removed.is_empty());
-        let first_without_rows = match table.ancestors(table.main_id()).next() {
-            Some(current) if !has_rows && !accepts => current.sequence_number,
-            _ => table.last_sequence_number + 1,
-        };
-        for rewind in position.rewinds.iter_mut().filter(|one| one.may_be_undone) {
-            if has_rows {
-                tracing::warn!(
-                    "removing rewound rows that a rollback has brought back; if `logferry verify` then counts missing rows, `logferry rewind JOB --to {}` loads them again",
-                    rewind.to.0
-                );
+        let (table, mut position) = (state.metadata(), state.position.clone());
+        let rows = RewoundRows::find_returned(self, state).await?;
+        let is_new = (position.rewinds.iter()).any(|one| one.state == RewindState::MayBeUndone);
+        if is_new && (rows.obstacle(self, &rows.lost_files(self).await?).await?).is_some() {
+            for rewind in position.rewinds.iter_mut().filter(|one| one.is_in_doubt()) {
+                rewind.state = RewindState::Untraceable;
             }
-            rewind.may_be_undone = false;
-            rewind.sequence_number = rewind.sequence_number.max(first_without_rows);
+            *has_new_findings = true;
+            return self
+                .snapshot(state, SnapshotChange::default(), position)
+                .await;
+        }
+        let accepts = self.access == Access::Accept && !*has_new_findings;
+        let change = rows.removal(self, state, &mut position, accepts).await?;
+        if !change.removed.is_empty() {
+            tracing::warn!(
+                "removing rewound rows that a rollback has brought back; `logferry verify` counts the rows that the table has lost by it"
+            );
+        }
+        // The other writer's snapshot counts as free if nothing had to go. Otherwise an engine that keeps only its last
+        // snapshot would cause a search after each of its expiries.
+        let mut ancestors = table.ancestors(table.main_id());
+        let searched = ancestors.find(|one| Some(one.snapshot_id) != position.snapshot_id);
+        let free_from = (searched.filter(|_| change.removed.is_empty()))
+            .map_or(table.last_sequence_number + 1, |one| one.sequence_number);
+        for rewind in position.rewinds.iter_mut().filter(|one| one.is_in_doubt()) {
+            (rewind.state, rewind.sequence_number) = (RewindState::Applied, free_from);
         }
         self.snapshot(state, change, position).await
     }
@@ -60,7 +69,7 @@ fn warn_of_lacking_runs(state: &TableState, last: RunNumber) {
     let position = &state.position;
     let later = || position.rewinds.iter().filter(|rewind| rewind.run > last);
     let kept = later().map(|rewind| rewind.to).fold(last, RunNumber::min);
-    let has_no_rows = |run| later().any(|rewind| rewind.to < run && run <= rewind.run);
+    let has_no_rows = |run| later().any(|rewind| rewind.takes_back(run) || run == rewind.run);
     if !(last.0 + 1..=position.run.0)
         .map(RunNumber)
         .all(has_no_rows)

@@ -25,7 +25,7 @@ use crate::maintenance::erased_offsets::ErasedOffsets;
 const MAX_CHECKS: u32 = 5;
 
 /// The end of the problem of a table that a load has yet to search for rewound rows.
-pub(super) const UNSEARCHED: &str =
+pub(super) const REWIND_MAY_BE_UNDONE: &str =
     "(a rollback may have undone a rewind); `logferry load` removes them, or says which to delete";
 
 /// The state of a dataset's table. The counts of rows are 0 if its files were not read.
@@ -459,7 +459,7 @@ impl TableRows {
     fn compare(&mut self, position: &Position) {
         let (mut excess, mut problems) = (0, Vec::new());
         let cause = match position.may_have_rewound_rows() {
-            true => UNSEARCHED,
+            true => REWIND_MAY_BE_UNDONE,
             false => "(T1)",
         };
         let unloaded = format!("are in no run that the table has {cause}");

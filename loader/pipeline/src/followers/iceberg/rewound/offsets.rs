@@ -1,6 +1,6 @@
-//! The numbers of rewound runs, and their offsets, which identify the rows that another writer has rewritten.
+//! The offsets of rewound runs, which identify the rows that another writer has rewritten.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
@@ -11,32 +11,11 @@ use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PartitionKey, PartitionState};
 
+use super::runs::RewoundRuns;
 use crate::error::Error;
 
 /// The partitions that a message names.
 const MAX_NAMED: usize = 16;
-
-/// The runs whose rows a table must not have.
-#[derive(Debug)]
-pub(super) struct RewoundRuns {
-    /// All runs after this one.
-    target: RunNumber,
-    /// The runs before it that earlier rewinds have taken back.
-    pub(super) earlier: BTreeSet<RunNumber>,
-}
-
-impl RewoundRuns {
-    pub(super) const fn after(target: RunNumber) -> Self {
-        Self {
-            target,
-            earlier: BTreeSet::new(),
-        }
-    }
-
-    pub(super) fn contains(&self, run: RunNumber) -> bool {
-        run > self.target || self.earlier.contains(&run)
-    }
-}
 
 #[derive(Debug, Default)]
 pub(super) struct RewoundOffsets {
@@ -48,9 +27,24 @@ pub(super) struct RewoundOffsets {
     columns: Option<SchemaRef>,
     /// The reason that offsets do not identify the rows, if a run shows one.
     ambiguity: Option<&'static str>,
+    /// A later run. The offsets below its positions were loaded again, and are left out.
+    reloaded_through: Option<Manifest>,
 }
 
 impl RewoundOffsets {
+    /// Returns an empty set that takes only the offsets which no run up to `last` has loaded again.
+    pub(super) fn beyond(last: Manifest) -> Self {
+        Self {
+            reloaded_through: Some(last),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the first offset of a rewound run's partition that was not loaded again.
+    fn reloaded_to(&self, run: &Manifest, state: &PartitionState) -> Option<i64> {
+        Some(self.reloaded_through.as_ref()?.counterpart(state, run)?.end)
+    }
+
     pub(super) const fn columns(&self) -> Option<&SchemaRef> {
         self.columns.as_ref()
     }
@@ -59,19 +53,22 @@ impl RewoundOffsets {
         self.columns = Some(Coordinates::columns(run, FileKind::Data));
         if !run.schema.coordinates {
             self.ambiguity = Some("the table has no coordinate columns");
+        } else if (self.reloaded_through.as_ref()).is_some_and(|last| last.given_up) {
+            self.ambiguity = Some("a lost run may have loaded the same offsets again");
         }
     }
 
-    /// Adds the offsets of a run, except those that were loaded again up to the run `reloaded`.
-    pub(super) fn add_run(&mut self, run: &Manifest, reloaded: Option<&Manifest>) {
+    pub(super) fn add_run(&mut self, run: &Manifest) {
         for range in &run.ranges {
             let key = PartitionKey {
                 cluster_id: run.cluster_id.clone(),
                 topic: range.topic.clone(),
                 partition: range.partition,
             };
-            let position = reloaded.and_then(|last| last.partition(&key));
-            let start = position.map_or(range.start, |state| state.end.max(range.start));
+            let reloaded = run
+                .partition(&key)
+                .and_then(|state| self.reloaded_to(run, state));
+            let start = reloaded.map_or(range.start, |end| end.max(range.start));
             if start < range.end {
                 self.add_columns(run);
                 let of_topic = self.ranges.entry(range.topic.to_string()).or_default();
@@ -87,12 +84,15 @@ impl RewoundOffsets {
             self.ambiguity =
                 Some("a lost run may have the offsets of older runs, from another cluster or log");
         }
-        let positions = self.positions_after.insert(BTreeMap::new());
-        for PartitionState { key, end, .. } in &rewind.partitions {
+        let mut positions = self.positions_after.take().unwrap_or_default();
+        for &PartitionState { ref key, end, .. } in
+            &self.reloaded_through.as_ref().unwrap_or(rewind).partitions
+        {
             let of_topic = positions.entry(key.topic.to_string()).or_default();
-            let least = of_topic.entry(key.partition).or_insert(*end);
-            *least = (*least).min(*end);
+            let least = of_topic.entry(key.partition).or_insert(end);
+            *least = end.min(*least);
         }
+        self.positions_after = Some(positions);
     }
 
     pub(super) fn contains(&self, topic: &str, partition: i32, offset: i64) -> bool {

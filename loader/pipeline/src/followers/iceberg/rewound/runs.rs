@@ -1,0 +1,30 @@
+//! The numbers of the runs whose rows a table must not have.
+
+use std::collections::BTreeSet;
+
+use loader_dataset::layout::RunNumber;
+
+#[derive(Debug)]
+pub(super) struct RewoundRuns {
+    /// All runs after this one are among them.
+    target: RunNumber,
+    earlier: BTreeSet<RunNumber>,
+}
+
+impl RewoundRuns {
+    pub(super) const fn after(target: RunNumber) -> Self {
+        Self {
+            target,
+            earlier: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a run, and returns true if it is new.
+    pub(super) fn insert(&mut self, run: RunNumber) -> bool {
+        run <= self.target && self.earlier.insert(run)
+    }
+
+    pub(super) fn contains(&self, run: RunNumber) -> bool {
+        run > self.target || self.earlier.contains(&run)
+    }
+}
