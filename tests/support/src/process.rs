@@ -143,12 +143,15 @@ impl Process {
         Ok(String::from_utf8_lossy(bytes.get(start..).unwrap_or_default()).into_owned())
     }
 
-    /// Pauses the program (SIGSTOP).
+    /// Pauses the program (SIGSTOP), and waits until it has stopped. On a busy machine it may first answer a request.
     ///
     /// # Errors
     /// If it is no longer running.
     pub fn pause(&self) -> Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        crate::wait_until(Duration::from_secs(30), || {
+            matches!(crate::probe::state(self.pid), Some('T' | 'Z') | None)
+        })
     }
 
     /// Resumes a paused program (SIGCONT).
