@@ -170,7 +170,13 @@ impl TableMetadata {
     /// The snapshot that readers see.
     #[must_use]
     pub fn main(&self) -> Option<&Snapshot> {
-        self.ancestors(self.main_id()).next()
+        self.snapshot(self.main_id()?)
+    }
+
+    /// Finds a snapshot that has not expired.
+    #[must_use]
+    pub fn snapshot(&self, id: i64) -> Option<&Snapshot> {
+        self.snapshots.iter().find(|one| one.snapshot_id == id)
     }
 
     /// A snapshot and its ancestors, as far as none of them has expired.

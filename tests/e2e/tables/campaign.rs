@@ -285,6 +285,7 @@ fn long_table_campaign_in_rest_catalog() {
 fn long_table_campaign_in_hive_3() {
     drop((program("", true), jars::ICEBERG_SPARK.fetch().unwrap()));
     if let Some(metastore) = crate::hive::isolated_metastore_3("long_table_campaign_in_hive_3") {
+        super::catalogs::an_expiry_hides_no_rollback(&metastore.uri(), "default.expired");
         run(
             &["type=hive".to_owned(), format!("uri={}", metastore.uri())],
             in_catalog(&metastore.uri(), "default"),

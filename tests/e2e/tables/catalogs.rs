@@ -28,6 +28,7 @@ fn a_table_in_a_rest_catalog_survives_outages_and_other_writers() {
     tokens_are_sent_and_fetched(&catalog);
     others_compact_delete_alter_and_expire(&catalog.url());
     others_roll_back_drop_and_recreate(&catalog.url());
+    an_expiry_hides_no_rollback(&catalog.url(), "db.expired");
     an_existing_table_is_adopted_if_its_columns_fit(&catalog.url());
 }
 
@@ -245,6 +246,31 @@ fn others_roll_back_drop_and_recreate(catalog: &str) {
         .load_with(&["--accept-table"])
         .expect(2)
         .says(&["replaced by another"]);
+}
+
+/// In a Metastore, pyiceberg writes the metadata itself, and clears the parent of a snapshot when that expires.
+pub(super) fn an_expiry_hides_no_rollback(catalog: &str, name: &str) {
+    let mut table = Fixture::in_catalog(catalog, name, "");
+    table.load_runs(1);
+    for step in [json!(["compact"]), json!(["expire"])] {
+        table.ask(&step);
+    }
+    let loaded = table.add().load().expect(0);
+    assert!(!loaded.stderr.contains("rollback"), "{}", loaded.stderr);
+
+    for step in [
+        json!(["rollback", 0]),
+        json!(["compact"]),
+        json!(["expire"]),
+    ] {
+        table.ask(&step);
+    }
+    table.job.load().expect(2).says(&["was rolled back"]);
+    let accepted = table.job.load_with(&["--accept-table"]).expect(0);
+    assert_has(&accepted.stderr, "`logferry rewind JOB --to 1`");
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+    table.prove("after the advice");
 }
 
 fn an_existing_table_is_adopted_if_its_columns_fit(catalog: &str) {

@@ -1,6 +1,7 @@
 """Reads and changes Iceberg tables through pyiceberg. Each line of input is a JSON array, and gets one line of JSON."""
 
 import json
+import logging
 import sys
 from datetime import timedelta
 from pathlib import Path
@@ -94,6 +95,9 @@ def change(table: Table, action: str, *values: Any) -> None:
     elif action == "expire":
         older = [snapshot.snapshot_id for snapshot in table.snapshots()[:-1]]
         table.maintenance.expire_snapshots().by_ids(older).commit()
+    elif action == "shorten_metadata_log":
+        for length in ("1", "10"):
+            table.transaction().set_properties({"write.metadata.previous-versions-max": length}).commit_transaction()
     elif action == "rename":
         table.update_schema().rename_column(*values).commit()
     elif action == "drop_column":
@@ -125,5 +129,7 @@ def answer(address: str, name: str, command: str, *values: Any) -> Any:
 
 
 if __name__ == "__main__":
+    # It would warn of each old metadata file that the catalog has deleted first.
+    logging.getLogger("pyiceberg").setLevel(logging.ERROR)
     for line in sys.stdin:
         print(json.dumps(answer(*json.loads(line)), default=str), flush=True)

@@ -15,6 +15,7 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
 
+use super::followed_rewinds::RewindState;
 use super::follower::{Access, Follower, TableChange, TableState};
 use super::partitions::PartitionLayout;
 use super::rewound::RewoundRows;
@@ -117,8 +118,18 @@ impl TableChange for CatchUp {
             return follower.store_position(state).await.map(Some);
         }
         if state.position.may_have_rewound_rows() {
-            let repeated = follower.repeat_rewinds(state, &mut self.has_new_findings);
-            return repeated.await.map(Some);
+            let rows = RewoundRows::find_returned(follower, state).await?;
+            let mut rewinds = state.position.rewinds.iter();
+            if rows.obstacle().is_some() && rewinds.any(|one| one.state == RewindState::MayBeUndone)
+            {
+                self.has_new_findings = true;
+                return follower.record_untraceable(state).await.map(Some);
+            }
+            let accepts = !self.has_new_findings && follower.access == Access::Accept;
+            return follower
+                .repeat_rewinds(state, rows, accepts)
+                .await
+                .map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
             return Ok(None);

@@ -9,16 +9,17 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::{DatasetLocation, failpoint};
+use loader_iceberg::ancestry::ExpiredAncestors;
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
 use loader_iceberg::listing::{FileLister, LiveFile, LiveFiles};
-use loader_iceberg::metadata::TableMetadata;
+use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
 use uuid::Uuid;
 
 use super::followed_rewinds::{RUN_KEY, last_run_of};
-use super::position::Position;
+use super::position::{Descent, Position};
 use crate::encode::parquet::ParquetSettings;
 use crate::error::{Error, Exit, refused};
 use crate::job::{EngineConfig, IcebergConfig};
@@ -65,6 +66,8 @@ pub(crate) struct TableState {
     pub(crate) position: Position,
     /// False if the table is being adopted or accepted, so that it does not have this position yet.
     pub(super) has_position: bool,
+    expired: ExpiredAncestors,
+    descent: Descent,
 }
 
 impl TableState {
@@ -87,6 +90,7 @@ impl TableState {
     fn own_ancestors(&self) -> impl Iterator<Item = (RunNumber, i64)> {
         let table = self.metadata();
         (table.ancestors(table.main_id()))
+            .chain(&self.expired.snapshots)
             .filter_map(|snapshot| Some((last_run_of(snapshot)?, snapshot.sequence_number)))
     }
 
@@ -176,11 +180,32 @@ impl Follower {
     }
 
     pub(super) async fn open_if_any(&self) -> Result<Option<TableState>, Error> {
-        self.entry
-            .load()
-            .await?
-            .map(|table| self.check(table))
-            .transpose()
+        let Some(table) = self.entry.load().await? else {
+            return Ok(None);
+        };
+        let metadata = &table.metadata;
+        let (mut position, mut has_position) = self.position_in(metadata)?;
+        // After a rollback, the walk goes on to a snapshot that names the runs which the table has.
+        let is_last = |snapshot: &Snapshot| {
+            position.snapshot_id.is_none()
+                || (snapshot.sequence_number <= position.sequence_number
+                    && last_run_of(snapshot).is_some())
+        };
+        let expired = ExpiredAncestors::read(&self.io, metadata, is_last).await;
+        let descent = position.follow_ancestry(metadata, &expired);
+        if descent == Descent::Broken {
+            if self.access != Access::Accept {
+                return Err(self.rolled_back(metadata, &position));
+            }
+            (position.has_foreign_deletes, has_position) = (true, false);
+        }
+        Ok(Some(TableState {
+            table,
+            position,
+            has_position,
+            expired,
+            descent,
+        }))
     }
 
     /// Returns true if the table has changed since `state` was read, which explains a missing file.
@@ -200,13 +225,9 @@ impl Follower {
 
     fn rolled_back(&self, table: &TableMetadata, position: &Position) -> Error {
         let snapshot = position.snapshot_id.unwrap_or_default();
-        let undo = match table
-            .snapshots
-            .iter()
-            .any(|one| one.snapshot_id == snapshot)
-        {
-            true => format!("make snapshot {snapshot} current again"),
-            false => "that snapshot has expired".to_owned(),
+        let undo = match table.snapshot(snapshot) {
+            Some(_) => format!("make snapshot {snapshot} current again"),
+            None => "that snapshot has expired".to_owned(),
         };
         refused(
             format!(
@@ -218,12 +239,9 @@ impl Follower {
         )
     }
 
-    fn check(&self, table: Table) -> Result<TableState, Error> {
-        let (metadata, name, root) = (
-            &table.metadata,
-            self.name(),
-            self.place.layout.root().as_str(),
-        );
+    /// Checks that the table is this dataset's. Returns its position, and true if it has stored that.
+    fn position_in(&self, metadata: &TableMetadata) -> Result<(Position, bool), Error> {
+        let (name, root) = (self.name(), self.place.layout.root().as_str());
         if self.pinned.is_some_and(|uuid| uuid != metadata.table_uuid) {
             return Err(self.missing_table("was replaced by another of that name"));
         }
@@ -256,7 +274,7 @@ impl Follower {
                 "choose another `iceberg.table`, or drop that table",
             ));
         }
-        let (mut position, mut has_position) = match positions.pop() {
+        let (position, has_position) = match positions.pop() {
             Some((_, position)) => (position, true),
             None if self.pinned.is_some() => {
                 return Err(self.missing_table(&format!(
@@ -276,17 +294,7 @@ impl Follower {
                 "Iceberg stores absolute paths, so use the dataset under its first path",
             ));
         }
-        if !position.follow_ancestry(metadata) {
-            if self.access != Access::Accept {
-                return Err(self.rolled_back(metadata, &position));
-            }
-            (position.has_foreign_deletes, has_position) = (true, false);
-        }
-        Ok(TableState {
-            table,
-            position,
-            has_position,
-        })
+        Ok((position, has_position))
     }
 
     /// Commits until the change needs no more, and returns the table as it then was. A failed commit is never sent again:
@@ -347,6 +355,11 @@ impl Follower {
         mut position: Position,
     ) -> Result<Commit, Error> {
         let (base, mut commit) = (state.metadata(), state.commit());
+        if state.descent == Descent::Unknown {
+            tracing::warn!(
+                "the snapshots since logferry's last one have expired without a trace, so a rollback would go unnoticed; `logferry verify` counts the rows that the table lacks"
+            );
+        }
         // While rewound rows may be present, the run is omitted, or a rollback to this snapshot would skip their search.
         if !position.may_have_rewound_rows() {
             let run = position.run.0.to_string();

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{LoadedRange, Manifest};
+use loader_iceberg::ancestry::ExpiredAncestors;
 use loader_iceberg::metadata::TableMetadata;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -49,6 +50,16 @@ pub(crate) struct Position {
     /// The rewinds that a rollback can still undo, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) rewinds: Vec<FollowedRewind>,
+}
+
+/// Whether a table's `main` descends from logferry's last snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Descent {
+    Proven,
+    /// The snapshots between them have expired, and no metadata file has them.
+    Unknown,
+    /// The table was rolled back or replaced.
+    Broken,
 }
 
 /// A position without the field comes from a build whose rewritten files have no runs.
@@ -163,36 +174,38 @@ impl Position {
         )
     }
 
-    /// Returns false if `main` no longer descends from the last own snapshot. Notes the changes of others since then.
-    pub(super) fn follow_ancestry(&mut self, table: &TableMetadata) -> bool {
+    /// Checks that `main` descends from the last own snapshot, and notes the changes of others since then.
+    pub(super) fn follow_ancestry(
+        &mut self,
+        table: &TableMetadata,
+        expired: &ExpiredAncestors,
+    ) -> Descent {
         self.rewritten_through = self.rewritten_through.min(self.run);
         let mut oldest = None;
-        for snapshot in table.ancestors(table.main_id()) {
+        for snapshot in table.ancestors(table.main_id()).chain(&expired.snapshots) {
             if Some(snapshot.snapshot_id) == self.snapshot_id {
-                return true;
+                return Descent::Proven;
             }
             let is_rolled_back = snapshot.sequence_number < self.sequence_number;
             if is_rolled_back || snapshot.operation() != "append" {
                 self.rewritten_through = self.run;
             }
             if is_rolled_back {
-                return false;
+                return Descent::Broken;
             }
             self.has_foreign_deletes |= !matches!(snapshot.operation(), "append" | "replace");
             oldest = Some(snapshot);
         }
-        let Some(own) = self.snapshot_id else {
-            return true;
+        let parent = oldest.and_then(|oldest| oldest.parent_snapshot_id);
+        let Some(own) = self.snapshot_id.filter(|own| Some(*own) != parent) else {
+            return Descent::Proven;
         };
-        // The walk has ended at an expired snapshot, unless it has reached a root beside the own one.
         (self.has_foreign_deletes, self.rewritten_through) = (true, self.run);
-        if oldest.is_none_or(|oldest| oldest.parent_snapshot_id != Some(own)) {
-            self.note_rollback(None);
+        self.note_rollback(None);
+        let is_beside_own = parent.is_none() && table.snapshot(own).is_some();
+        match oldest.is_none() || expired.reach_root || is_beside_own {
+            true => Descent::Broken,
+            false => Descent::Unknown,
         }
-        let own_exists = table
-            .snapshots
-            .iter()
-            .any(|snapshot| snapshot.snapshot_id == own);
-        oldest.is_some_and(|oldest| oldest.parent_snapshot_id.is_some() || !own_exists)
     }
 }

@@ -39,7 +39,9 @@ pub(crate) struct RewoundRows {
     runs: RewoundRuns,
     /// The least and the greatest event time of each of their files whose rows may be elsewhere, in milliseconds.
     times: Vec<(i64, i64)>,
-    /// If another writer may have changed their event times: the sequence number after which any file may have them.
+    /// The oldest run whose event times another writer may have changed.
+    oldest_updated: Option<RunNumber>,
+    /// The sequence number after which any file may have rows of that run.
     updated_after: Option<i64>,
     /// The rows of their files that the table no longer has.
     moved_rows: u64,
@@ -47,6 +49,10 @@ pub(crate) struct RewoundRows {
     offsets: RewoundOffsets,
     /// True if the rows have left the table before, and a rollback may have brought them back.
     have_returned: bool,
+    /// The files that may have some of them, and are missing from the store.
+    lost: Vec<Arc<LiveFile>>,
+    /// The reason that some of them cannot be found.
+    obstacle: Option<String>,
 }
 
 /// Returns the least and the greatest event time that a file may have.
@@ -100,10 +106,13 @@ impl RewoundRows {
             paths,
             runs: RewoundRuns::after(target),
             times: Vec::new(),
+            oldest_updated: None,
             updated_after: None,
             moved_rows: 0,
             offsets: RewoundOffsets::default(),
             have_returned: false,
+            lost: Vec::new(),
+            obstacle: None,
         })
     }
 
@@ -125,7 +134,7 @@ impl RewoundRows {
                 rows.add_run(follower, state, (run.number, stored), manifest);
             }
         }
-        Ok(rows)
+        rows.inspect_files(follower, state).await
     }
 
     /// Finds the rows of the rewinds that are in doubt.
@@ -133,16 +142,13 @@ impl RewoundRows {
         follower: &Follower,
         state: &TableState,
     ) -> Result<Self, Error> {
-        let (position, known_last) = (&state.position, state.run_of_snapshot());
-        let mut rows = Self::new(follower, state, known_last.unwrap_or(position.run)).await?;
+        let position = &state.position;
+        let target = state.run_of_snapshot().unwrap_or(position.run);
+        let mut rows = Self::new(follower, state, target).await?;
         rows.have_returned = true;
         let Some(last) = follower.last_run(state).await? else {
             return Ok(rows);
         };
-        if known_last.is_none() {
-            // The table may have the later runs instead. A row whose offset they have loaded again is there once either way.
-            rows.offsets = RewoundOffsets::beyond(last.clone());
-        }
         for rewind in position.rewinds.iter().filter(|one| one.is_in_doubt()) {
             let manifest = follower.read_run_if_any(rewind.run).await?;
             for number in (rewind.to.0 + 1..rewind.run.0).map(RunNumber) {
@@ -152,7 +158,7 @@ impl RewoundRows {
                 }
             }
         }
-        Ok(rows)
+        rows.inspect_files(follower, state).await
     }
 
     /// Adds a run that `rewind` takes back, with its manifest unless that is lost.
@@ -187,8 +193,10 @@ impl RewoundRows {
             None => self.offsets.add_lost_run(rewind, may_repeat_offsets),
         }
         if position.has_foreign_deletes && self.offsets.columns().is_some() {
-            let before = state.sequence_number_through(RunNumber(number.0 - 1));
-            self.updated_after = Some(self.updated_after.map_or(before, |other| other.min(before)));
+            self.oldest_updated = Some(
+                self.oldest_updated
+                    .map_or(number, |other| other.min(number)),
+            );
         }
     }
 
@@ -201,25 +209,39 @@ impl RewoundRows {
         })
     }
 
-    /// Returns the candidates that are missing from the store.
-    pub(crate) async fn lost_files(
-        &self,
+    /// Finds the lost files and the obstacle, once all runs are added.
+    async fn inspect_files(
+        mut self,
         follower: &Follower,
-    ) -> Result<Vec<Arc<LiveFile>>, Error> {
+        state: &TableState,
+    ) -> Result<Self, Error> {
+        self.updated_after =
+            (self.oldest_updated).map(|run| state.sequence_number_through(RunNumber(run.0 - 1)));
         let mut lost = Vec::new();
         for live in self.candidates(follower) {
             let file = TableFile::of(follower, &self.files, live).await?;
             lost.extend(file.is_missing().await?.then_some(file.live));
         }
-        Ok(lost)
+        self.lost = lost;
+        self.obstacle = self.find_obstacle(follower).await?;
+        Ok(self)
     }
 
-    /// Returns the oldest run that stays and may have rows in one of these merged files, and that file's URI.
-    pub(crate) async fn oldest_sharing(
+    /// Returns the reason that some of the rows cannot be found, if there is one.
+    pub(crate) fn obstacle(&self) -> Option<&str> {
+        self.obstacle.as_deref()
+    }
+
+    fn is_lost(&self, file: &LiveFile) -> bool {
+        self.lost.iter().any(|lost| lost.uri == file.uri)
+    }
+
+    /// Returns the oldest run that stays and may have rows in a lost file, and that file's URI.
+    pub(crate) async fn oldest_sharing_a_lost_file(
         &self,
         follower: &Follower,
-        files: &[Arc<LiveFile>],
     ) -> Result<Option<(RunNumber, String)>, Error> {
+        let files = &self.lost;
         if files.is_empty() {
             return Ok(None);
         }
@@ -238,20 +260,12 @@ impl RewoundRows {
         Ok(oldest)
     }
 
-    /// Returns the reason that some of the rows cannot be found, if there is one. It skips the `lost` files.
-    pub(crate) async fn obstacle(
-        &self,
-        follower: &Follower,
-        lost: &[Arc<LiveFile>],
-    ) -> Result<Option<String>, Error> {
+    async fn find_obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
         let Some(cause) = self.offsets.ambiguity(&follower.place, &self.runs).await? else {
             return Ok(None);
         };
         let columns = run_column::append_to(&Fields::empty());
-        for live in self.candidates(follower) {
-            if lost.iter().any(|file| file.uri == live.uri) {
-                continue;
-            }
+        for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
             let file = TableFile::of(follower, &self.files, live).await?;
             let mut batches = file.rows(&columns).await?;
             while let Some(rows) = batches.try_next().await? {
@@ -281,7 +295,7 @@ impl RewoundRows {
         let (cause, remedy) = match self.have_returned {
             true => (
                 "a rollback may have brought back",
-                "if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more",
+                "if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more; a rewind to a run before the deleted rows loads them again",
             ),
             false => (
                 "it may have",
@@ -310,17 +324,16 @@ impl RewoundRows {
         let whole = (self.files.data.values())
             .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)));
         change.removed.extend(whole.cloned());
-        let lost = self.lost_files(follower).await?;
-        if let Some(obstacle) = self.obstacle(follower, &lost).await? {
+        if let Some(obstacle) = &self.obstacle {
             if !accepts {
-                return Err(self.untraceable(follower, &obstacle));
+                return Err(self.untraceable(follower, obstacle));
             }
             tracing::warn!(
                 "loading the rewound runs again doubles their rows that you have not deleted: {obstacle}"
             );
             self.offsets = RewoundOffsets::default();
         }
-        match self.oldest_sharing(follower, &lost).await? {
+        match self.oldest_sharing_a_lost_file(follower).await? {
             Some((run, uri)) if follower.access != Access::Accept => {
                 return Err(shared_loss(run, &uri));
             }
@@ -337,7 +350,7 @@ impl RewoundRows {
         let mut rewriter = Rewriter::new(follower, state, Uuid::new_v4())?;
         let mut unfound = self.moved_rows;
         for live in self.candidates(follower) {
-            if lost.iter().any(|file| file.uri == live.uri) {
+            if self.is_lost(live) {
                 tracing::warn!(uri = live.uri, "removing a lost file from the table");
                 change.removed.push(Arc::clone(live));
                 continue;
@@ -356,7 +369,10 @@ impl RewoundRows {
                     .add_to(&self.files, &mut change);
             }
         }
-        if unfound > 0 && !self.have_returned && lost.is_empty() && self.offsets.columns().is_some()
+        if unfound > 0
+            && !self.have_returned
+            && self.lost.is_empty()
+            && self.offsets.columns().is_some()
         {
             tracing::warn!(
                 "{unfound} of the rewound rows were not found in the table; that is harmless if they were deleted, erased, expired or lost in a rollback, but if another writer has changed their coordinates, delete them before the next load"

@@ -5,7 +5,7 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
 use super::followed_rewinds::RewindState;
-use super::follower::{Access, Follower, TableState};
+use super::follower::{Follower, TableState};
 use super::rewound::RewoundRows;
 use crate::error::Error;
 
@@ -25,26 +25,24 @@ impl Follower {
             .await
     }
 
-    /// Returns the commit that removes the rows of the rewinds that are in doubt, or that records them as untraceable.
-    /// `--accept-table` passes over them only if an earlier command has recorded that, so that the user knows of them.
+    /// Returns the commit that records the rows of the rewinds that are in doubt as untraceable.
+    pub(super) async fn record_untraceable(&self, state: &TableState) -> Result<Commit, Error> {
+        let mut position = state.position.clone();
+        for rewind in position.rewinds.iter_mut().filter(|one| one.is_in_doubt()) {
+            rewind.state = RewindState::Untraceable;
+        }
+        self.snapshot(state, SnapshotChange::default(), position)
+            .await
+    }
+
+    /// Returns the commit that removes the rows of the rewinds that are in doubt. With `accepts`, untraceable rows stay.
     pub(super) async fn repeat_rewinds(
         &self,
         state: &TableState,
-        has_new_findings: &mut bool,
+        rows: RewoundRows,
+        accepts: bool,
     ) -> Result<Commit, Error> {
         let (table, mut position) = (state.metadata(), state.position.clone());
-        let rows = RewoundRows::find_returned(self, state).await?;
-        let is_new = (position.rewinds.iter()).any(|one| one.state == RewindState::MayBeUndone);
-        if is_new && (rows.obstacle(self, &rows.lost_files(self).await?).await?).is_some() {
-            for rewind in position.rewinds.iter_mut().filter(|one| one.is_in_doubt()) {
-                rewind.state = RewindState::Untraceable;
-            }
-            *has_new_findings = true;
-            return self
-                .snapshot(state, SnapshotChange::default(), position)
-                .await;
-        }
-        let accepts = self.access == Access::Accept && !*has_new_findings;
         let change = rows.removal(self, state, &mut position, accepts).await?;
         if !change.removed.is_empty() {
             tracing::warn!(

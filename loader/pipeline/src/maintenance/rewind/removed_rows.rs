@@ -75,8 +75,7 @@ pub(crate) async fn refuse_untraceable(
         return Ok(());
     };
     let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
-    let lost = rows.lost_files(&follower).await?;
-    if let Some((run, uri)) = rows.oldest_sharing(&follower, &lost).await? {
+    if let Some((run, uri)) = rows.oldest_sharing_a_lost_file(&follower).await? {
         tracing::warn!(
             "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
             run.directory()
@@ -85,7 +84,7 @@ pub(crate) async fn refuse_untraceable(
     if access != Access::Read {
         return Ok(());
     }
-    rows.obstacle(&follower, &lost).await?.map_or(Ok(()), |obstacle| {
+    rows.obstacle().map_or(Ok(()), |obstacle| {
         Err(refused(
             format!("the table may have rows of these runs that cannot be told from others: {obstacle}"),
             "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; or delete the rows of these runs with that writer, then add --accept-table; nothing was changed",

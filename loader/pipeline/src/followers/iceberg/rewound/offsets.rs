@@ -9,7 +9,7 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PartitionKey, PartitionState};
+use loader_dataset::manifest::{FileKind, Manifest, PartitionState};
 
 use super::runs::RewoundRuns;
 use crate::error::Error;
@@ -27,24 +27,9 @@ pub(super) struct RewoundOffsets {
     columns: Option<SchemaRef>,
     /// The reason that offsets do not identify the rows, if a run shows one.
     ambiguity: Option<&'static str>,
-    /// A later run. The offsets below its positions were loaded again, and are left out.
-    reloaded_through: Option<Manifest>,
 }
 
 impl RewoundOffsets {
-    /// Returns an empty set that takes only the offsets which no run up to `last` has loaded again.
-    pub(super) fn beyond(last: Manifest) -> Self {
-        Self {
-            reloaded_through: Some(last),
-            ..Self::default()
-        }
-    }
-
-    /// Returns the first offset of a rewound run's partition that was not loaded again.
-    fn reloaded_to(&self, run: &Manifest, state: &PartitionState) -> Option<i64> {
-        Some(self.reloaded_through.as_ref()?.counterpart(state, run)?.end)
-    }
-
     pub(super) const fn columns(&self) -> Option<&SchemaRef> {
         self.columns.as_ref()
     }
@@ -53,27 +38,14 @@ impl RewoundOffsets {
         self.columns = Some(Coordinates::columns(run, FileKind::Data));
         if !run.schema.coordinates {
             self.ambiguity = Some("the table has no coordinate columns");
-        } else if (self.reloaded_through.as_ref()).is_some_and(|last| last.given_up) {
-            self.ambiguity = Some("a lost run may have loaded the same offsets again");
         }
     }
 
     pub(super) fn add_run(&mut self, run: &Manifest) {
-        for range in &run.ranges {
-            let key = PartitionKey {
-                cluster_id: run.cluster_id.clone(),
-                topic: range.topic.clone(),
-                partition: range.partition,
-            };
-            let reloaded = run
-                .partition(&key)
-                .and_then(|state| self.reloaded_to(run, state));
-            let start = reloaded.map_or(range.start, |end| end.max(range.start));
-            if start < range.end {
-                self.add_columns(run);
-                let of_topic = self.ranges.entry(range.topic.to_string()).or_default();
-                of_topic.push((range.partition, start..range.end));
-            }
+        for range in run.ranges.iter().filter(|range| range.start < range.end) {
+            self.add_columns(run);
+            let of_topic = self.ranges.entry(range.topic.to_string()).or_default();
+            of_topic.push((range.partition, range.start..range.end));
         }
     }
 
@@ -85,9 +57,7 @@ impl RewoundOffsets {
                 Some("a lost run may have the offsets of older runs, from another cluster or log");
         }
         let mut positions = self.positions_after.take().unwrap_or_default();
-        for &PartitionState { ref key, end, .. } in
-            &self.reloaded_through.as_ref().unwrap_or(rewind).partitions
-        {
+        for &PartitionState { ref key, end, .. } in &rewind.partitions {
             let of_topic = positions.entry(key.topic.to_string()).or_default();
             let least = of_topic.entry(key.partition).or_insert(end);
             *least = end.min(*least);
@@ -111,7 +81,7 @@ impl RewoundOffsets {
             })
     }
 
-    /// Checks that the offsets separate the rewound rows from those of the runs that stay. Returns the obstacle, if any.
+    /// Returns the reason that a row with one of these offsets may belong to a run that stays, if there is one.
     pub(super) async fn ambiguity(
         &self,
         place: &DatasetLocation,
@@ -131,11 +101,18 @@ impl RewoundOffsets {
         };
         let mut runs = Runs::remaining(place).await?;
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-            if !rewound.contains(run.number) && state == RunState::Published && shares_offsets(&run)
-            {
+            if rewound.contains(run.number) || state != RunState::Published {
+                continue;
+            }
+            let name = run.number.directory();
+            if run.given_up && rewound.has_run_before(run.number) {
                 return Ok(Some(format!(
-                    "{} has rows with the same offsets, from another cluster or log",
-                    run.number.directory()
+                    "the lost {name} may have loaded the same offsets again"
+                )));
+            }
+            if shares_offsets(&run) {
+                return Ok(Some(format!(
+                    "{name} has rows with the same offsets, loaded again or from another cluster or log"
                 )));
             }
         }

@@ -24,6 +24,11 @@ impl RewoundRuns {
         run <= self.target && self.earlier.insert(run)
     }
 
+    /// Returns true if `run`, which is not among them, comes after one that is.
+    pub(super) fn has_run_before(&self, run: RunNumber) -> bool {
+        self.earlier.first().is_some_and(|first| *first < run)
+    }
+
     pub(super) fn contains(&self, run: RunNumber) -> bool {
         run > self.target || self.earlier.contains(&run)
     }
