@@ -131,6 +131,23 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
     );
 }
 
+/// Expires all snapshots but the current one, and drops the earlier metadata files that have them.
+fn expire_without_a_trace(table: &Fixture) {
+    table.ask(&json!(["expire"]));
+    table.ask(&json!(["shorten_metadata_log"]));
+}
+
+/// Follows the advice for rewound rows that may stand in place of those of the reload, from `n = 6` on.
+fn replace_the_rows_in_doubt(table: &Fixture, options: &[&str]) {
+    let stopped = table.job.load_with(options).expect(2);
+    stopped.says(&["same offsets", "t-0@6", "loads them again"]);
+    assert_eq!(table.job.verify_report().0, 65);
+    table.ask(&json!(["delete", "n >= 6"]));
+    table.job.load_with(&["--accept-table"]).expect(0);
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+}
+
 /// Rewinds the second of two runs, and restores a snapshot of another writer that has both and names no run.
 fn undo_a_rewind_by_a_tag(table: &mut Fixture, between: impl FnOnce(&Fixture)) {
     table.load_runs(2);
@@ -138,6 +155,7 @@ fn undo_a_rewind_by_a_tag(table: &mut Fixture, between: impl FnOnce(&Fixture)) {
     table.ask(&json!(["tag", "weekly"]));
     between(table);
     table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    table.ask(&json!(["shorten_metadata_log"]));
     table.ask(&json!(["restore", "weekly"]));
 }
 
@@ -152,7 +170,11 @@ fn a_rollback_to_unknown_runs_doubles_no_rewound_row() {
                 table.job.load().expect(0);
             }
         });
-        table.add().load_with(&["--accept-table"]).expect(0);
+        if reloads {
+            replace_the_rows_in_doubt(&table, &["--accept-table"]);
+        } else {
+            table.add().load_with(&["--accept-table"]).expect(0);
+        }
         table.prove(name);
     }
 }
@@ -210,35 +232,50 @@ fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
         let mut table = Fixture::in_catalog(&catalog.url(), name, "");
         table.load_runs(2);
         table.run("rewind", &["--to", "1"]).expect(0);
-        for step in [json!(["rollback", -2]), change, json!(["expire"])] {
-            table.ask(&step);
-        }
+        table.ask(&json!(["rollback", -2]));
+        table.ask(&change);
+        expire_without_a_trace(&table);
         table
             .run("verify", &[])
             .expect(65)
             .says(&["nothing is damaged"]);
         let loaded = table.job.load().expect(0);
+        assert_has(&loaded.stderr, "expired without a trace");
         assert_has(&loaded.stderr, "a rollback has brought back");
         table.prove(name);
     }
 }
 
 #[test]
-fn expiries_that_may_hide_a_rollback_stop_loads_at_most_once() {
+fn a_hidden_rollback_behind_a_reload_stops_the_load() {
     let catalog = RestCatalog::start().unwrap();
-    for (name, loses_run) in [("db.whole", false), ("db.lost", true)] {
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.hidden", "");
+    table.load_runs(2);
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.job.load().expect(0);
+    table.ask(&json!(["rollback", -3]));
+    table.ask(&json!(["compact"]));
+    expire_without_a_trace(&table);
+    replace_the_rows_in_doubt(&table, &[]);
+    table.prove("after the advice");
+}
+
+#[test]
+fn expiries_stop_loads_only_if_they_leave_no_trace_and_only_once() {
+    let catalog = RestCatalog::start().unwrap();
+    for (name, leaves_trace) in [("db.traced", true), ("db.untraced", false)] {
         let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
         table.load_runs(2);
         table.run("rewind", &["--to", "1"]).expect(0);
         table.job.load().expect(0);
-        if loses_run {
-            std::fs::remove_dir_all(format!("{}/run=000002", table.job.dataset)).unwrap();
-            table.run("prune", &["--missing", "--execute"]).expect(0);
-        }
         for round in 0..3 {
             table.ask(&json!(["compact"]));
-            table.ask(&json!(["expire"]));
-            if loses_run && round == 0 {
+            if leaves_trace {
+                table.ask(&json!(["expire"]));
+            } else {
+                expire_without_a_trace(&table);
+            }
+            if !leaves_trace && round == 0 {
                 table.job.load().expect(2).says(&["or if it was not"]);
                 table.job.load_with(&["--accept-table"]).expect(0);
             }
@@ -272,6 +309,9 @@ fn a_killed_rewind_is_finished_by_the_same_command() {
     let mut table = Fixture::new(TABLE);
     table.load_runs(2);
     table.kill_at("table.before_commit", "rewind", &["--to", "1"]);
+    let unfinished = table.run("verify", &[]).expect(65);
+    unfinished.says(&["nothing is damaged"]);
+    assert_has(&unfinished.json.to_string(), "still has run=000002");
     table.run("rewind", &["--to", "1"]).expect(0);
     assert_eq!(table.numbers(), Vec::from_iter(0..6));
 }

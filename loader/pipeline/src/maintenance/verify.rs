@@ -68,6 +68,7 @@ impl Problem {
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
             rewinds::UNFINISHED,
+            table::REWIND_IS_PENDING,
             table::REWIND_MAY_BE_UNDONE,
             crate::followers::iceberg::follower::ACCEPT_ROLLBACK,
         ]

@@ -28,6 +28,10 @@ const MAX_CHECKS: u32 = 5;
 pub(super) const REWIND_MAY_BE_UNDONE: &str =
     "(a rollback may have undone a rewind); `logferry load` removes them, or says which to delete";
 
+/// The end of the problem of a table that has yet to follow a rewind.
+pub(super) const REWIND_IS_PENDING: &str =
+    "`logferry load` finishes the rewind, or says what stops it";
+
 /// The state of a dataset's table. The counts of rows are 0 if its files were not read.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -204,6 +208,11 @@ impl Verifier<'_> {
         );
         rows.check_pending(follower, state.position.run, newest.number)
             .await?;
+        if state.position.may_have_rewound_rows() {
+            rows.problems.push(format!(
+                "may have rows of rewound runs {REWIND_MAY_BE_UNDONE}"
+            ));
+        }
         if self.options.newest_only {
             return Ok(rows);
         }
@@ -256,7 +265,8 @@ impl Verifier<'_> {
 }
 
 impl TableRows {
-    /// The files of the runs that the table has not taken must all exist, unless a later run takes them back.
+    /// The files of the runs that the table has not taken must all exist, unless a later run takes them back. None of
+    /// those runs may take back one that the table has.
     async fn check_pending(
         &mut self,
         follower: &Follower,
@@ -275,6 +285,17 @@ impl TableRows {
                         place.store.uri(&path)
                     ));
                 }
+            }
+            let taken_back = run.rewind.iter().flat_map(|rewind| &rewind.taken_back);
+            if let Some(oldest) = taken_back
+                .map(|run| run.number)
+                .min()
+                .filter(|run| *run <= last)
+            {
+                self.problems.push(format!(
+                    "still has {}, which was rewound; {REWIND_IS_PENDING}",
+                    oldest.directory()
+                ));
             }
             number = run
                 .rewind
