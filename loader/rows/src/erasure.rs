@@ -347,8 +347,9 @@ mod tests {
             ("300", quoted(&[0x2c, 1, 0, 0]), Verdict::Unknown),
             ("300", quoted(&300_u64.to_le_bytes()), Verdict::Unknown),
             ("300", "301".to_owned(), Verdict::Differs),
-            ("101", quoted(b"no letter"), Verdict::Differs),
-            ("18", quoted(&[0x12, 2, 0x08, 7]), Verdict::Differs),
+            ("101", quoted(&[100, 101, 102]), Verdict::Unknown),
+            ("18", quoted(&[18, 2, 8, 7]), Verdict::Unknown),
+            ("300", quoted(b"some text"), Verdict::Differs),
         ];
         for (value, stored, verdict) in cases {
             let filter = ErasureFilter::new(["id".to_owned()], &[value.to_owned()], &[]);

@@ -4,7 +4,7 @@
 
 use broker_avro::budget::Budget;
 use broker_protocol::record::Headers;
-use broker_schema::protobuf::to_json;
+use broker_schema::protobuf::{to_json, wire};
 use broker_schema::{Language, ParsedSchema, SchemaBundle};
 use libfuzzer_sys::fuzz_target;
 use loader_rows::columns::{TableSchema, protobuf};
@@ -53,5 +53,8 @@ fuzz_target!(|input: &[u8]| {
     let parts: Vec<_> = input.split(|byte| *byte == 0xfe).take(9).collect();
     if let [text, messages @ ..] = parts.as_slice() {
         load(text, messages);
+        for message in messages {
+            assert!(!wire::unknown_has_number(message, &|_| false));
+        }
     }
 });

@@ -212,24 +212,14 @@ impl<'a> Cursor<'a> {
 }
 
 /// Returns true if the bytes of an unknown field, read as a message or as a packed list, have a number with wanted bits.
-///
-/// Most bytes of text and of messages would pass as packed numbers below 128, so those count only in other bytes.
 pub fn unknown_has_number(bytes: &[u8], is_wanted: &dyn Fn(u64) -> bool) -> bool {
     has_number(bytes, 0, is_wanted)
 }
 
 fn has_number(bytes: &[u8], depth: usize, is_wanted: &dyn Fn(u64) -> bool) -> bool {
-    let in_message = message_has_number(bytes, depth, is_wanted);
-    let is_text = str::from_utf8(bytes)
-        .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()));
-    let least = if in_message.is_ok() || is_text {
-        128
-    } else {
-        0
-    };
     let mut cursor = Cursor { bytes, at: 0 };
-    in_message == Ok(true)
-        || std::iter::from_fn(|| cursor.varint().ok()).any(|bits| bits >= least && is_wanted(bits))
+    message_has_number(bytes, depth, is_wanted) == Ok(true)
+        || std::iter::from_fn(|| cursor.varint().ok()).any(is_wanted)
         || matches!(bytes.as_chunks(), (all, []) if all.iter().any(|one| is_wanted(u32::from_le_bytes(*one).into())))
         || matches!(bytes.as_chunks(), (all, []) if all.iter().any(|one| is_wanted(u64::from_le_bytes(*one))))
 }
