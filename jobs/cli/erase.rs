@@ -116,7 +116,7 @@ impl Erase {
                 "no row has the field `{field}`"
             ))
             .try_this(format!(
-                "check --field, also its case; `logferry schema {job}` lists the columns; if the name is right, and the job's Protobuf schema, if any, has it, add it to `records.rare_fields`"
+                "check --field, also its case; `logferry schema {job}` lists the columns; if the job's Protobuf schema lacks the field, see `logferry docs erasure`; if it is only rare, add it to `records.rare_fields`"
             ))));
         } else if !self.json && matches!(worst.exit(), None | Some(Exit::Partial)) {
             out::line(match self.confirmation.execute {
