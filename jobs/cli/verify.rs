@@ -116,7 +116,9 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
             counted(report.rewound_runs, "run")
         ))?;
     }
-    if let Some(table) = &report.table {
+    // A table that could not be read has no counts.
+    let has_counts = |table: &&TableReport| table.files > 0 || report.problems.is_empty();
+    if let Some(table) = report.table.as_ref().filter(has_counts) {
         out::line(&table_line(table))?;
     }
     columns::print_untaken(&report.untaken)?;
@@ -180,7 +182,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             table.deleted_rows,
             "row",
-            "that another writer removed from the table, or that were given up",
+            "that another writer removed from the table, or that were given up, which a rewind loads again",
         ),
         (
             table.pending_runs,

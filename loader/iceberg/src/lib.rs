@@ -7,7 +7,7 @@
 //! - [`catalog`] loads a table, and swaps its metadata: by path, through REST, or in a Hive Metastore;
 //! - [`commit`] describes such a change, and [`snapshot`] writes the manifests for one;
 //! - [`listing`] reads the files of a snapshot, and [`retention`] finds the snapshots that may go;
-//! - [`ancestry`] finds the ancestors of a snapshot that have expired;
+//! - [`ancestry`] finds the expired ancestors of the current snapshot;
 //! - [`evolution`] fits a writer's columns into a table.
 //!
 //! Nothing here rebases a commit: the caller rereads the table and builds a new commit.

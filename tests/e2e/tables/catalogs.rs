@@ -271,6 +271,20 @@ pub(super) fn an_expiry_hides_no_rollback(catalog: &str, name: &str) {
     table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
     table.prove("after the advice");
+
+    table.ask(&json!(["tag", "own"]));
+    for step in ["compact", "expire", "shorten_metadata_log"] {
+        table.ask(&json!([step]));
+    }
+    let warns = [(); 2].map(|()| {
+        table
+            .job
+            .load()
+            .expect(0)
+            .stderr
+            .contains("cannot check the table for a rollback")
+    });
+    assert_eq!(warns, [true, false]);
 }
 
 fn an_existing_table_is_adopted_if_its_columns_fit(catalog: &str) {

@@ -5,7 +5,7 @@ use test_support::RestCatalog;
 
 use super::clients::LineClient;
 use super::{Fixture, KEEP_ONE_SNAPSHOT, TABLE};
-use crate::harness::{assert_has, now_ms};
+use crate::harness::{assert_has, events, now_ms};
 
 #[test]
 fn merged_and_erased_files_are_rewound_without_coordinates() {
@@ -132,7 +132,7 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
 }
 
 /// Expires all snapshots but the current one, and drops the earlier metadata files that have them.
-fn expire_without_a_trace(table: &Fixture) {
+fn expire_beyond_the_metadata_log(table: &Fixture) {
     table.ask(&json!(["expire"]));
     table.ask(&json!(["shorten_metadata_log"]));
 }
@@ -140,7 +140,7 @@ fn expire_without_a_trace(table: &Fixture) {
 /// Follows the advice for rewound rows that may stand in place of those of the reload, from `n = 6` on.
 fn replace_the_rows_in_doubt(table: &Fixture, options: &[&str]) {
     let stopped = table.job.load_with(options).expect(2);
-    stopped.says(&["same offsets", "t-0@6", "loads them again"]);
+    stopped.says(&["same offsets", "t-0@6", "rewind JOB --to 1`"]);
     assert_eq!(table.job.verify_report().0, 65);
     table.ask(&json!(["delete", "n >= 6"]));
     table.job.load_with(&["--accept-table"]).expect(0);
@@ -234,14 +234,14 @@ fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
         table.run("rewind", &["--to", "1"]).expect(0);
         table.ask(&json!(["rollback", -2]));
         table.ask(&change);
-        expire_without_a_trace(&table);
+        expire_beyond_the_metadata_log(&table);
         table
             .run("verify", &[])
             .expect(65)
             .says(&["nothing is damaged"]);
         let loaded = table.job.load().expect(0);
-        assert_has(&loaded.stderr, "expired without a trace");
-        assert_has(&loaded.stderr, "a rollback has brought back");
+        assert_has(&loaded.stderr, "cannot check the table for a rollback");
+        assert_has(&loaded.stderr, "removing rewound rows");
         table.prove(name);
     }
 }
@@ -255,27 +255,27 @@ fn a_hidden_rollback_behind_a_reload_stops_the_load() {
     table.job.load().expect(0);
     table.ask(&json!(["rollback", -3]));
     table.ask(&json!(["compact"]));
-    expire_without_a_trace(&table);
+    expire_beyond_the_metadata_log(&table);
     replace_the_rows_in_doubt(&table, &[]);
     table.prove("after the advice");
 }
 
 #[test]
-fn expiries_stop_loads_only_if_they_leave_no_trace_and_only_once() {
+fn an_expiry_stops_loads_only_beyond_the_metadata_log_and_only_once() {
     let catalog = RestCatalog::start().unwrap();
-    for (name, leaves_trace) in [("db.traced", true), ("db.untraced", false)] {
+    for (name, keeps_log) in [("db.logged", true), ("db.unlogged", false)] {
         let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
         table.load_runs(2);
         table.run("rewind", &["--to", "1"]).expect(0);
         table.job.load().expect(0);
         for round in 0..3 {
             table.ask(&json!(["compact"]));
-            if leaves_trace {
+            if keeps_log {
                 table.ask(&json!(["expire"]));
             } else {
-                expire_without_a_trace(&table);
+                expire_beyond_the_metadata_log(&table);
             }
-            if !leaves_trace && round == 0 {
+            if !keeps_log && round == 0 {
                 table.job.load().expect(2).says(&["or if it was not"]);
                 table.job.load_with(&["--accept-table"]).expect(0);
             }
@@ -334,6 +334,65 @@ fn a_rewind_warns_of_rows_that_it_has_not_found() {
     table.ask(&json!(["delete", "n >= 10"]));
     let rewound = table.run("rewind", &["--to", "1"]).expect(0);
     assert_has(&rewound.stderr, "2 of the rewound rows were not found");
+}
+
+#[test]
+fn rewound_rows_that_have_lost_their_coordinates_stop_the_rewind() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.cleared", "");
+    table.load_runs(2);
+    table.ask(&json!(["compact"]));
+    table.ask(&json!(["clear_offsets", "n >= 10"]));
+    table.ask(&json!(["append", {"n": 100}]));
+    let refused = table.run("rewind", &["--to", "1"]).expect(2);
+    refused.says(&["2 of them were not found", "rows without coordinates"]);
+    table.ask(&json!(["delete", "n = 10 or n = 11"]));
+    table
+        .run("rewind", &["--to", "1", "--accept-table"])
+        .expect(0);
+    table.job.load().expect(0);
+    assert_eq!(table.stored_numbers(), Vec::from_iter((0..12).chain([100])));
+}
+
+#[test]
+fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.times", "").without_coordinates();
+    table.load_runs(1);
+    // The second run has the times of the first, and the third is still in its own files.
+    table.broker.add(&events(0, 6, 9));
+    table.job.load().expect(0);
+    table.ask(&json!(["compact"]));
+    table.load_runs(1);
+    let refused = table.run("rewind", &["--to", "1"]).expect(2);
+    refused.says(&["`logferry rewind JOB --to 0 --dry-run`"]);
+    let message = table.run("rewind", &["--to", "0"]).expect(2).stderr;
+    let (_, times) = message.split_once("event times from ").unwrap();
+    let [from, _, to, ..] = times.split_whitespace().collect::<Vec<_>>()[..] else {
+        panic!("{message}");
+    };
+    let condition = format!("_event_time >= '{from}' and _event_time <= '{to}'");
+    table.ask(&json!(["delete", condition.replace('Z', "+00:00")]));
+    assert_eq!(table.stored_numbers(), [0; 0]);
+    table
+        .run("rewind", &["--to", "0", "--accept-table"])
+        .expect(0);
+    table.job.load().expect(0);
+    assert_eq!(table.stored_numbers().len(), 18);
+}
+
+#[test]
+fn an_accepted_rollback_warns_that_it_undoes_erasures() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.erased", "").without_coordinates();
+    table.load_runs(1);
+    let erase = ["--field", "n", "--value", "0", "--execute"];
+    table.run("erase", &erase).expect(0);
+    table.ask(&json!(["rollback", 0]));
+    let accepted = table.job.load_with(&["--accept-table"]).expect(0);
+    assert_has(&accepted.stderr, "run `logferry erase` again");
+    table.run("erase", &erase).expect(0);
+    assert_eq!(table.stored_numbers(), Vec::from_iter(1..6));
 }
 
 #[test]

@@ -90,10 +90,15 @@ def change(table: Table, action: str, *values: Any) -> None:
         rows = table.scan(row_filter=values[0]).to_arrow()
         moved = [{**row, "_event_time": row["_event_time"] + timedelta(days=3)} for row in rows.to_pylist()]
         table.overwrite(pa.Table.from_pylist(moved, rows.schema), values[0])
+    elif action == "clear_offsets":
+        rows = table.scan(row_filter=values[0]).to_arrow()
+        cleared = [{**row, "_offset": None} for row in rows.to_pylist()]
+        table.overwrite(pa.Table.from_pylist(cleared, rows.schema), values[0])
     elif action == "append":
         table.append(pa.Table.from_pylist([values[0]], table.schema().as_arrow()))
     elif action == "expire":
-        older = [snapshot.snapshot_id for snapshot in table.snapshots()[:-1]]
+        named = {ref.snapshot_id for ref in table.refs().values()}
+        older = [snapshot.snapshot_id for snapshot in table.snapshots() if snapshot.snapshot_id not in named]
         table.maintenance.expire_snapshots().by_ids(older).commit()
     elif action == "shorten_metadata_log":
         for length in ("1", "10"):

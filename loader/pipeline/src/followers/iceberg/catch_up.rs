@@ -15,9 +15,9 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::followed_rewinds::RewindState;
 use super::follower::{Access, Follower, TableChange, TableState};
 use super::partitions::PartitionLayout;
+use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::{Error, Exit, chain, refused};
 
@@ -119,9 +119,7 @@ impl TableChange for CatchUp {
         }
         if state.position.may_have_rewound_rows() {
             let rows = RewoundRows::find_returned(follower, state).await?;
-            let mut rewinds = state.position.rewinds.iter();
-            if rows.obstacle().is_some() && rewinds.any(|one| one.state == RewindState::MayBeUndone)
-            {
+            if rows.obstacle().is_some() && state.position.has_unsearched_rewind() {
                 self.has_new_findings = true;
                 return follower.record_untraceable(state).await.map(Some);
             }
@@ -132,7 +130,11 @@ impl TableChange for CatchUp {
                 .map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
-            return Ok(None);
+            // The snapshot brings the warning of a possible rollback even without a new run.
+            return match state.descent {
+                Descent::Unknown => follower.empty_snapshot(state).await.map(Some),
+                Descent::Proven | Descent::Broken => Ok(None),
+            };
         };
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {

@@ -9,7 +9,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::{DatasetLocation, failpoint};
-use loader_iceberg::ancestry::ExpiredAncestors;
+use loader_iceberg::ancestry::expired_ancestors;
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
@@ -66,8 +66,9 @@ pub(crate) struct TableState {
     pub(crate) position: Position,
     /// False if the table is being adopted or accepted, so that it does not have this position yet.
     pub(super) has_position: bool,
-    expired: ExpiredAncestors,
-    descent: Descent,
+    /// The expired ancestors of the current snapshot, as far as the check has needed and found them.
+    expired: Vec<Snapshot>,
+    pub(super) descent: Descent,
 }
 
 impl TableState {
@@ -90,7 +91,7 @@ impl TableState {
     fn own_ancestors(&self) -> impl Iterator<Item = (RunNumber, i64)> {
         let table = self.metadata();
         (table.ancestors(table.main_id()))
-            .chain(&self.expired.snapshots)
+            .chain(&self.expired)
             .filter_map(|snapshot| Some((last_run_of(snapshot)?, snapshot.sequence_number)))
     }
 
@@ -185,13 +186,13 @@ impl Follower {
         };
         let metadata = &table.metadata;
         let (mut position, mut has_position) = self.position_in(metadata)?;
-        // After a rollback, the walk goes on to a snapshot that names the runs which the table has.
-        let is_last = |snapshot: &Snapshot| {
+        // The walk needs a snapshot that names its last run, because that shows the table's runs after a rollback.
+        let ends_walk = |snapshot: &Snapshot| {
             position.snapshot_id.is_none()
                 || (snapshot.sequence_number <= position.sequence_number
                     && last_run_of(snapshot).is_some())
         };
-        let expired = ExpiredAncestors::read(&self.io, metadata, is_last).await;
+        let expired = expired_ancestors(&self.io, metadata, ends_walk).await?;
         let descent = position.follow_ancestry(metadata, &expired);
         if descent == Descent::Broken {
             if self.access != Access::Accept {
@@ -357,7 +358,7 @@ impl Follower {
         let (base, mut commit) = (state.metadata(), state.commit());
         if state.descent == Descent::Unknown {
             tracing::warn!(
-                "the snapshots since logferry's last one have expired without a trace, so a rollback would go unnoticed; `logferry verify` counts the rows that the table lacks"
+                "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
             );
         }
         // While rewound rows may be present, the run is omitted, or a rollback to this snapshot would skip their search.

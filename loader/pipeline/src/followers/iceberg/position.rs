@@ -5,8 +5,7 @@ use std::ops::RangeInclusive;
 
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{LoadedRange, Manifest};
-use loader_iceberg::ancestry::ExpiredAncestors;
-use loader_iceberg::metadata::TableMetadata;
+use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -144,6 +143,11 @@ impl Position {
         self.rewinds.iter().any(FollowedRewind::is_in_doubt)
     }
 
+    /// Returns true if a rewind may be undone, and no search has recorded its rows as untraceable.
+    pub(super) fn has_unsearched_rewind(&self) -> bool {
+        (self.rewinds.iter()).any(|rewind| rewind.state == RewindState::MayBeUndone)
+    }
+
     /// Notes a possible rollback to a snapshot whose last run is `last`, if that is known.
     pub(super) fn note_rollback(&mut self, last: Option<RunNumber>) {
         for rewind in &mut self.rewinds {
@@ -178,11 +182,11 @@ impl Position {
     pub(super) fn follow_ancestry(
         &mut self,
         table: &TableMetadata,
-        expired: &ExpiredAncestors,
+        expired: &[Snapshot],
     ) -> Descent {
         self.rewritten_through = self.rewritten_through.min(self.run);
         let mut oldest = None;
-        for snapshot in table.ancestors(table.main_id()).chain(&expired.snapshots) {
+        for snapshot in table.ancestors(table.main_id()).chain(expired) {
             if Some(snapshot.snapshot_id) == self.snapshot_id {
                 return Descent::Proven;
             }
@@ -197,15 +201,18 @@ impl Position {
             oldest = Some(snapshot);
         }
         let parent = oldest.and_then(|oldest| oldest.parent_snapshot_id);
-        let Some(own) = self.snapshot_id.filter(|own| Some(*own) != parent) else {
+        if self.snapshot_id.is_none() || self.snapshot_id == parent {
             return Descent::Proven;
-        };
+        }
         (self.has_foreign_deletes, self.rewritten_through) = (true, self.run);
         self.note_rollback(None);
-        let is_beside_own = parent.is_none() && table.snapshot(own).is_some();
-        match oldest.is_none() || expired.reach_root || is_beside_own {
-            true => Descent::Broken,
-            false => Descent::Unknown,
+        // Only an expired snapshot with one of these sequence numbers could lead from the oldest ancestor to the own one.
+        let between = self.sequence_number..oldest.map_or(0, |oldest| oldest.sequence_number);
+        let retained =
+            (table.snapshots.iter()).filter(|one| between.contains(&one.sequence_number));
+        match retained.count() < between.clone().count() {
+            true => Descent::Unknown,
+            false => Descent::Broken,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Takes the rows of rewound runs out of a table: whole files if the table still has them, or else rows by their runs, or by
 //! their offsets if another writer has rewritten them.
 
+mod obstacle;
 mod offsets;
 mod runs;
 
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
-use arrow_schema::{ArrowError, Fields, SchemaRef};
+use arrow_schema::ArrowError;
 use futures::TryStreamExt as _;
 use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
@@ -21,6 +22,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
+use self::obstacle::Obstacle;
 use self::offsets::RewoundOffsets;
 use self::runs::RewoundRuns;
 use super::follower::{Access, Follower, TableState};
@@ -30,6 +32,9 @@ use super::rows::TableFile;
 use super::run_column;
 use crate::error::{Error, refused};
 
+/// The least and the greatest event time of some rows, in milliseconds.
+type TimeRange = (i64, i64);
+
 /// The rows that a rewind takes out of a table.
 #[derive(Debug)]
 pub(crate) struct RewoundRows {
@@ -37,8 +42,9 @@ pub(crate) struct RewoundRows {
     /// The paths of the table's files, each with true if delete files may hide some of its rows.
     paths: BTreeMap<String, bool>,
     runs: RewoundRuns,
-    /// The least and the greatest event time of each of their files whose rows may be elsewhere, in milliseconds.
-    times: Vec<(i64, i64)>,
+    /// The event times of each of their files whose rows may be elsewhere.
+    times: Vec<TimeRange>,
+    all_times: Option<TimeRange>,
     /// The oldest run whose event times another writer may have changed.
     oldest_updated: Option<RunNumber>,
     /// The sequence number after which any file may have rows of that run.
@@ -47,22 +53,33 @@ pub(crate) struct RewoundRows {
     moved_rows: u64,
     /// The offsets of the runs whose rows another writer may have rewritten.
     offsets: RewoundOffsets,
-    /// True if the rows have left the table before, and a rollback may have brought them back.
-    have_returned: bool,
+    /// The target of the earliest rewind, if the rows have left the table before and a rollback may have brought them back.
+    undone_target: Option<RunNumber>,
     /// The files that may have some of them, and are missing from the store.
     lost: Vec<Arc<LiveFile>>,
-    /// The reason that some of them cannot be found.
-    obstacle: Option<String>,
+    obstacle: Option<Obstacle>,
+}
+
+/// The positions of the rows in a file that concern a rewind.
+#[derive(Debug, Default)]
+struct FoundRows {
+    rewound: RoaringTreemap,
+    /// The rows that have neither a run nor coordinates.
+    without_origin: RoaringTreemap,
+}
+
+fn union(one: TimeRange, other: TimeRange) -> TimeRange {
+    (one.0.min(other.0), one.1.max(other.1))
 }
 
 /// Returns the least and the greatest event time that a file may have.
-fn times_of(file: &PublishedFile) -> (i64, i64) {
+fn times_of(file: &PublishedFile) -> TimeRange {
     let known = file.min_event_time_ms.zip(file.max_event_time_ms);
     known.unwrap_or((i64::MIN, i64::MAX))
 }
 
 /// Returns true if a live file may have rows with event times in this range.
-fn may_hold(live: &LiveFile, (from, to): (i64, i64)) -> bool {
+fn may_hold(live: &LiveFile, (from, to): TimeRange) -> bool {
     live.bounds_ms()
         .is_none_or(|(least, greatest)| from <= greatest && least <= to)
 }
@@ -106,11 +123,12 @@ impl RewoundRows {
             paths,
             runs: RewoundRuns::after(target),
             times: Vec::new(),
+            all_times: None,
             oldest_updated: None,
             updated_after: None,
             moved_rows: 0,
             offsets: RewoundOffsets::default(),
-            have_returned: false,
+            undone_target: None,
             lost: Vec::new(),
             obstacle: None,
         })
@@ -145,11 +163,12 @@ impl RewoundRows {
         let position = &state.position;
         let target = state.run_of_snapshot().unwrap_or(position.run);
         let mut rows = Self::new(follower, state, target).await?;
-        rows.have_returned = true;
+        let in_doubt = || position.rewinds.iter().filter(|one| one.is_in_doubt());
+        rows.undone_target = in_doubt().map(|rewind| rewind.to).min();
         let Some(last) = follower.last_run(state).await? else {
             return Ok(rows);
         };
-        for rewind in position.rewinds.iter().filter(|one| one.is_in_doubt()) {
+        for rewind in in_doubt() {
             let manifest = follower.read_run_if_any(rewind.run).await?;
             for number in (rewind.to.0 + 1..rewind.run.0).map(RunNumber) {
                 if rows.runs.insert(number) {
@@ -173,6 +192,11 @@ impl RewoundRows {
         let stored = stored.filter(|stored| !stored.given_up);
         if let Some(stored) = &stored {
             for (file, path) in data_files(follower, stored) {
+                self.all_times = self
+                    .all_times
+                    .into_iter()
+                    .chain([times_of(file)])
+                    .reduce(union);
                 match self.paths.get(&path) {
                     Some(false) => continue,
                     // A writer that updates a row without rewriting its file deletes it there, and adds it to a file of its own.
@@ -183,6 +207,7 @@ impl RewoundRows {
             }
         } else {
             self.times.push((i64::MIN, i64::MAX));
+            self.all_times = self.times.last().copied();
         }
         if number > position.rewritten_through || self.times.len() == known {
             return;
@@ -209,7 +234,7 @@ impl RewoundRows {
         })
     }
 
-    /// Finds the lost files and the obstacle, once all runs are added.
+    /// Sets `updated_after`, `lost` and `obstacle`. Call it after all runs are added.
     async fn inspect_files(
         mut self,
         follower: &Follower,
@@ -229,7 +254,7 @@ impl RewoundRows {
 
     /// Returns the reason that some of the rows cannot be found, if there is one.
     pub(crate) fn obstacle(&self) -> Option<&str> {
-        self.obstacle.as_deref()
+        Some(&self.obstacle.as_ref()?.description)
     }
 
     fn is_lost(&self, file: &LiveFile) -> bool {
@@ -260,57 +285,6 @@ impl RewoundRows {
         Ok(oldest)
     }
 
-    async fn find_obstacle(&self, follower: &Follower) -> Result<Option<String>, Error> {
-        let Some(cause) = self.offsets.ambiguity(&follower.place, &self.runs).await? else {
-            return Ok(None);
-        };
-        let columns = run_column::append_to(&Fields::empty());
-        for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
-            let file = TableFile::of(follower, &self.files, live).await?;
-            let mut batches = file.rows(&columns).await?;
-            while let Some(rows) = batches.try_next().await? {
-                if run_column::runs_of(&rows).contains(&None) {
-                    return Ok(Some(format!(
-                        "{} has rows without their runs, as another writer leaves them, and {cause}; the rewound rows have {}{}",
-                        live.uri,
-                        self.offsets,
-                        self.describe_times()
-                    )));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    fn describe_times(&self) -> String {
-        let time = |ms: Option<i64>| jiff::Timestamp::from_millisecond(ms?).ok();
-        let least = time(self.times.iter().map(|times| times.0).min());
-        let greatest = time(self.times.iter().map(|times| times.1).max());
-        least.zip(greatest).map_or_else(String::new, |(from, to)| {
-            format!(", and were loaded with event times from {from} to {to}, which rows of other runs may have too")
-        })
-    }
-
-    fn untraceable(&self, follower: &Follower, obstacle: &str) -> Error {
-        let (cause, remedy) = match self.have_returned {
-            true => (
-                "a rollback may have brought back",
-                "if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more; a rewind to a run before the deleted rows loads them again",
-            ),
-            false => (
-                "it may have",
-                "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once",
-            ),
-        };
-        refused(
-            format!(
-                "the table {} takes no run, because {cause} rows of rewound runs that cannot be told from others: {obstacle}",
-                follower.name()
-            ),
-            remedy,
-        )
-    }
-
     /// Writes the files that the removal needs. With `accepts`, rows that cannot be found stay. If the follower's access
     /// allows it, a lost file goes even if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
@@ -324,13 +298,19 @@ impl RewoundRows {
         let whole = (self.files.data.values())
             .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)));
         change.removed.extend(whole.cloned());
-        if let Some(obstacle) = &self.obstacle {
+        if let Some(obstacle) = self.obstacle() {
             if !accepts {
                 return Err(self.untraceable(follower, obstacle));
             }
             tracing::warn!(
-                "loading the rewound runs again doubles their rows that you have not deleted: {obstacle}"
+                "the rewound rows that you have not deleted stay, and are doubled if a later load stores their offsets: {obstacle}"
             );
+        }
+        if self
+            .obstacle
+            .as_ref()
+            .is_some_and(|obstacle| obstacle.are_offsets_ambiguous)
+        {
             self.offsets = RewoundOffsets::default();
         }
         match self.oldest_sharing_a_lost_file(follower).await? {
@@ -356,7 +336,7 @@ impl RewoundRows {
                 continue;
             }
             let file = TableFile::of(follower, &self.files, live).await?;
-            let positions = self.positions(&file).await;
+            let positions = self.search(&file).await.map(|found| found.rewound);
             if !positions.as_ref().is_ok_and(RoaringTreemap::is_empty) {
                 rewriter.require_intact(&file).await?;
             }
@@ -370,7 +350,7 @@ impl RewoundRows {
             }
         }
         if unfound > 0
-            && !self.have_returned
+            && self.undone_target.is_none()
             && self.lost.is_empty()
             && self.offsets.columns().is_some()
         {
@@ -381,7 +361,8 @@ impl RewoundRows {
         Ok(change)
     }
 
-    async fn positions(&self, file: &TableFile) -> Result<RoaringTreemap, Error> {
+    /// Reads all rows of a file, also those that delete files hide.
+    async fn search(&self, file: &TableFile) -> Result<FoundRows, Error> {
         let coordinates = self.offsets.columns();
         let columns = run_column::append_to(
             &coordinates
@@ -389,34 +370,36 @@ impl RewoundRows {
                 .unwrap_or_default(),
         );
         let mut batches = file.rows_without(&columns, RoaringTreemap::new()).await?;
-        let (mut positions, mut start) = (RoaringTreemap::new(), 0);
+        let (mut found, mut start) = (FoundRows::default(), 0);
         while let Some(rows) = batches.try_next().await? {
-            let found = self
-                .rows_in(&rows, coordinates)
+            self.search_rows(&rows, start, &mut found)
                 .map_err(|error| file.stored.invalid(error))?;
-            positions.extend(found.into_iter().map(|row| start + row as u64));
             start += rows.num_rows() as u64;
         }
-        Ok(positions)
+        Ok(found)
     }
 
-    fn rows_in(
+    fn search_rows(
         &self,
         rows: &RecordBatch,
-        columns: Option<&SchemaRef>,
-    ) -> Result<Vec<usize>, ArrowError> {
-        let coordinates = columns
+        start: u64,
+        found: &mut FoundRows,
+    ) -> Result<(), ArrowError> {
+        let coordinates = (self.offsets.columns())
             .map(|columns| Coordinates::of(rows, columns))
             .transpose()?;
-        let is_rewound = |(row, run): &(usize, Option<RunNumber>)| match run {
-            Some(run) => self.runs.contains(*run),
-            None => (coordinates.as_ref())
-                .and_then(|all| all.get(*row))
-                .is_some_and(|(topic, partition, offset)| {
-                    self.offsets.contains(topic, partition, offset)
-                }),
-        };
-        let runs = run_column::runs_of(rows).into_iter().enumerate();
-        Ok(runs.filter(is_rewound).map(|(row, _)| row).collect())
+        for (row, run) in run_column::runs_of(rows).into_iter().enumerate() {
+            let by_offset = || {
+                let (topic, partition, offset) = coordinates.as_ref()?.get(row)?;
+                Some(self.offsets.contains(topic, partition, offset))
+            };
+            let positions = match run.map(|run| self.runs.contains(run)).or_else(by_offset) {
+                Some(true) => &mut found.rewound,
+                Some(false) => continue,
+                None => &mut found.without_origin,
+            };
+            positions.insert(start + row as u64);
+        }
+        Ok(())
     }
 }

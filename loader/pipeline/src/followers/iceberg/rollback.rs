@@ -1,6 +1,7 @@
 //! Stores the position of a table that is new to the dataset or was rolled back, and repeats the rewinds that were undone.
 
 use loader_dataset::layout::RunNumber;
+use loader_dataset::removals::Removals;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
@@ -20,6 +21,12 @@ impl Follower {
             None => tracing::warn!(
                 "no snapshot shows which runs the table has; `logferry verify` counts the rows that it lacks, and a rewind to a run before them loads them again"
             ),
+        }
+        let removals = Removals::read(&self.place).await;
+        if position.run > RunNumber(0) && !removals.is_ok_and(|all| all.erasures() == 0) {
+            tracing::warn!(
+                "a rollback undoes the erasures that followed its snapshot; run `logferry erase` again with their values"
+            );
         }
         self.snapshot(state, SnapshotChange::default(), position)
             .await
@@ -46,7 +53,7 @@ impl Follower {
         let change = rows.removal(self, state, &mut position, accepts).await?;
         if !change.removed.is_empty() {
             tracing::warn!(
-                "removing rewound rows that a rollback has brought back; `logferry verify` counts the rows that the table has lost by it"
+                "removing rewound rows that a rollback may have brought back; `logferry verify` counts the rows that the table has lost by it"
             );
         }
         // The other writer's snapshot counts as free if nothing had to go. Otherwise an engine that keeps only its last

@@ -265,8 +265,8 @@ impl Verifier<'_> {
 }
 
 impl TableRows {
-    /// The files of the runs that the table has not taken must all exist, unless a later run takes them back. None of
-    /// those runs may take back one that the table has.
+    /// Reports the missing files of pending runs that no later run takes back, and each pending rewind of a run that the
+    /// table has.
     async fn check_pending(
         &mut self,
         follower: &Follower,
@@ -508,11 +508,17 @@ impl TableRows {
         problems.sort();
         let seen = self.seen.saturating_sub(excess);
         if self.rewound_rows > 0 {
-            let rows = self.rewound_rows;
-            problems.push(format!("has {rows} rows of rewound runs {cause}"));
-        } else if position.may_have_rewound_rows() && seen > self.loaded {
-            let rows = seen - self.loaded;
-            problems.push(format!("has {rows} more rows than were loaded {cause}"));
+            problems.push(format!(
+                "has {} rows of rewound runs {cause}",
+                self.rewound_rows
+            ));
+        }
+        if problems
+            .iter()
+            .any(|problem| problem.ends_with(REWIND_MAY_BE_UNDONE))
+        {
+            self.problems
+                .retain(|general| !general.ends_with(REWIND_MAY_BE_UNDONE));
         }
         self.problems.append(&mut problems);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);

@@ -1,0 +1,141 @@
+//! Finds out if some rewound rows cannot be told from others, and describes them for the user who must delete them.
+
+use arrow_schema::Fields;
+use futures::TryStreamExt as _;
+use loader_dataset::history::{RunState, Runs};
+use loader_dataset::layout::RunNumber;
+
+use super::{RewoundRows, TimeRange, data_files, times_of, union};
+use crate::error::{Error, refused};
+use crate::followers::iceberg::follower::Follower;
+use crate::followers::iceberg::rows::TableFile;
+use crate::followers::iceberg::run_column;
+
+/// The reason that some rewound rows cannot be found.
+#[derive(Debug)]
+pub(super) struct Obstacle {
+    pub(super) description: String,
+    /// True if a row with a rewound offset may belong to a run that stays.
+    pub(super) are_offsets_ambiguous: bool,
+}
+
+impl RewoundRows {
+    pub(super) async fn find_obstacle(
+        &self,
+        follower: &Follower,
+    ) -> Result<Option<Obstacle>, Error> {
+        let ambiguity = self.offsets.ambiguity(&follower.place, &self.runs).await?;
+        let cause = match &ambiguity {
+            Some(cause) => (self.file_without_runs(follower).await?).map(|uri| {
+                format!(
+                    "{uri} has rows without their runs, as another writer leaves them, and {cause}"
+                )
+            }),
+            None => self.lost_coordinates(follower).await?,
+        };
+        let Some(cause) = cause else {
+            return Ok(None);
+        };
+        let (offsets, times) = (&self.offsets, self.describe_times(follower).await?);
+        Ok(Some(Obstacle {
+            description: format!("{cause}; the rewound rows have {offsets}{times}"),
+            are_offsets_ambiguous: ambiguity.is_some(),
+        }))
+    }
+
+    /// Returns the URI of a candidate that has a row without its run.
+    async fn file_without_runs(&self, follower: &Follower) -> Result<Option<&str>, Error> {
+        let columns = run_column::append_to(&Fields::empty());
+        for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
+            let file = TableFile::of(follower, &self.files, live).await?;
+            let mut batches = file.rows(&columns).await?;
+            while let Some(rows) = batches.try_next().await? {
+                if run_column::runs_of(&rows).contains(&None) {
+                    return Ok(Some(&live.uri));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Describes rows without coordinates, if some rewound rows are not found and may be among them.
+    async fn lost_coordinates(&self, follower: &Follower) -> Result<Option<String>, Error> {
+        if self.offsets.columns().is_none() {
+            return Ok(None);
+        }
+        let (mut unfound, mut suspect) = (self.moved_rows, None);
+        for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
+            let file = TableFile::of(follower, &self.files, live).await?;
+            let found = self.search(&file).await?;
+            unfound = unfound.saturating_sub(found.rewound.len());
+            let hidden = file.deleted().await?;
+            if !found.without_origin.is_subset(&hidden) {
+                suspect = Some(&live.uri);
+            }
+        }
+        Ok(suspect.filter(|_| unfound > 0).map(|uri| {
+            format!("{unfound} of them were not found by their offsets, and {uri} has rows without coordinates")
+        }))
+    }
+
+    /// Names the event times of all rewound rows, because a deletion of only some rewrites the files of the others.
+    async fn describe_times(&self, follower: &Follower) -> Result<String, Error> {
+        let time = |ms| jiff::Timestamp::from_millisecond(ms).ok();
+        let Some((range, (from, to))) =
+            (self.all_times).and_then(|range| Some((range, time(range.0).zip(time(range.1))?)))
+        else {
+            return Ok(String::new());
+        };
+        let others = self.target_for_deletion(follower, range).await?.map(|RunNumber(target)| {
+            format!("; other runs have such times too, so delete by time only if you can then rewind to run {target}, which `logferry rewind JOB --to {target} --dry-run` checks against the source")
+        });
+        Ok(format!(
+            ", and were loaded with event times from {from} to {to}{}",
+            others.unwrap_or_default()
+        ))
+    }
+
+    /// If runs that stay have rows in `range`, returns a run up to which no run shares event times with a later one.
+    async fn target_for_deletion(
+        &self,
+        follower: &Follower,
+        mut range: TimeRange,
+    ) -> Result<Option<RunNumber>, Error> {
+        let mut runs = Runs::remaining(&follower.place).await?;
+        let (mut with_newer_runs, mut target) = (range, None);
+        while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
+            if self.runs.contains(run.number) || state != RunState::Published {
+                continue;
+            }
+            let times = || data_files(follower, &run).map(|(file, _)| times_of(file));
+            with_newer_runs = times().fold(with_newer_runs, union);
+            if times().any(|(from, to)| from <= range.1 && range.0 <= to) {
+                (range, target) = (with_newer_runs, Some(RunNumber(run.number.0 - 1)));
+            }
+        }
+        Ok(target.map(|target| {
+            self.undone_target
+                .map_or(target, |undone| undone.min(target))
+        }))
+    }
+
+    pub(super) fn untraceable(&self, follower: &Follower, obstacle: &str) -> Error {
+        let (cause, remedy) = match self.undone_target {
+            Some(RunNumber(target)) => (
+                "a rollback may have brought back",
+                format!("if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more; if you have deleted rows, load them again after `logferry rewind JOB --to {target}`"),
+            ),
+            None => (
+                "it may have",
+                "roll the table back to logferry's last snapshot; or delete those rows, then run `logferry load JOB --accept-table` once".to_owned(),
+            ),
+        };
+        refused(
+            format!(
+                "the table {} takes no run, because {cause} rows of rewound runs that cannot be told from others: {obstacle}",
+                follower.name()
+            ),
+            remedy,
+        )
+    }
+}
