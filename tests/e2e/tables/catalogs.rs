@@ -272,6 +272,8 @@ pub(super) fn an_expiry_hides_no_rollback(catalog: &str, name: &str) {
     table.job.load().expect(0);
     table.prove("after the advice");
 
+    let mut table = Fixture::in_catalog(catalog, &format!("{name}_unlogged"), "");
+    table.load_runs(1);
     table.ask(&json!(["tag", "own"]));
     for step in ["compact", "expire", "shorten_metadata_log"] {
         table.ask(&json!([step]));
