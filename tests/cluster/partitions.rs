@@ -21,6 +21,9 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 const SESSION: Duration = Duration::from_secs(6);
 
+/// Includes one round of every periodic task of a broker that has an interval of up to a minute.
+const IDLE: Duration = Duration::from_secs(60);
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "prints times: tests/long cluster_partitions"]
 async fn long_cluster_partitions() -> Result<()> {
@@ -53,7 +56,7 @@ async fn measure(brokers: &mut [Broker], zookeeper: &ZooKeeper) -> Result<()> {
     };
     let mut view = eventually(PATIENCE, whole).await?;
     meter.print(brokers, &format!("{all} partitions are created"))?;
-    tokio::time::sleep(SESSION).await;
+    tokio::time::sleep(IDLE).await;
     meter.print(brokers, "nothing happens")?;
     for controller in [false, true] {
         let victim = brokers

@@ -293,13 +293,13 @@ impl PartitionReader {
     /// The newest leader epoch in the log.
     #[must_use]
     pub fn leader_epoch(&self) -> Option<i32> {
-        self.shared.view().epochs.latest()
+        self.shared.view.read().epochs.latest()
     }
 
     /// Returns the leader epoch of the record at `offset`, if known.
     #[must_use]
     pub fn leader_epoch_at(&self, offset: i64) -> Option<i32> {
-        self.shared.view().epochs.at(offset)
+        self.shared.view.read().epochs.at(offset)
     }
 
     /// Returns the end of the largest leader epoch at or below `leader_epoch`, by Kafka's rules.

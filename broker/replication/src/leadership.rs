@@ -103,14 +103,20 @@ impl Leadership {
     }
 
     /// Returns the time since any follower last fetched; `None` if no follower is in sync, so that none can lead.
+    /// `last_fetch` gives the time of a broker's last fetch of any partition.
     #[must_use]
-    pub fn followers_silent_for(&self, now: Duration) -> Option<Duration> {
-        let last = self
-            .followers
+    pub fn followers_silent_for(
+        &self,
+        now: Duration,
+        last_fetch: impl Fn(BrokerId) -> Option<Duration>,
+    ) -> Option<Duration> {
+        let fetches = self
+            .stored
+            .replicas
             .iter()
-            .map(|follower| follower.fetched.0)
-            .max();
-        (self.stored.isr.len() > 1).then(|| now.saturating_sub(last.unwrap_or(self.began)))
+            .filter_map(|broker| last_fetch(*broker));
+        let last = fetches.fold(self.began, Duration::max);
+        (self.stored.isr.len() > 1).then(|| now.saturating_sub(last))
     }
 
     fn follower(&self, broker: BrokerId) -> Option<&Follower> {

@@ -244,8 +244,10 @@ impl Topics {
         let mut open = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().flatten());
-        let (online, total) = self.count_partitions();
-        (online == 0 && open.any(|partition| partition.is_offline())).then_some(online + total)
+        let has_online =
+            (topics.iter().flat_map(|topic| topic.indexed())).any(|(_, slot)| slot.is_some());
+        (!has_online && open.any(|partition| partition.is_offline()))
+            .then(|| self.count_partitions().1)
     }
 
     /// Returns the cluster id, which is empty until a new member has reached ZooKeeper.

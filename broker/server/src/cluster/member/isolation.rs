@@ -16,7 +16,7 @@ use crate::{
 };
 
 const INTERVAL: Duration = Duration::from_millis(100);
-/// Twice the longest wait of a follower's fetch.
+/// Four times the longest wait of a fetch on a follower's first connection.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 

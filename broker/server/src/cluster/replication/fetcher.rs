@@ -37,12 +37,14 @@ use crate::{
 const MAX_BYTES: i32 = 8 << 20;
 /// The same for one partition.
 pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
-/// The longest wait of a fetch at the leader.
+/// The longest wait of a fetch at the leader. It must stay well below the silence after which an isolated leader stops
+/// (R12).
 const MAX_WAIT: Duration = Duration::from_millis(500);
-/// The same for a fetch of more than [`MANY_PARTITIONS`], which the leader checks one by one even if they are idle.
-/// It must stay well below the silence after which an isolated leader stops (R12).
-const LONG_WAIT: Duration = Duration::from_secs(1);
-const MANY_PARTITIONS: usize = 100;
+/// The partitions of the first connection to a leader. Its fetches show that this broker still follows, so they never
+/// wait longer.
+const FIRST_LANE: usize = 100;
+/// The longest wait on the other connections while they are idle, because each fetch visits all their partitions.
+const IDLE_WAIT: Duration = Duration::from_secs(5);
 /// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time that a fetch gets to finish once the partitions have changed, and the pause after a failed connection.
@@ -125,8 +127,11 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
                 node: Arc::clone(node),
                 route: route.clone(),
                 me,
-                fetch_timeout: LONG_WAIT + settings.max_replica_lag,
-                long_wait: (settings.max_replica_lag / 4).clamp(MAX_WAIT, LONG_WAIT),
+                fetch_timeout: MAX_WAIT + settings.max_replica_lag,
+                idle_wait: match route.number {
+                    0 => MAX_WAIT,
+                    _ => (settings.max_replica_lag / 4).clamp(MAX_WAIT, IDLE_WAIT),
+                },
                 catch_up_rate: settings.catch_up_rate.as_u64(),
             };
             tasks.spawn(fetcher.run(Arc::clone(dialer), followed));
@@ -171,7 +176,12 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
         let Some(address) = member.address_of(&view, leader) else {
             continue;
         };
-        for (number, some) in followed.chunks(SMALL_LANE).enumerate() {
+        let (first, others) = followed.split_at(followed.len().min(FIRST_LANE));
+        for (number, some) in [first]
+            .into_iter()
+            .chain(others.chunks(SMALL_LANE))
+            .enumerate()
+        {
             lanes.insert(
                 FetcherKey {
                     leader,
@@ -193,8 +203,8 @@ struct ReplicaFetcher {
     me: Life,
     /// The time limit of a fetch.
     fetch_timeout: Duration,
-    /// [`LONG_WAIT`], or less if the leader would take that for lag.
-    long_wait: Duration,
+    /// The wait after a response without records. It is short enough that the leader does not take it for lag.
+    idle_wait: Duration,
     /// The bytes per second of a throttled fetcher.
     catch_up_rate: u64,
 }
@@ -207,6 +217,7 @@ impl ReplicaFetcher {
         mut changes: watch::Receiver<Arc<[FollowedPartition]>>,
     ) {
         let (mut lane, mut peer) = (Lane::new(true), None);
+        let mut is_idle = false;
         changes.mark_changed();
         while let Ok(changed) = changes.has_changed() {
             if changed {
@@ -218,8 +229,8 @@ impl ReplicaFetcher {
             // The time is read first, so that no pause after a failed flush ends before the request.
             let now = Instant::now();
             self.take_positions(&mut lane).await;
-            let has_many = changes.borrow().len() > MANY_PARTITIONS;
-            let longest = if has_many { self.long_wait } else { MAX_WAIT };
+            // After records, a short wait brings their high watermark.
+            let longest = if is_idle { self.idle_wait } else { MAX_WAIT };
             let max_wait = lane
                 .resumes_at()
                 .map_or(longest, |end| longest.min(end - now));
@@ -239,7 +250,7 @@ impl ReplicaFetcher {
             };
             match fetched {
                 Ok((connection, response)) => {
-                    peer = Some(connection);
+                    (peer, is_idle) = (Some(connection), record_bytes(&response) == 0);
                     self.take(&mut lane, response).await;
                 }
                 Err(error) => {

@@ -1,6 +1,7 @@
 //! A replicated partition's role, and the leader's operations. `broker-replication` makes the decisions.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -26,6 +27,8 @@ pub(crate) struct Replication {
     clock: Arc<dyn Clock>,
     max_lag: Duration,
     brokers: RwLock<Brokers>,
+    /// The time at which each follower last fetched any partition (R12).
+    last_fetches: RwLock<BTreeMap<BrokerId, Duration>>,
 }
 
 impl Replication {
@@ -35,12 +38,20 @@ impl Replication {
             clock,
             max_lag,
             brokers: RwLock::default(),
+            last_fetches: RwLock::default(),
         }
     }
 
     /// Replaces the registrations.
     pub(crate) fn set_brokers(&self, brokers: Brokers) {
         *self.brokers.write() = brokers;
+    }
+
+    /// Notes that a broker has fetched a partition that it follows.
+    pub(crate) fn note_fetch(&self, follower: BrokerId) {
+        self.last_fetches
+            .write()
+            .insert(follower, self.clock.monotonic());
     }
 
     fn is_live(&self, life: Life) -> bool {
@@ -263,7 +274,9 @@ impl Partition {
 
     /// Returns the time since a follower last fetched, if this broker leads and a follower could succeed it.
     pub(crate) fn followers_silent_for(&self, now: Duration) -> Option<Duration> {
-        self.as_leader(|leadership| leadership.followers_silent_for(now))?
+        let fetches = &self.replication.as_ref()?.last_fetches;
+        let last_fetch = |broker| fetches.read().get(&broker).copied();
+        self.as_leader(|leadership| leadership.followers_silent_for(now, last_fetch))?
     }
 
     /// Stops or resumes serving clients as the leader (R12). Returns true if a leader has just stopped.

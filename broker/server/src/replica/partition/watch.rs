@@ -46,7 +46,7 @@ impl Partition {
     }
 
     /// Wakes the requests that wait for the log end.
-    pub(super) fn wake_followers(&self) {
+    pub(crate) fn wake_followers(&self) {
         self.waiting.wake_except(Some(Interest::Commits));
     }
 

@@ -84,7 +84,10 @@ async fn delete(
         })
     };
     match context.broker.pool.run(change).await {
-        Ok(Ok(log_start)) => Ok(log_start),
+        Ok(Ok(log_start)) => {
+            partition.wake_followers();
+            Ok(log_start)
+        }
         Ok(Err(error)) => {
             let code = error.error_code();
             if code == ErrorCode::KafkaStorageError {

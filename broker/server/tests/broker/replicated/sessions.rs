@@ -6,9 +6,12 @@ use broker_protocol::messages::{
     create_topics::CreatableTopic,
     fetch::{FetchPartition, FetchTopic, PartitionData, ReplicaState},
 };
+use broker_server::ClusterConfig;
+use test_support::{ZooKeeper, ZooKeeperOptions};
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::{Cluster, LONG, ORDERS, all_topics, eventually, orders, settings};
+use super::{Cluster, LONG, ORDERS, SHORT, all_topics, eventually, orders, settings};
 use crate::{
     operators::{get, sample},
     support::{TestBroker, Wire, batch, fetch_request, name, only_partition, values_of},
@@ -16,6 +19,29 @@ use crate::{
 
 /// The partitions of the topic that nobody writes.
 const IDLE: i32 = 100;
+
+/// Creates a topic on both brokers, and returns a connection to broker 1.
+async fn create_idle_topic(cluster: &Cluster, partitions: i32) -> Wire {
+    let request = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: "idle".into(),
+            num_partitions: partitions,
+            replication_factor: 2,
+            ..CreatableTopic::default()
+        }],
+        ..CreateTopicsRequest::default()
+    };
+    let mut wire = cluster.wire(1).await;
+    eventually("both brokers", async || {
+        (wire.call(&all_topics(), 12).await.brokers.len() == 2).then_some(())
+    })
+    .await;
+    assert_eq!(
+        name(wire.call(&request, 7).await.topics[0].error_code),
+        "NONE"
+    );
+    wire
+}
 
 /// Starts two brokers in different racks, with [`ORDERS`] led by broker 1 and with an idle topic.
 async fn pair(max_fetch_sessions: usize) -> Cluster {
@@ -32,24 +58,7 @@ async fn pair(max_fetch_sessions: usize) -> Cluster {
         let broker = broker.await;
         cluster.running.insert(id, broker);
     }
-    let request = CreateTopicsRequest {
-        topics: vec![CreatableTopic {
-            name: "idle".into(),
-            num_partitions: IDLE,
-            replication_factor: 2,
-            ..CreatableTopic::default()
-        }],
-        ..CreateTopicsRequest::default()
-    };
-    let mut wire = cluster.wire(1).await;
-    eventually("both brokers", async || {
-        (wire.call(&all_topics(), 12).await.brokers.len() == 2).then_some(())
-    })
-    .await;
-    assert_eq!(
-        name(wire.call(&request, 7).await.topics[0].error_code),
-        "NONE"
-    );
+    create_idle_topic(&cluster, IDLE).await;
     assert_eq!(cluster.create(ORDERS, &[1, 2], &[]).await.0, "NONE");
     cluster.settles(1, &[1, 2]).await;
     cluster.commit(1, batch(&["a"])).await;
@@ -125,6 +134,7 @@ struct StandIn {
     leader_epoch: i32,
     /// The session's id and its next epoch.
     session: (i32, i32),
+    max_wait_ms: i32,
 }
 
 impl StandIn {
@@ -152,6 +162,7 @@ impl StandIn {
             },
             leader_epoch: topic.unwrap().partitions[0].leader_epoch,
             session: (0, 0),
+            max_wait_ms: 0,
         }
     }
 
@@ -176,6 +187,8 @@ impl StandIn {
             replica_state: self.life.clone(),
             session_id: session.0,
             session_epoch: session.1,
+            max_wait_ms: self.max_wait_ms,
+            min_bytes: 1,
             topics: topic.into_iter().collect(),
             ..FetchRequest::default()
         };
@@ -215,6 +228,50 @@ async fn each_request_confirms_the_last_named_position_and_no_later_one() {
     assert_eq!(three.fetch(None).await.unwrap().high_watermark, 1);
     assert_eq!(two.fetch(None).await.unwrap().high_watermark, 1);
     assert_eq!(two.fetch(None).await, None);
+}
+
+#[tokio::test]
+async fn a_deletion_of_records_ends_the_wait_of_a_follower() {
+    let (cluster, mut two, mut three) = with_stand_ins().await;
+    three.fetch(Some(1)).await;
+    two.fetch(Some(1)).await;
+    two.max_wait_ms = i32::MAX;
+    let deletion = async {
+        sleep(SHORT).await;
+        cluster.wire(1).await.delete_records(ORDERS, 1).await
+    };
+    let (data, _) = tokio::join!(timeout(LONG, two.fetch(None)), deletion);
+    assert_eq!(data.unwrap().unwrap().log_start_offset, 1);
+}
+
+#[tokio::test]
+async fn without_zookeeper_a_leader_serves_the_partitions_whose_fetches_wait_long() {
+    const PARTITIONS: i32 = 220;
+    let mut zookeeper = ZooKeeper::start(&ZooKeeperOptions::default()).unwrap();
+    let mut cluster = Cluster::empty(ClusterConfig {
+        zookeeper: zookeeper.address(),
+        ..settings(SHORT)
+    });
+    cluster.start(&[1, 2]).await;
+    let mut wire = create_idle_topic(&cluster, PARTITIONS).await;
+    let mut served = async || {
+        let mut count = 0;
+        for partition in PARTITIONS - 2..PARTITIONS {
+            count += u8::from(wire.list_offset("idle", partition, -1).await.error_code == 0);
+        }
+        count
+    };
+    eventually("the leadership", async || {
+        (served().await == 1).then_some(())
+    })
+    .await;
+    // The follower makes its first fetches.
+    sleep(SHORT).await;
+    zookeeper.kill(0).unwrap();
+    for _ in 0..30 {
+        sleep(SHORT / 10).await;
+        assert_eq!(served().await, 1);
+    }
 }
 
 #[tokio::test]
