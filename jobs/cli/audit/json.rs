@@ -57,7 +57,7 @@ impl JsonPrinter {
             true => self.buffer.push(b','),
             false => self.buffer.extend(start().bytes()),
         }
-        serde_json::to_writer(&mut self.buffer, topic)?;
+        topic.append_json(&mut self.buffer)?;
         let mut out = Out::new();
         out.write(&self.buffer)?;
         out.flush().map(drop)

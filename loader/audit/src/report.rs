@@ -213,6 +213,17 @@ impl Summary {
     }
 }
 
+impl TopicReport {
+    /// Appends the report as JSON. It is internal to logferry, whose command is compiled for size and would be slower.
+    ///
+    /// # Errors
+    /// None of its fields causes one.
+    #[doc(hidden)]
+    pub fn append_json(&self, buffer: &mut Vec<u8>) -> serde_json::Result<()> {
+        serde_json::to_writer(buffer, self)
+    }
+}
+
 impl Verdicts {
     pub(crate) const fn add(&mut self, verdict: Verdict) {
         *match verdict {
