@@ -182,7 +182,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             table.deleted_rows,
             "row",
-            "that another writer removed from the table, or that were given up, which a rewind loads again",
+            "that another writer removed from the table, or that were given up, which a load stores again after a rewind to before them",
         ),
         (
             table.pending_runs,

@@ -129,6 +129,13 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
         spark.sql("select count(*), max(n) from c.db.t"),
         Ok(json!([[6, 5]]))
     );
+    table.job.load().expect(0);
+    spark.sql("refresh table c.db.t").unwrap();
+    spark
+        .sql("update c.db.t set _offset = null where n = 7")
+        .unwrap();
+    let refused = table.run("rewind", &["--to", "1"]).expect(2);
+    refused.says(&["misses 1 of the rewound rows"]);
 }
 
 /// Expires all snapshots but the current one, and drops the earlier metadata files that have them.
@@ -345,7 +352,7 @@ fn rewound_rows_that_have_lost_their_coordinates_stop_the_rewind() {
     table.ask(&json!(["clear_offsets", "n >= 10"]));
     table.ask(&json!(["append", {"n": 100}]));
     let refused = table.run("rewind", &["--to", "1"]).expect(2);
-    refused.says(&["2 of them were not found", "rows without coordinates"]);
+    refused.says(&["misses 2 of the rewound rows", "rows without coordinates"]);
     table.ask(&json!(["delete", "n = 10 or n = 11"]));
     table
         .run("rewind", &["--to", "1", "--accept-table"])
@@ -382,17 +389,24 @@ fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once(
 }
 
 #[test]
-fn an_accepted_rollback_warns_that_it_undoes_erasures() {
+fn an_accepted_or_a_possible_rollback_warns_that_it_undoes_erasures() {
     let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.erased", "").without_coordinates();
-    table.load_runs(1);
-    let erase = ["--field", "n", "--value", "0", "--execute"];
-    table.run("erase", &erase).expect(0);
-    table.ask(&json!(["rollback", 0]));
-    let accepted = table.job.load_with(&["--accept-table"]).expect(0);
-    assert_has(&accepted.stderr, "run `logferry erase` again");
-    table.run("erase", &erase).expect(0);
-    assert_eq!(table.stored_numbers(), Vec::from_iter(1..6));
+    for (name, is_hidden) in [("db.accepted", false), ("db.possible", true)] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
+        table.load_runs(1);
+        let erase = ["--field", "n", "--value", "0", "--execute"];
+        table.run("erase", &erase).expect(0);
+        table.ask(&json!(["rollback", 0]));
+        if is_hidden {
+            table.ask(&json!(["compact"]));
+            expire_beyond_the_metadata_log(&table);
+        }
+        let options = &["--accept-table"][usize::from(is_hidden)..];
+        let loaded = table.job.load_with(options).expect(0);
+        assert_has(&loaded.stderr, "run `logferry erase` again");
+        table.run("erase", &erase).expect(0);
+        assert_eq!(table.stored_numbers(), Vec::from_iter(1..6));
+    }
 }
 
 #[test]

@@ -119,7 +119,7 @@ impl TableChange for CatchUp {
         }
         if state.position.may_have_rewound_rows() {
             let rows = RewoundRows::find_returned(follower, state).await?;
-            if rows.obstacle().is_some() && state.position.has_unsearched_rewind() {
+            if rows.obstacle().is_some() && state.position.has_new_doubt() {
                 self.has_new_findings = true;
                 return follower.record_untraceable(state).await.map(Some);
             }

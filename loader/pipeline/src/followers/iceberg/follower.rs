@@ -356,11 +356,7 @@ impl Follower {
         mut position: Position,
     ) -> Result<Commit, Error> {
         let (base, mut commit) = (state.metadata(), state.commit());
-        if state.descent == Descent::Unknown {
-            tracing::warn!(
-                "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
-            );
-        }
+        self.warn_of_rollback(state.descent).await;
         // While rewound rows may be present, the run is omitted, or a rollback to this snapshot would skip their search.
         if !position.may_have_rewound_rows() {
             let run = position.run.0.to_string();

@@ -143,8 +143,8 @@ impl Position {
         self.rewinds.iter().any(FollowedRewind::is_in_doubt)
     }
 
-    /// Returns true if a rewind may be undone, and no search has recorded its rows as untraceable.
-    pub(super) fn has_unsearched_rewind(&self) -> bool {
+    /// Returns true if a rewind is in doubt, and no search has recorded its rows as untraceable yet.
+    pub(super) fn has_new_doubt(&self) -> bool {
         (self.rewinds.iter()).any(|rewind| rewind.state == RewindState::MayBeUndone)
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct RewoundRows {
     oldest_updated: Option<RunNumber>,
     /// The sequence number after which any file may have rows of that run.
     updated_after: Option<i64>,
-    /// The rows of their files that the table no longer has.
+    /// The rows that have left their files: the table no longer has the file, or a delete file hides the row.
     moved_rows: u64,
     /// The offsets of the runs whose rows another writer may have rewritten.
     offsets: RewoundOffsets,
@@ -225,6 +225,12 @@ impl RewoundRows {
         }
     }
 
+    /// Returns the files that the rewound runs have written themselves.
+    fn whole_files(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+        (self.files.data.values())
+            .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)))
+    }
+
     /// Returns the merged and rewritten files that may have some of the rows.
     fn candidates(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
         self.files.data.values().filter(move |live| {
@@ -234,7 +240,7 @@ impl RewoundRows {
         })
     }
 
-    /// Sets `updated_after`, `lost` and `obstacle`. Call it after all runs are added.
+    /// Sets `updated_after`, `lost` and `obstacle`, and completes `moved_rows`. Call it after all runs are added.
     async fn inspect_files(
         mut self,
         follower: &Follower,
@@ -248,6 +254,14 @@ impl RewoundRows {
             lost.extend(file.is_missing().await?.then_some(file.live));
         }
         self.lost = lost;
+        let mut hidden = 0;
+        for live in self.whole_files(follower) {
+            // A delete file that cannot be read does not keep a whole file from leaving.
+            if let Ok(file) = TableFile::of(follower, &self.files, live).await {
+                hidden += file.deleted().await.map_or(0, |rows| rows.len());
+            }
+        }
+        self.moved_rows += hidden;
         self.obstacle = self.find_obstacle(follower).await?;
         Ok(self)
     }
@@ -295,23 +309,18 @@ impl RewoundRows {
         accepts: bool,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
-        let whole = (self.files.data.values())
-            .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)));
-        change.removed.extend(whole.cloned());
-        if let Some(obstacle) = self.obstacle() {
+        change.removed.extend(self.whole_files(follower).cloned());
+        if let Some(obstacle) = &self.obstacle {
             if !accepts {
                 return Err(self.untraceable(follower, obstacle));
             }
             tracing::warn!(
-                "the rewound rows that you have not deleted stay, and are doubled if a later load stores their offsets: {obstacle}"
+                "the rewound rows that you have not deleted stay, and are doubled if a later load stores their offsets; they have {}",
+                self.offsets
             );
-        }
-        if self
-            .obstacle
-            .as_ref()
-            .is_some_and(|obstacle| obstacle.are_offsets_ambiguous)
-        {
-            self.offsets = RewoundOffsets::default();
+            if obstacle.are_offsets_ambiguous {
+                self.offsets = RewoundOffsets::default();
+            }
         }
         match self.oldest_sharing_a_lost_file(follower).await? {
             Some((run, uri)) if follower.access != Access::Accept => {

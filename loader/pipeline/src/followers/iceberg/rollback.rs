@@ -7,6 +7,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 
 use super::followed_rewinds::RewindState;
 use super::follower::{Follower, TableState};
+use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::Error;
 
@@ -22,14 +23,24 @@ impl Follower {
                 "no snapshot shows which runs the table has; `logferry verify` counts the rows that it lacks, and a rewind to a run before them loads them again"
             ),
         }
-        let removals = Removals::read(&self.place).await;
-        if position.run > RunNumber(0) && !removals.is_ok_and(|all| all.erasures() == 0) {
+        self.snapshot(state, SnapshotChange::default(), position)
+            .await
+    }
+
+    /// Warns of the effects of a rollback that is being accepted, or cannot be ruled out.
+    pub(super) async fn warn_of_rollback(&self, descent: Descent) {
+        if descent == Descent::Unknown {
+            tracing::warn!(
+                "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
+            );
+        }
+        if descent != Descent::Proven
+            && !(Removals::read(&self.place).await).is_ok_and(|all| all.erasures() == 0)
+        {
             tracing::warn!(
                 "a rollback undoes the erasures that followed its snapshot; run `logferry erase` again with their values"
             );
         }
-        self.snapshot(state, SnapshotChange::default(), position)
-            .await
     }
 
     /// Returns the commit that records the rows of the rewinds that are in doubt as untraceable.

@@ -5,7 +5,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 
-use super::{RewoundRows, TimeRange, data_files, times_of, union};
+use super::{RewoundRows, data_files, times_of, union};
 use crate::error::{Error, refused};
 use crate::followers::iceberg::follower::Follower;
 use crate::followers::iceberg::rows::TableFile;
@@ -17,6 +17,8 @@ pub(super) struct Obstacle {
     pub(super) description: String,
     /// True if a row with a rewound offset may belong to a run that stays.
     pub(super) are_offsets_ambiguous: bool,
+    /// The target of the rewind that restores the rows of other runs with the same event times, if there are any.
+    restoring_target: Option<RunNumber>,
 }
 
 impl RewoundRows {
@@ -36,10 +38,12 @@ impl RewoundRows {
         let Some(cause) = cause else {
             return Ok(None);
         };
-        let (offsets, times) = (&self.offsets, self.describe_times(follower).await?);
+        let restoring_target = self.target_for_deletion(follower).await?;
+        let (offsets, times) = (&self.offsets, self.describe_times(restoring_target));
         Ok(Some(Obstacle {
             description: format!("{cause}; the rewound rows have {offsets}{times}"),
             are_offsets_ambiguous: ambiguity.is_some(),
+            restoring_target,
         }))
     }
 
@@ -67,40 +71,40 @@ impl RewoundRows {
         for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
             let file = TableFile::of(follower, &self.files, live).await?;
             let found = self.search(&file).await?;
-            unfound = unfound.saturating_sub(found.rewound.len());
             let hidden = file.deleted().await?;
+            unfound = unfound.saturating_sub(found.rewound.difference_len(&hidden));
             if !found.without_origin.is_subset(&hidden) {
                 suspect = Some(&live.uri);
             }
         }
         Ok(suspect.filter(|_| unfound > 0).map(|uri| {
-            format!("{unfound} of them were not found by their offsets, and {uri} has rows without coordinates")
+            format!("{uri} has rows without coordinates, and a search by offsets misses {unfound} of the rewound rows")
         }))
     }
 
     /// Names the event times of all rewound rows, because a deletion of only some rewrites the files of the others.
-    async fn describe_times(&self, follower: &Follower) -> Result<String, Error> {
+    fn describe_times(&self, restoring_target: Option<RunNumber>) -> String {
         let time = |ms| jiff::Timestamp::from_millisecond(ms).ok();
-        let Some((range, (from, to))) =
-            (self.all_times).and_then(|range| Some((range, time(range.0).zip(time(range.1))?)))
+        let Some((from, to)) = self
+            .all_times
+            .and_then(|(from, to)| time(from).zip(time(to)))
         else {
-            return Ok(String::new());
+            return String::new();
         };
-        let others = self.target_for_deletion(follower, range).await?.map(|RunNumber(target)| {
-            format!("; other runs have such times too, so delete by time only if you can then rewind to run {target}, which `logferry rewind JOB --to {target} --dry-run` checks against the source")
+        let others = restoring_target.map(|RunNumber(target)| {
+            format!("; other runs have such times too, so a deletion by time needs a rewind to run {target}, which may ask for a wider deletion; first check with `logferry rewind JOB --to {target} --dry-run` that the source has the records")
         });
-        Ok(format!(
+        format!(
             ", and were loaded with event times from {from} to {to}{}",
             others.unwrap_or_default()
-        ))
+        )
     }
 
-    /// If runs that stay have rows in `range`, returns a run up to which no run shares event times with a later one.
-    async fn target_for_deletion(
-        &self,
-        follower: &Follower,
-        mut range: TimeRange,
-    ) -> Result<Option<RunNumber>, Error> {
+    /// If runs that stay share event times with the rewound rows, returns a run up to which no run shares any with a later one.
+    async fn target_for_deletion(&self, follower: &Follower) -> Result<Option<RunNumber>, Error> {
+        let Some(mut range) = self.all_times.filter(|(from, _)| *from > i64::MIN) else {
+            return Ok(None);
+        };
         let mut runs = Runs::remaining(&follower.place).await?;
         let (mut with_newer_runs, mut target) = (range, None);
         while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
@@ -119,8 +123,9 @@ impl RewoundRows {
         }))
     }
 
-    pub(super) fn untraceable(&self, follower: &Follower, obstacle: &str) -> Error {
-        let (cause, remedy) = match self.undone_target {
+    pub(super) fn untraceable(&self, follower: &Follower, obstacle: &Obstacle) -> Error {
+        let target = (self.undone_target).map(|undone| obstacle.restoring_target.unwrap_or(undone));
+        let (cause, remedy) = match target {
             Some(RunNumber(target)) => (
                 "a rollback may have brought back",
                 format!("if the table was rolled back, delete those rows with another engine; then, or if it was not, run `logferry load JOB --accept-table` once more; if you have deleted rows, load them again after `logferry rewind JOB --to {target}`"),
@@ -132,8 +137,9 @@ impl RewoundRows {
         };
         refused(
             format!(
-                "the table {} takes no run, because {cause} rows of rewound runs that cannot be told from others: {obstacle}",
-                follower.name()
+                "the table {} takes no run, because {cause} rows of rewound runs that cannot be told from others: {}",
+                follower.name(),
+                obstacle.description
             ),
             remedy,
         )
