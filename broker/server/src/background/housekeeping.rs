@@ -180,7 +180,11 @@ async fn flush_due(shared: &Arc<Shared>, stop: &CancellationToken) {
     let due = shared.topics.all().into_iter().flat_map(|topic| {
         let period = flush_period(topic.config.log.flush_ms);
         let waits = |partition: &&Arc<Partition>| partition.unflushed_for(now) >= Some(period);
-        topic.online().filter(waits).cloned().collect::<Vec<_>>()
+        // Most partitions have nothing to flush, and that test touches less memory than the one for a failed log.
+        let due = topic.partitions.iter().flatten().filter(waits);
+        due.filter(|partition| !partition.is_offline())
+            .cloned()
+            .collect::<Vec<_>>()
     });
     let due = stream::iter(due).take_while(|_| ready(!stop.is_cancelled()));
     due.for_each_concurrent(FLUSHES, |partition| flush(shared, partition))

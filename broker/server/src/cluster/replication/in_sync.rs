@@ -14,9 +14,9 @@ use crate::cluster::{
 };
 
 /// The shortest and the longest interval between checks of the followers' progress.
-const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(3));
 /// The interval grows by this much for each partition, because a check visits them all.
-const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(100);
+const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(300);
 
 /// Returns the brokers whose disks are full.
 fn full_disks(member: &Member) -> Vec<BrokerId> {
@@ -27,7 +27,7 @@ fn full_disks(member: &Member) -> Vec<BrokerId> {
 }
 
 /// Returns the interval until the next check, which stays well below the lag that a follower is allowed (R5).
-fn interval(node: &Node, member: &Member) -> Duration {
+pub(super) fn interval(node: &Node, member: &Member) -> Duration {
     let (shortest, longest) = INTERVALS;
     if !full_disks(member).is_empty() {
         return shortest;

@@ -19,14 +19,15 @@ use broker_replication::BrokerId;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::fetcher::PARTITION_MAX_BYTES;
+use super::{fetcher::PARTITION_MAX_BYTES, in_sync};
 use crate::{
     cluster::{member::Member, node::Node, topics::Topic},
     rate_limited::warn_rate_limited,
     replica::partition::Partition,
 };
 
-const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time without progress after which a follower counts as stalled.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of partitions that a registration names as damaged.
 const MAX_ANNOUNCED: usize = 100;
@@ -36,7 +37,7 @@ pub(crate) async fn run(node: &Node, member: &Member) {
     // The lagging followers' log ends in the last round, and whether the log is known to be intact there.
     let mut stood = HashMap::new();
     loop {
-        sleep(INTERVAL).await;
+        sleep(in_sync::interval(node, member).max(MIN_INTERVAL)).await;
         let (before, mut damaged) = (std::mem::take(&mut stood), BTreeMap::new());
         for topic in node.topics.all() {
             for partition in topic.online() {
