@@ -103,19 +103,21 @@ impl Leadership {
     }
 
     /// Returns the time since any follower last fetched; `None` if no follower is in sync, so that none can lead.
-    /// `last_fetch` gives the time of a broker's last fetch of any partition.
+    ///
+    /// A fetch may wait for up to `longest_wait`. During that time, the follower's fetches of other partitions count too;
+    /// `last_fetch` gives the time of its newest.
     #[must_use]
     pub fn followers_silent_for(
         &self,
         now: Duration,
+        longest_wait: Duration,
         last_fetch: impl Fn(BrokerId) -> Option<Duration>,
     ) -> Option<Duration> {
-        let fetches = self
-            .stored
-            .replicas
-            .iter()
-            .filter_map(|broker| last_fetch(*broker));
-        let last = fetches.fold(self.began, Duration::max);
+        let heard = self.followers.iter().map(|follower| {
+            let own = follower.fetched.0;
+            last_fetch(follower.life.broker).map_or(own, |any| any.clamp(own, own + longest_wait))
+        });
+        let last = heard.max().unwrap_or(self.began);
         (self.stored.isr.len() > 1).then(|| now.saturating_sub(last))
     }
 

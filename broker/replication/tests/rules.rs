@@ -248,6 +248,21 @@ fn a_busy_leader_waits_a_while_for_a_follower_that_is_about_to_join() {
 }
 
 #[test]
+fn fetches_of_other_partitions_count_only_while_a_fetch_of_this_one_may_wait() {
+    let seconds = Duration::from_secs;
+    let mut leader = Leadership::begin(healthy(), 0, MIN_ISR, seconds(30), 0, seconds(0));
+    leader.fetched(life(2), 0, 0, seconds(1));
+    // Broker 3 has never fetched this partition, so it counts for nothing.
+    for (now, broker, silence) in [(4, 2, 0), (9, 2, 3), (4, 3, 3)] {
+        let last_fetch = |id| (id == broker).then_some(seconds(now));
+        assert_eq!(
+            leader.followers_silent_for(seconds(now), seconds(5), last_fetch),
+            Some(seconds(silence))
+        );
+    }
+}
+
+#[test]
 fn outdated_registrations_do_not_cost_a_broker_its_eligibility() {
     // Broker 1 had a power cut, caught up in its second life, and was the last to lead. Broker 2 is down.
     let second = Life {

@@ -180,7 +180,7 @@ async fn flush_due(shared: &Arc<Shared>, stop: &CancellationToken) {
     let due = shared.topics.all().into_iter().flat_map(|topic| {
         let period = flush_period(topic.config.log.flush_ms);
         let waits = |partition: &&Arc<Partition>| partition.unflushed_for(now) >= Some(period);
-        // Most partitions have nothing to flush, and that test touches less memory than the one for a failed log.
+        // `unflushed_for` comes first, because it is cheaper than `is_offline` and excludes most partitions.
         let due = topic.partitions.iter().flatten().filter(waits);
         due.filter(|partition| !partition.is_offline())
             .cloned()

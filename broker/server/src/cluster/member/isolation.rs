@@ -18,6 +18,8 @@ use crate::{
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Four times the longest wait of a fetch on a follower's first connection.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// The longest wait of an idle fetch on its other connections. It is long because each fetch visits all its partitions.
+pub(crate) const IDLE_FETCH_WAIT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until the future is dropped. A broker that does not answer delays no suspension.
@@ -39,8 +41,8 @@ async fn suspend_leaders(node: &Node, member: &Member) {
                 let newer = peer
                     .as_ref()
                     .and_then(|peer| peer.newer(&topic, partition.id().partition));
-                let is_replaced =
-                    newer.is_some() || partition.followers_silent_for(now) > Some(MAX_SILENCE);
+                let is_replaced = newer.is_some()
+                    || partition.followers_silent_for(now, IDLE_FETCH_WAIT) > Some(MAX_SILENCE);
                 if partition.set_suspended(is_isolated && is_replaced) {
                     warn_rate_limited!(
                         partition = %partition.id(),

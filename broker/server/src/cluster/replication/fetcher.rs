@@ -28,7 +28,10 @@ use tokio::{
 };
 
 use crate::{
-    cluster::{member::Member, node::Node},
+    cluster::{
+        member::{Member, isolation::IDLE_FETCH_WAIT},
+        node::Node,
+    },
     rate_limited::warn_rate_limited,
     replica::partition::{FetchPosition, Partition, PartitionError, Writer},
 };
@@ -37,14 +40,11 @@ use crate::{
 const MAX_BYTES: i32 = 8 << 20;
 /// The same for one partition.
 pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
-/// The longest wait of a fetch at the leader. It must stay well below the silence after which an isolated leader stops
-/// (R12).
-const MAX_WAIT: Duration = Duration::from_millis(500);
-/// The partitions of the first connection to a leader. Its fetches show that this broker still follows, so they never
-/// wait longer.
-const FIRST_LANE: usize = 100;
-/// The longest wait on the other connections while they are idle, because each fetch visits all their partitions.
-const IDLE_WAIT: Duration = Duration::from_secs(5);
+/// The usual wait of a fetch at the leader. It must stay well below the silence after which an isolated leader stops (R12).
+const SHORT_WAIT: Duration = Duration::from_millis(500);
+/// The partitions of the first connection to a leader. Its fetches show that this broker still follows, so they wait at
+/// most [`SHORT_WAIT`].
+const FIRST_LANE_PARTITIONS: usize = 100;
 /// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time that a fetch gets to finish once the partitions have changed, and the pause after a failed connection.
@@ -127,10 +127,10 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
                 node: Arc::clone(node),
                 route: route.clone(),
                 me,
-                fetch_timeout: MAX_WAIT + settings.max_replica_lag,
+                fetch_timeout: SHORT_WAIT + settings.max_replica_lag,
                 idle_wait: match route.number {
-                    0 => MAX_WAIT,
-                    _ => (settings.max_replica_lag / 4).clamp(MAX_WAIT, IDLE_WAIT),
+                    0 => SHORT_WAIT,
+                    _ => (settings.max_replica_lag / 4).clamp(SHORT_WAIT, IDLE_FETCH_WAIT),
                 },
                 catch_up_rate: settings.catch_up_rate.as_u64(),
             };
@@ -176,7 +176,7 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
         let Some(address) = member.address_of(&view, leader) else {
             continue;
         };
-        let (first, others) = followed.split_at(followed.len().min(FIRST_LANE));
+        let (first, others) = followed.split_at(followed.len().min(FIRST_LANE_PARTITIONS));
         for (number, some) in [first]
             .into_iter()
             .chain(others.chunks(SMALL_LANE))
@@ -203,7 +203,7 @@ struct ReplicaFetcher {
     me: Life,
     /// The time limit of a fetch.
     fetch_timeout: Duration,
-    /// The wait after a response without records. It is short enough that the leader does not take it for lag.
+    /// The wait while all records are committed. It is short enough that the leader does not take it for lag.
     idle_wait: Duration,
     /// The bytes per second of a throttled fetcher.
     catch_up_rate: u64,
@@ -217,7 +217,6 @@ impl ReplicaFetcher {
         mut changes: watch::Receiver<Arc<[FollowedPartition]>>,
     ) {
         let (mut lane, mut peer) = (Lane::new(true), None);
-        let mut is_idle = false;
         changes.mark_changed();
         while let Ok(changed) = changes.has_changed() {
             if changed {
@@ -229,8 +228,12 @@ impl ReplicaFetcher {
             // The time is read first, so that no pause after a failed flush ends before the request.
             let now = Instant::now();
             self.take_positions(&mut lane).await;
-            // After records, a short wait brings their high watermark.
-            let longest = if is_idle { self.idle_wait } else { MAX_WAIT };
+            // A new high watermark ends no wait, so the wait is short while one is due.
+            let is_idle = lane.slots().all(|slot| {
+                let offsets = slot.sink.partition.reader().offsets();
+                offsets.high_watermark == offsets.log_end
+            });
+            let longest = if is_idle { self.idle_wait } else { SHORT_WAIT };
             let max_wait = lane
                 .resumes_at()
                 .map_or(longest, |end| longest.min(end - now));
@@ -250,7 +253,7 @@ impl ReplicaFetcher {
             };
             match fetched {
                 Ok((connection, response)) => {
-                    (peer, is_idle) = (Some(connection), record_bytes(&response) == 0);
+                    peer = Some(connection);
                     self.take(&mut lane, response).await;
                 }
                 Err(error) => {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use broker_replication::BrokerId;
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 use crate::cluster::{
     member::Member,
     node::Node,
-    zookeeper::{PIPELINE, StoredState},
+    zookeeper::{ClusterView, PIPELINE, StoredState},
 };
 
 /// The shortest and the longest interval between checks of the followers' progress.
@@ -19,19 +19,23 @@ const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::f
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(300);
 
 /// Returns the brokers whose disks are full.
-fn full_disks(member: &Member) -> Vec<BrokerId> {
-    let view = member.view();
+fn full_disks(view: &ClusterView) -> Vec<BrokerId> {
     let brokers = view.brokers.iter();
     let full = brokers.filter(|(_, broker)| broker.node.logferry.faults.full_disk);
     full.map(|(id, _)| *id).collect()
 }
 
-/// Returns the interval until the next check, which stays well below the lag that a follower is allowed (R5).
+/// Waits for the [`interval`], or only for the shortest one once a disk is full (R5).
+async fn wait_for_check(node: &Node, member: &Member) {
+    let (shortest, mut views) = (INTERVALS.0, member.views());
+    sleep(shortest).await;
+    let rest = interval(node, member).saturating_sub(shortest);
+    drop(timeout(rest, views.wait_for(|view| !full_disks(view).is_empty())).await);
+}
+
+/// Returns the interval between checks, which stays well below the lag that a follower is allowed (R5).
 pub(super) fn interval(node: &Node, member: &Member) -> Duration {
     let (shortest, longest) = INTERVALS;
-    if !full_disks(member).is_empty() {
-        return shortest;
-    }
     let partitions: usize = node
         .topics
         .all()
@@ -52,7 +56,7 @@ pub(crate) async fn run(node: &Node, member: &Member) {
 /// Advances the high watermarks that an out-of-sync follower no longer holds back. No event signals that.
 async fn commit(node: &Node, member: &Member) {
     loop {
-        sleep(interval(node, member)).await;
+        wait_for_check(node, member).await;
         for topic in node.topics.all() {
             for partition in topic.online() {
                 partition.commit().await;
@@ -64,8 +68,8 @@ async fn commit(node: &Node, member: &Member) {
 /// Stores the changes that the leaders propose. A proposal is repeated until its partition has read a newer state.
 async fn store_proposals(node: &Node, member: &Member) {
     loop {
-        sleep(interval(node, member)).await;
-        let (full_disks, mut proposals) = (full_disks(member), Vec::new());
+        wait_for_check(node, member).await;
+        let (full_disks, mut proposals) = (full_disks(&member.view()), Vec::new());
         for topic in node.topics.all() {
             for partition in topic.online() {
                 let old = topic.stored(partition.id().partition);

@@ -47,11 +47,13 @@ impl Replication {
         *self.brokers.write() = brokers;
     }
 
-    /// Notes that a broker has fetched a partition that it follows.
-    pub(crate) fn note_fetch(&self, follower: BrokerId) {
-        self.last_fetches
-            .write()
-            .insert(follower, self.clock.monotonic());
+    /// Notes the time of a fetch, if it comes from a registered broker.
+    pub(crate) fn note_fetch(&self, follower: Life) {
+        if self.is_live(follower) {
+            self.last_fetches
+                .write()
+                .insert(follower.broker, self.clock.monotonic());
+        }
     }
 
     fn is_live(&self, life: Life) -> bool {
@@ -273,10 +275,14 @@ impl Partition {
     }
 
     /// Returns the time since a follower last fetched, if this broker leads and a follower could succeed it.
-    pub(crate) fn followers_silent_for(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn followers_silent_for(
+        &self,
+        now: Duration,
+        longest_wait: Duration,
+    ) -> Option<Duration> {
         let fetches = &self.replication.as_ref()?.last_fetches;
         let last_fetch = |broker| fetches.read().get(&broker).copied();
-        self.as_leader(|leadership| leadership.followers_silent_for(now, last_fetch))?
+        self.as_leader(|leadership| leadership.followers_silent_for(now, longest_wait, last_fetch))?
     }
 
     /// Stops or resumes serving clients as the leader (R12). Returns true if a leader has just stopped.

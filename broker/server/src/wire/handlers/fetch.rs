@@ -111,8 +111,6 @@ struct FetchRound {
     /// True if an open transaction or a follower holds records back. The wait must not count appended bytes then: they
     /// stay invisible until one small marker or fetch reveals them all.
     held_back: bool,
-    /// The wrapping sum of the log start offsets. A follower gets a response as soon as it changes.
-    log_starts: i64,
     /// Permits for the slices' open files.
     files: Option<OwnedSemaphorePermit>,
 }
@@ -232,18 +230,16 @@ async fn admit(context: &Context<'_>, fetcher: &FetchClient, wanted: &mut [Resol
     let Some(member) = &context.broker.member else {
         return;
     };
-    for wanted in &mut *wanted {
+    if let FetchClient::Follower(life) = fetcher {
+        member.replication.note_fetch(*life);
+    }
+    for wanted in wanted {
         if let Ok(partition) = &wanted.partition {
             match fetcher.admit(partition, &wanted.asked.request).await {
                 Ok(answer) => wanted.answer = answer,
                 Err(code) => wanted.partition = Err(code),
             }
         }
-    }
-    if let FetchClient::Follower(life) = fetcher
-        && wanted.iter().any(|wanted| wanted.partition.is_ok())
-    {
-        member.replication.note_fetch(life.broker);
     }
 }
 
@@ -367,13 +363,10 @@ async fn wait_for_enough(
     let max_wait = Duration::from_millis(u64::try_from(max_wait_ms).unwrap_or(0));
     let min_bytes = usize::try_from(min_bytes).unwrap_or(0).min(max_bytes);
     let mut watch: Option<PartitionWatch> = None;
-    let mut first_starts = None;
     loop {
         let appended = watch.as_ref().map(PartitionWatch::appended_bytes);
         let round = locate(context, wanted, enough);
-        let has_new_start = isolation == FetchIsolation::LogEnd
-            && *first_starts.get_or_insert(round.log_starts) != round.log_starts;
-        let enough = round.urgent || has_new_start || round.bytes >= min_bytes || wanted.is_empty();
+        let enough = round.urgent || round.bytes >= min_bytes || wanted.is_empty();
         if enough || began.elapsed() >= max_wait || context.stop.is_cancelled() {
             return round;
         }
@@ -432,7 +425,6 @@ fn locate(
         bytes: 0,
         urgent: false,
         held_back: false,
-        log_starts: 0,
         files,
     };
     for ResolvedPartition {
@@ -468,10 +460,10 @@ fn locate(
                 files_left -= usize::from(slice.is_some());
                 round.bytes += slice.as_ref().map_or(0, LogSlice::len);
                 round.held_back |= isolation.end(offsets) < offsets.log_end;
-                round.log_starts = round.log_starts.wrapping_add(offsets.log_start);
-                // A follower that reports its high watermark wants each new one at once (KIP-1166).
+                // A follower gets a new log start at once, and also a new high watermark if it reports its own (KIP-1166).
                 round.urgent |= isolation == FetchIsolation::LogEnd
-                    && request.high_watermark < offsets.high_watermark;
+                    && (request.high_watermark < offsets.high_watermark
+                        || (0..offsets.log_start).contains(&request.log_start_offset));
             }
             SliceLookup::Error(..) | SliceLookup::Diverging(..) | SliceLookup::Nearer(..) => {
                 round.urgent = true;

@@ -178,6 +178,7 @@ impl StandIn {
                 } else {
                     -1
                 },
+                log_start_offset: 0,
                 partition_max_bytes: 1 << 20,
                 ..FetchPartition::default()
             }],
