@@ -182,7 +182,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             table.deleted_rows,
             "row",
-            "that another writer removed from the table, or that were given up, which a load stores again after a rewind to before them",
+            "that another writer removed from the table, or that were given up (to load them again, rewind to an earlier run)",
         ),
         (
             table.pending_runs,

@@ -389,9 +389,28 @@ fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once(
 }
 
 #[test]
+fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.target", "").without_coordinates();
+    table.load_runs(1);
+    table.broker.add(&events(0, 6, 9));
+    table.job.load().expect(0);
+    table.run("rewind", &["--to", "1"]).expect(0);
+    table.ask(&json!(["rollback", -2]));
+    table.ask(&json!(["compact"]));
+    expire_beyond_the_metadata_log(&table);
+    let stopped = table.job.load().expect(2);
+    stopped.says(&["after `logferry rewind JOB --to 0`"]);
+    assert!(!stopped.stderr.contains("--to 1"), "{}", stopped.stderr);
+}
+
+#[test]
 fn an_accepted_or_a_possible_rollback_warns_that_it_undoes_erasures() {
     let catalog = RestCatalog::start().unwrap();
-    for (name, is_hidden) in [("db.accepted", false), ("db.possible", true)] {
+    for (name, is_hidden, options) in [
+        ("db.accepted", false, &["--accept-table"][..]),
+        ("db.possible", true, &[]),
+    ] {
         let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
         table.load_runs(1);
         let erase = ["--field", "n", "--value", "0", "--execute"];
@@ -401,7 +420,6 @@ fn an_accepted_or_a_possible_rollback_warns_that_it_undoes_erasures() {
             table.ask(&json!(["compact"]));
             expire_beyond_the_metadata_log(&table);
         }
-        let options = &["--accept-table"][usize::from(is_hidden)..];
         let loaded = table.job.load_with(options).expect(0);
         assert_has(&loaded.stderr, "run `logferry erase` again");
         table.run("erase", &erase).expect(0);

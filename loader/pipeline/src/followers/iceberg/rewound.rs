@@ -226,7 +226,7 @@ impl RewoundRows {
     }
 
     /// Returns the files that the rewound runs have written themselves.
-    fn whole_files(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+    fn files_of_runs(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
         (self.files.data.values())
             .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)))
     }
@@ -254,16 +254,21 @@ impl RewoundRows {
             lost.extend(file.is_missing().await?.then_some(file.live));
         }
         self.lost = lost;
-        let mut hidden = 0;
-        for live in self.whole_files(follower) {
-            // A delete file that cannot be read does not keep a whole file from leaving.
-            if let Ok(file) = TableFile::of(follower, &self.files, live).await {
-                hidden += file.deleted().await.map_or(0, |rows| rows.len());
-            }
-        }
-        self.moved_rows += hidden;
+        self.moved_rows += self.count_hidden_rows(follower).await;
         self.obstacle = self.find_obstacle(follower).await?;
         Ok(self)
+    }
+
+    /// Counts the rows that delete files hide in the runs' own files. One that cannot be read may hide all.
+    async fn count_hidden_rows(&self, follower: &Follower) -> u64 {
+        let mut hidden = 0;
+        for live in self.files_of_runs(follower) {
+            hidden += match TableFile::of(follower, &self.files, live).await {
+                Ok(file) => file.deleted().await.map_or(live.rows, |rows| rows.len()),
+                Err(_) => live.rows,
+            };
+        }
+        hidden
     }
 
     /// Returns the reason that some of the rows cannot be found, if there is one.
@@ -309,7 +314,7 @@ impl RewoundRows {
         accepts: bool,
     ) -> Result<SnapshotChange, Error> {
         let mut change = SnapshotChange::default();
-        change.removed.extend(self.whole_files(follower).cloned());
+        change.removed.extend(self.files_of_runs(follower).cloned());
         if let Some(obstacle) = &self.obstacle {
             if !accepts {
                 return Err(self.untraceable(follower, obstacle));
@@ -350,7 +355,7 @@ impl RewoundRows {
                 rewriter.require_intact(&file).await?;
             }
             let positions = positions?;
-            unfound = unfound.saturating_sub(positions.len());
+            unfound = unfound.saturating_sub(positions.difference_len(&file.deleted().await?));
             if !positions.is_empty() {
                 rewriter
                     .copy_without(&self.files, &file, positions)

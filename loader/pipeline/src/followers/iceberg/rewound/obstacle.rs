@@ -92,7 +92,7 @@ impl RewoundRows {
             return String::new();
         };
         let others = restoring_target.map(|RunNumber(target)| {
-            format!("; other runs have such times too, so a deletion by time needs a rewind to run {target}, which may ask for a wider deletion; first check with `logferry rewind JOB --to {target} --dry-run` that the source has the records")
+            format!("; other runs have such times too, so a deletion by time needs a rewind to run {target}, which may name more rows to delete; first check with `logferry rewind JOB --to {target} --dry-run` that the source has the records")
         });
         format!(
             ", and were loaded with event times from {from} to {to}{}",
