@@ -144,7 +144,7 @@ fn expire_beyond_the_metadata_log(table: &Fixture) {
     table.ask(&json!(["shorten_metadata_log"]));
 }
 
-/// Follows the advice for rewound rows that may stand in place of those of the reload, from `n = 6` on.
+/// Does what the stopped load advises: deletes the rows from `n = 6` on, accepts the table, rewinds and loads again.
 fn replace_the_rows_in_doubt(table: &Fixture, options: &[&str]) {
     let stopped = table.job.load_with(options).expect(2);
     stopped.says(&["same offsets", "t-0@6", "rewind JOB --to 1`"]);
