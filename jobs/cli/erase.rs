@@ -42,6 +42,9 @@ pub(super) struct Erase {
     /// that are binary or have a value outside the field.
     #[arg(long)]
     unjudged: bool,
+    /// Confirm that this command completes the erasures that a rollback of the table may have undone.
+    #[arg(long)]
+    after_rollback: bool,
     #[command(flatten)]
     confirmation: ExecuteFlag,
     /// Print the result as JSON, and no progress.
@@ -98,6 +101,7 @@ impl Erase {
             let mut erasure = Erasure::new(&session, (&self.field, &values), &bar, load::now_ms());
             (erasure.execute, erasure.erases_unjudged) = (self.confirmation.execute, self.unjudged);
             erasure.earlier_secrets = &self.earlier_secret;
+            erasure.after_rollback = self.after_rollback;
             let done = self.one(erasure, (location, place), &bar, form).await;
             unknown.retain(|field| {
                 done.as_ref()

@@ -35,6 +35,9 @@ pub struct Removal {
     /// The rows that it erases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erased: Vec<ErasedRows>,
+    /// For rows of a table: the number of the last record that the table had committed before, or 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<u64>,
     /// The files that it prunes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pruned: Option<PrunedDays>,
@@ -105,13 +108,13 @@ impl PrunedDays {
 }
 
 impl Removal {
-    /// Stores the record under the next number.
-    pub async fn record(&self, location: &DatasetLocation) -> Result<(), Error> {
+    /// Stores the record under the next number, and returns that.
+    pub async fn record(&self, location: &DatasetLocation) -> Result<u64, Error> {
         let (store, directory) = (&*location.store, location.layout.removals());
         store_ops::make_all_directories(store, &directory).await?;
         let temporary =
             store_ops::write_temp(store, &directory, ".tmp", &envelope::encode(self)?).await?;
-        let mut number = records(location).await?.len();
+        let mut number = records(location).await?.len() as u64;
         loop {
             number += 1;
             match store_ops::rename_idempotent(
@@ -122,14 +125,14 @@ impl Removal {
             .await
             {
                 Err(StoreError::AlreadyExists { .. }) => {}
-                renamed => return Ok(renamed?),
+                renamed => return Ok(renamed.map(|()| number)?),
             }
         }
     }
 }
 
-/// Lists the records, oldest first.
-async fn records(location: &DatasetLocation) -> Result<Vec<StorePath>, Error> {
+/// Lists the records by their numbers.
+async fn records(location: &DatasetLocation) -> Result<BTreeMap<u64, StorePath>, Error> {
     let entries = store_ops::list_if_any(&*location.store, &location.layout.removals()).await?;
     let numbered = |entry: loader_store::Entry| {
         Some((
@@ -137,8 +140,7 @@ async fn records(location: &DatasetLocation) -> Result<Vec<StorePath>, Error> {
             entry.path,
         ))
     };
-    let paths: BTreeMap<u64, _> = entries.into_iter().filter_map(numbered).collect();
-    Ok(paths.into_values().collect())
+    Ok(entries.into_iter().filter_map(numbered).collect())
 }
 
 /// All records of a dataset.
@@ -148,26 +150,32 @@ pub struct Removals {
     versions: BTreeMap<RunNumber, BTreeMap<String, Vec<PublishedFile>>>,
     pruned: Vec<PrunedDays>,
     erasures: usize,
+    /// The records of a table's rows by their numbers, each with the one that it follows and its time.
+    of_table: BTreeMap<u64, (u64, i64)>,
 }
 
 impl Removals {
     /// Reads the records, without the erased offsets.
     pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
-        Self::read_visiting(location, &mut |_| {}).await
+        Self::read_visiting(location, &mut |_, _| {}).await
     }
 
-    /// Reads the records, and passes the erased rows to `visit`. An erasure that was repeated lists them again.
+    /// Reads the records, and passes the erased rows to `visit` with the number of their record. An erasure that was
+    /// repeated lists them again.
     pub async fn read_visiting(
         location: &DatasetLocation,
-        visit: &mut (dyn FnMut(ErasedRows) + Send),
+        visit: &mut (dyn FnMut(u64, ErasedRows) + Send),
     ) -> Result<Self, Error> {
         let mut all = Self::default();
-        for path in records(location).await? {
+        for (number, path) in records(location).await? {
             let removal: Removal = envelope::read(&*location.store, &path)
                 .await?
                 .unwrap_or_default();
             all.erasures += usize::from(!removal.erased.is_empty());
             all.pruned.extend(removal.pruned);
+            if let Some(follows) = removal.follows {
+                all.of_table.insert(number, (follows, removal.at_ms));
+            }
             for (run, file) in removal.replaced {
                 all.versions
                     .entry(run)
@@ -176,7 +184,9 @@ impl Removals {
                     .or_default()
                     .push(file);
             }
-            removal.erased.into_iter().for_each(&mut *visit);
+            for rows in removal.erased {
+                visit(number, rows);
+            }
         }
         Ok(all)
     }
@@ -185,6 +195,20 @@ impl Removals {
     #[must_use]
     pub const fn erasures(&self) -> usize {
         self.erasures
+    }
+
+    /// Returns the numbers and times of the records that a table lacks if the last one that it has committed is `last`.
+    #[must_use]
+    pub fn not_in_effect(&self, mut last: u64) -> BTreeMap<u64, i64> {
+        let mut others = BTreeMap::new();
+        for (&number, &(follows, at_ms)) in self.of_table.iter().rev() {
+            if number == last {
+                last = follows;
+            } else {
+                others.insert(number, at_ms);
+            }
+        }
+        others
     }
 
     /// The number of prunes by date.

@@ -10,6 +10,7 @@ mod maintain;
 mod missing_runs;
 mod rewind;
 mod types;
+mod undone_erasures;
 
 use std::path::Path;
 use std::process::Command;
@@ -135,6 +136,12 @@ impl Fixture {
             .map(|part| json!(part))
             .chain(command.as_array().unwrap().iter().cloned());
         clients::pyiceberg(&question.collect())
+    }
+
+    /// Expires all snapshots but the current one, and drops the earlier metadata files that have them.
+    fn expire_beyond_the_metadata_log(&self) {
+        self.ask(&json!(["expire"]));
+        self.ask(&json!(["shorten_metadata_log"]));
     }
 
     /// The column `n` of the table, in the order of the offsets.

@@ -138,12 +138,6 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
     refused.says(&["misses 1 of the rewound rows"]);
 }
 
-/// Expires all snapshots but the current one, and drops the earlier metadata files that have them.
-fn expire_beyond_the_metadata_log(table: &Fixture) {
-    table.ask(&json!(["expire"]));
-    table.ask(&json!(["shorten_metadata_log"]));
-}
-
 /// Does what the stopped load advises: deletes the rows from `n = 6` on, accepts the table, rewinds and loads again.
 fn replace_the_rows_in_doubt(table: &Fixture, options: &[&str]) {
     let stopped = table.job.load_with(options).expect(2);
@@ -241,7 +235,7 @@ fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
         table.run("rewind", &["--to", "1"]).expect(0);
         table.ask(&json!(["rollback", -2]));
         table.ask(&change);
-        expire_beyond_the_metadata_log(&table);
+        table.expire_beyond_the_metadata_log();
         table
             .run("verify", &[])
             .expect(65)
@@ -262,7 +256,7 @@ fn a_hidden_rollback_behind_a_reload_stops_the_load() {
     table.job.load().expect(0);
     table.ask(&json!(["rollback", -3]));
     table.ask(&json!(["compact"]));
-    expire_beyond_the_metadata_log(&table);
+    table.expire_beyond_the_metadata_log();
     replace_the_rows_in_doubt(&table, &[]);
     table.prove("after the advice");
 }
@@ -280,7 +274,7 @@ fn an_expiry_stops_loads_only_beyond_the_metadata_log_and_only_once() {
             if keeps_log {
                 table.ask(&json!(["expire"]));
             } else {
-                expire_beyond_the_metadata_log(&table);
+                table.expire_beyond_the_metadata_log();
             }
             if !keeps_log && round == 0 {
                 table.job.load().expect(2).says(&["or if it was not"]);
@@ -289,6 +283,30 @@ fn an_expiry_stops_loads_only_beyond_the_metadata_log_and_only_once() {
             table.load_runs(1);
         }
         assert_eq!(table.stored_numbers(), Vec::from_iter(0..30));
+    }
+}
+
+#[test]
+fn after_a_possible_rollback_only_a_lost_run_behind_the_rewound_ones_stops_the_load() {
+    let catalog = RestCatalog::start().unwrap();
+    for (name, lost, code) in [("db.before", 1, 0), ("db.behind", 5, 2)] {
+        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+        table.load_runs(3);
+        table.run("rewind", &["--to", "2"]).expect(0);
+        if lost == 5 {
+            table.job.load().expect(0);
+            table.load_runs(1);
+        }
+        std::fs::remove_dir_all(format!("{}/run={lost:06}", table.job.dataset)).unwrap();
+        table.run("prune", &["--missing", "--execute"]).expect(0);
+        table.ask(&json!(["compact"]));
+        table.expire_beyond_the_metadata_log();
+        let loaded = table.job.load().expect(code);
+        if code == 2 {
+            loaded.says(&["the lost run=000005 may have loaded the same offsets"]);
+            table.job.load_with(&["--accept-table"]).expect(0);
+        }
+        table.load_runs(1);
     }
 }
 
@@ -398,7 +416,7 @@ fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows(
     table.run("rewind", &["--to", "1"]).expect(0);
     table.ask(&json!(["rollback", -2]));
     table.ask(&json!(["compact"]));
-    expire_beyond_the_metadata_log(&table);
+    table.expire_beyond_the_metadata_log();
     let stopped = table.job.load().expect(2);
     stopped.says(&["after `logferry rewind JOB --to 0`"]);
     assert!(!stopped.stderr.contains("--to 1"), "{}", stopped.stderr);
@@ -418,7 +436,7 @@ fn an_accepted_or_a_possible_rollback_warns_that_it_undoes_erasures() {
         table.ask(&json!(["rollback", 0]));
         if is_hidden {
             table.ask(&json!(["compact"]));
-            expire_beyond_the_metadata_log(&table);
+            table.expire_beyond_the_metadata_log();
         }
         let loaded = table.job.load_with(options).expect(0);
         assert_has(&loaded.stderr, "run `logferry erase` again");

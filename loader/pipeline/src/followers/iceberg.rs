@@ -13,6 +13,7 @@ pub(crate) mod checksums;
 mod columns;
 mod contents;
 mod context;
+pub(crate) mod followed_erasures;
 mod followed_rewinds;
 pub(crate) mod follower;
 pub(crate) mod lost_runs;

@@ -44,6 +44,8 @@ pub struct Erasure<'a> {
     pub earlier_secrets: &'a [PathBuf],
     /// Also removes the rows and rejected records that cannot be judged.
     pub erases_unjudged: bool,
+    /// Confirms that the erasures which a rollback of the table may have undone are repeated with this one.
+    pub after_rollback: bool,
     /// False to count only.
     pub execute: bool,
     /// The receiver of progress reports.
@@ -90,6 +92,13 @@ pub struct ErasureReport {
     pub table: Option<RetainedFiles>,
 }
 
+impl ErasureReport {
+    /// Returns false if the search has missed a field, a file or a run.
+    const fn has_searched_all(&self) -> bool {
+        self.unknown_fields.is_empty() && self.damaged_files.is_empty() && self.missing_runs == 0
+    }
+}
+
 /// The time for which a table keeps files that its current snapshot lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -115,6 +124,7 @@ impl<'a> Erasure<'a> {
             values,
             earlier_secrets: &[],
             erases_unjudged: false,
+            after_rollback: false,
             execute: false,
             progress,
             now_ms,
@@ -176,17 +186,26 @@ impl<'a> Erasure<'a> {
         } else {
             Access::Read
         };
-        let mut in_table = RunNumber(0);
-        if let Some(follower) = self
-            .session
-            .iceberg()
-            .follower(place, Some(&newest), access)
-            .await?
-        {
-            in_table = Box::pin(table::erase(self, &follower, &mut search, staging)).await?;
-        }
+        let iceberg = self.session.iceberg();
+        let follower = iceberg.follower(place, Some(&newest), access).await?;
+        let position = match &follower {
+            Some(follower) => {
+                Some(Box::pin(table::erase(self, follower, &mut search, staging)).await?)
+            }
+            None => None,
+        };
+        let in_table = position.as_ref().map_or(RunNumber(0), |table| table.run);
         Box::pin(runs::erase(self, (place, in_table), &mut search, staging)).await?;
-        Ok(search.into_report(self.values))
+        let report = search.into_report(self.values);
+        if self.execute
+            && self.after_rollback
+            && report.has_searched_all()
+            && let Some((follower, position)) = follower.zip(position)
+        {
+            let searched = position.erasures.current;
+            Box::pin(follower.apply(&mut table::ConfirmRepeated { searched })).await?;
+        }
+        Ok(report)
     }
 }
 

@@ -17,6 +17,7 @@ mod offsets;
 mod rewinds;
 mod run;
 mod table;
+mod undone_erasures;
 
 use std::sync::Arc;
 
@@ -70,6 +71,7 @@ impl Problem {
             rewinds::UNFINISHED,
             table::REWIND_IS_PENDING,
             table::REWIND_MAY_BE_UNDONE,
+            undone_erasures::ERASURES_MAY_BE_UNDONE,
             crate::followers::iceberg::follower::ACCEPT_ROLLBACK,
         ]
         .iter()

@@ -18,6 +18,7 @@ use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
 use uuid::Uuid;
 
+use super::followed_erasures::SnapshotErasures;
 use super::followed_rewinds::{RUN_KEY, last_run_of};
 use super::position::{Descent, Position};
 use crate::encode::parquet::ParquetSettings;
@@ -200,6 +201,10 @@ impl Follower {
             }
             (position.has_foreign_deletes, has_position) = (true, false);
         }
+        if descent != Descent::Proven {
+            let mut ancestors = metadata.ancestors(metadata.main_id()).chain(&expired);
+            (position.erasures).note_rollback(ancestors.find_map(SnapshotErasures::of));
+        }
         Ok(Some(TableState {
             table,
             position,
@@ -356,7 +361,9 @@ impl Follower {
         mut position: Position,
     ) -> Result<Commit, Error> {
         let (base, mut commit) = (state.metadata(), state.commit());
-        self.warn_of_rollback(state.descent).await;
+        state.warn_of_rollback();
+        position.erasures.advance(base);
+        (change.summary).extend(position.erasures.current.summary_entry());
         // While rewound rows may be present, the run is omitted, or a rollback to this snapshot would skip their search.
         if !position.may_have_rewound_rows() {
             let run = position.run.0.to_string();

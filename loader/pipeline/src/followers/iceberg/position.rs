@@ -9,6 +9,7 @@ use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::followed_erasures::FollowedErasures;
 use super::followed_rewinds::{FollowedRewind, RewindState};
 use crate::privacy::Privacy;
 
@@ -49,6 +50,8 @@ pub(crate) struct Position {
     /// The rewinds that a rollback can still undo, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) rewinds: Vec<FollowedRewind>,
+    #[serde(default, skip_serializing_if = "FollowedErasures::is_empty")]
+    pub(crate) erasures: FollowedErasures,
 }
 
 /// Whether a table's `main` descends from logferry's last snapshot.
@@ -91,7 +94,7 @@ fn repeats_offsets(run: &Manifest) -> bool {
 }
 
 impl Position {
-    pub(super) const fn before_first_run(dataset: String) -> Self {
+    pub(super) fn before_first_run(dataset: String) -> Self {
         Self {
             version: VERSION,
             dataset,
@@ -107,6 +110,7 @@ impl Position {
             partition_added_in: None,
             masks: Vec::new(),
             rewinds: Vec::new(),
+            erasures: FollowedErasures::default(),
         }
     }
 

@@ -10,6 +10,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
 use loader_dataset::failpoint;
+use loader_dataset::removals::{ErasedRows, Removal};
 use loader_dataset::store_ops::{make_all_directories, rename_idempotent};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
@@ -19,7 +20,7 @@ use roaring::RoaringTreemap;
 use uuid::Uuid;
 
 use super::checksums::{self, ChecksumCheck};
-use super::follower::{Follower, TableChange, TableState};
+use super::follower::{Follower, TableChange, TableState, now_ms};
 use super::rows::TableFile;
 use super::run_column;
 use crate::error::Error;
@@ -35,6 +36,8 @@ pub(crate) struct Replacement {
     inputs: Vec<(Arc<LiveFile>, Vec<String>)>,
     /// `None` if no row is left.
     pub(crate) output: Option<(i32, DataFile)>,
+    /// The rows that an erasure has left out of the output.
+    pub(crate) erased: Vec<ErasedRows>,
 }
 
 fn delete_uris(files: &LiveFiles, file: &LiveFile) -> Vec<String> {
@@ -58,6 +61,7 @@ impl Replacement {
         Self {
             inputs: inputs.collect(),
             output,
+            erased: Vec::new(),
         }
     }
 
@@ -72,8 +76,8 @@ impl Replacement {
             || inputs().map(|(file, _)| file.bytes).sum::<u64>() >= BATCH_BYTES
     }
 
-    /// Adds the exchange to a snapshot, if the table still has the inputs as they were read.
-    pub(super) fn add_to(&self, files: &LiveFiles, change: &mut SnapshotChange) {
+    /// Adds the exchange to a snapshot, if the table still has the inputs as they were read. Returns true if so.
+    pub(super) fn add_to(&self, files: &LiveFiles, change: &mut SnapshotChange) -> bool {
         let unchanged = |(input, deletes): &(Arc<LiveFile>, Vec<String>)| {
             files
                 .data
@@ -81,15 +85,12 @@ impl Replacement {
                 .filter(|live| delete_uris(files, live) == *deletes)
                 .cloned()
         };
-        if let Some(removed) = self
-            .inputs
-            .iter()
-            .map(unchanged)
-            .collect::<Option<Vec<_>>>()
-        {
-            change.removed.extend(removed);
-            change.added.extend(self.output.clone());
-        }
+        let Some(removed): Option<Vec<_>> = self.inputs.iter().map(unchanged).collect() else {
+            return false;
+        };
+        change.removed.extend(removed);
+        change.added.extend(self.output.clone());
+        true
     }
 }
 
@@ -213,20 +214,17 @@ impl<'a> Rewriter<'a> {
         &mut self,
         staging: &Staging,
         mut replacements: Vec<Replacement>,
-        keeps_rows: bool,
     ) -> Result<Vec<Replacement>, Error> {
         if replacements.is_empty() {
             return Ok(replacements);
         }
-        self.unsent.clear();
-        let state = self
-            .follower
-            .apply(&mut Replace {
-                staging,
-                replacements: &replacements,
-                keeps_rows,
-            })
-            .await?;
+        let mut replace = Replace {
+            staging,
+            replacements: &replacements,
+            unsent: &mut self.unsent,
+            recorded: None,
+        };
+        let state = self.follower.apply(&mut replace).await?;
         let files = self.follower.list(&state).await?;
         replacements.retain(|replacement| {
             replacement
@@ -250,7 +248,32 @@ impl<'a> Rewriter<'a> {
 struct Replace<'a> {
     staging: &'a Staging,
     replacements: &'a [Replacement],
-    keeps_rows: bool,
+    unsent: &'a mut Vec<String>,
+    /// The record of the last try, which the next one may use again.
+    recorded: Option<(u64, Removal)>,
+}
+
+impl Replace<'_> {
+    /// Stores a record of exactly the rows that one commit erases, after the record `follows`. Returns its number.
+    async fn record(
+        &mut self,
+        follower: &Follower,
+        follows: u64,
+        erased: Vec<ErasedRows>,
+    ) -> Result<u64, Error> {
+        if let Some((number, removal)) = &self.recorded
+            && removal.follows == Some(follows)
+            && removal.erased == erased
+        {
+            return Ok(*number);
+        }
+        let mut removal = Removal::default();
+        (removal.at_ms, removal.follows, removal.erased) = (now_ms(), Some(follows), erased);
+        let number = removal.record(&follower.place).await?;
+        failpoint!("erase.recorded");
+        self.recorded = Some((number, removal));
+        Ok(number)
+    }
 }
 
 impl TableChange for Replace<'_> {
@@ -260,8 +283,11 @@ impl TableChange for Replace<'_> {
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());
+        let mut erased = Vec::new();
         for replacement in self.replacements {
-            replacement.add_to(&files, &mut change);
+            if replacement.add_to(&files, &mut change) {
+                erased.extend_from_slice(&replacement.erased);
+            }
         }
         if change.removed.is_empty() {
             return Ok(None);
@@ -270,10 +296,14 @@ impl TableChange for Replace<'_> {
         if !self.staging.exists().await? {
             return Err(self.staging.gone().into());
         }
-        change.keeps_rows = self.keeps_rows;
-        follower
-            .snapshot(state, change, state.position.clone())
-            .await
-            .map(Some)
+        let mut position = state.position.clone();
+        change.keeps_rows = erased.is_empty();
+        if !change.keeps_rows {
+            let erasures = &mut position.erasures.current;
+            erasures.last = self.record(follower, erasures.last, erased).await?;
+        }
+        let commit = follower.snapshot(state, change, position).await?;
+        self.unsent.clear();
+        Ok(Some(commit))
     }
 }

@@ -1,7 +1,6 @@
 //! Stores the position of a table that is new to the dataset or was rolled back, and repeats the rewinds that were undone.
 
 use loader_dataset::layout::RunNumber;
-use loader_dataset::removals::Removals;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
@@ -10,6 +9,23 @@ use super::follower::{Follower, TableState};
 use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::Error;
+
+impl TableState {
+    /// Warns of the effects of a rollback that is being accepted, or cannot be ruled out.
+    pub(super) fn warn_of_rollback(&self) {
+        if self.descent == Descent::Unknown {
+            tracing::warn!(
+                "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
+            );
+        }
+        if self.descent != Descent::Proven && self.position.erasures.current.undone_after.is_some()
+        {
+            tracing::warn!(
+                "a rollback may have undone erasures; `logferry verify` says whether to repeat them"
+            );
+        }
+    }
+}
 
 impl Follower {
     /// Returns the commit that stores the position, and marks the rewinds that a rollback may have undone.
@@ -25,22 +41,6 @@ impl Follower {
         }
         self.snapshot(state, SnapshotChange::default(), position)
             .await
-    }
-
-    /// Warns of the effects of a rollback that is being accepted, or cannot be ruled out.
-    pub(super) async fn warn_of_rollback(&self, descent: Descent) {
-        if descent == Descent::Unknown {
-            tracing::warn!(
-                "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
-            );
-        }
-        if descent != Descent::Proven
-            && !(Removals::read(&self.place).await).is_ok_and(|all| all.erasures() == 0)
-        {
-            tracing::warn!(
-                "a rollback undoes the erasures that followed its snapshot; run `logferry erase` again with their values"
-            );
-        }
     }
 
     /// Returns the commit that records the rows of the rewinds that are in doubt as untraceable.

@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::failpoint;
-use loader_dataset::layout::RunNumber;
-use loader_dataset::removals::Removal;
+use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::metadata::MAIN;
+use loader_iceberg::snapshot::SnapshotChange;
 
 use super::search::{Matches, Search, SearchedFiles};
 use super::{Erasure, RetainedFiles};
 use crate::error::{Error, Exit};
-use crate::followers::iceberg::follower::{Follower, now_ms};
+use crate::followers::iceberg::followed_erasures::SnapshotErasures;
+use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 use crate::followers::iceberg::{TableFile, run_column};
 use crate::maintenance::erased_offsets::ErasedOffsets;
@@ -21,13 +22,13 @@ use crate::maintenance::erased_offsets::ErasedOffsets;
 /// The listings in which others may have added files that still have to be searched.
 const MAX_ROUNDS: usize = 100;
 
-/// Returns the last run that the table has. Without `staging` it only counts.
+/// Returns the position at which the table had no file left to search. Without `staging` it only counts.
 pub(super) async fn erase(
     erasure: Erasure<'_>,
     follower: &Follower,
     search: &mut Search,
     staging: Option<&Staging>,
-) -> Result<RunNumber, Error> {
+) -> Result<Position, Error> {
     let mut eraser = TableEraser {
         erasure,
         follower,
@@ -81,7 +82,7 @@ pub(super) async fn erase(
                     .cloned()
                     .collect(),
             });
-            return Ok(state.position.run);
+            return Ok(state.position);
         }
     }
     Err(Error::Table {
@@ -92,6 +93,29 @@ pub(super) async fn erase(
         ),
         remedy: "erase again while no compaction is running".to_owned(),
     })
+}
+
+/// Records that the user has repeated the erasures that a rollback may have undone.
+pub(super) struct ConfirmRepeated {
+    /// The table's erasures at the end of the search. A rollback since then needs another confirmation.
+    pub(super) searched: SnapshotErasures,
+}
+
+impl TableChange for ConfirmRepeated {
+    async fn decide(
+        &mut self,
+        follower: &Follower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let mut position = state.position.clone();
+        let erasures = &mut position.erasures.current;
+        if *erasures != self.searched || erasures.undone_after.take().is_none() {
+            return Ok(None);
+        }
+        (follower.snapshot(state, SnapshotChange::default(), position))
+            .await
+            .map(Some)
+    }
 }
 
 struct TableEraser<'a> {
@@ -118,13 +142,12 @@ impl TableEraser<'_> {
             "searching the table",
             left.iter().map(|file| file.bytes).sum(),
         );
-        let (mut pending, mut removal) = (Vec::new(), Removal::default());
+        let mut pending = Vec::new();
         for (done, file) in (1..).zip(left) {
             match self.rewrite(files, file, searched, rewriter).await {
                 Ok(None) => drop(self.examined.insert(file.uri.clone())),
                 Ok(Some((matches, replacement))) => {
                     self.count(&matches);
-                    removal.erased.extend(matches.erased());
                     pending.extend(replacement);
                 }
                 Err(error) => match self.follower.has_dropped(std::slice::from_ref(file)).await {
@@ -142,13 +165,8 @@ impl TableEraser<'_> {
             let is_due =
                 !pending.is_empty() && (done == left.len() || Replacement::is_full_batch(&pending));
             if let Some(staging) = self.staging.filter(|_| is_due) {
-                removal.at_ms = self.erasure.now_ms;
-                std::mem::take(&mut removal)
-                    .record(&self.follower.place)
-                    .await?;
-                failpoint!("erase.recorded");
                 let committed = rewriter
-                    .commit(staging, std::mem::take(&mut pending), false)
+                    .commit(staging, std::mem::take(&mut pending))
                     .await?;
                 self.examined.extend(
                     committed
@@ -194,14 +212,12 @@ impl TableEraser<'_> {
         if matches.positions.is_empty() {
             return Ok(None);
         }
-        let replacement = match self.staging {
-            Some(_) => Some(
-                rewriter
-                    .copy_without(files, &file, matches.positions.clone())
-                    .await?,
-            ),
-            None => None,
-        };
-        Ok(Some((matches, replacement)))
+        if self.staging.is_none() {
+            return Ok(Some((matches, None)));
+        }
+        let positions = matches.positions.clone();
+        let mut replacement = rewriter.copy_without(files, &file, positions).await?;
+        replacement.erased = matches.erased().collect();
+        Ok(Some((matches, Some(replacement))))
     }
 }

@@ -174,7 +174,7 @@ impl Merger<'_> {
             if done == groups.len() || Replacement::is_full_batch(&pending) {
                 let committed = self
                     .rewriter
-                    .commit(staging, std::mem::take(&mut pending), true)
+                    .commit(staging, std::mem::take(&mut pending))
                     .await?;
                 inputs += committed
                     .iter()

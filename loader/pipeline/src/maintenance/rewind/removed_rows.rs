@@ -41,7 +41,7 @@ pub(crate) async fn refuse_erased(
             .as_ref()
             .is_some_and(|origin| origin.erasures > 0)
     });
-    Removals::read_visiting(place, &mut |rows| {
+    Removals::read_visiting(place, &mut |_, rows| {
         found = found.or_else(|| runs.iter().find(|run| holds(run, &rows)));
     })
     .await?;

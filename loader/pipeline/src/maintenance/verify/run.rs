@@ -72,7 +72,7 @@ impl Verifier<'_> {
     /// Reads the records of erasures and prunes by date. Returns true if there are new ones.
     pub(super) async fn read_removals(&mut self) -> Result<bool, Error> {
         let mut erased: BTreeMap<_, ErasedOffsets> = BTreeMap::new();
-        let mut visit = |rows: ErasedRows| {
+        let mut visit = |_, rows: ErasedRows| {
             if rows.in_table.is_none() {
                 let offsets = erased
                     .entry(rows.run)

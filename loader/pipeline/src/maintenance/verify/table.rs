@@ -14,6 +14,7 @@ use roaring::RoaringTreemap;
 use serde::Serialize;
 
 use super::offsets::NOT_ERASED;
+use super::undone_erasures::UndoneErasures;
 use super::{Problem, Verifier};
 use crate::error::{Error, Exit, chain};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
@@ -98,21 +99,28 @@ struct PartitionRows {
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
     /// The offsets that one cluster has had twice, from a truncated or recreated log.
     reused: RoaringTreemap,
+    /// The offsets of the erasures that are in effect, and of those that were undone or never committed.
     erased: ErasedOffsets,
-    /// All of `erased` in one set.
+    to_erase: ErasedOffsets,
+    /// All of both in one set.
     any_erased: RoaringTreemap,
-    /// The erased rows that the table still has.
+    /// The rows of both that the table has, and those of `erased` alone.
     left: u64,
+    returned: u64,
 }
 
 impl PartitionRows {
-    /// Returns true if an erasure has recorded this row. Without the runs, a reused offset may belong to another.
-    fn was_erased(&self, offset: u64, scope: RowScope) -> bool {
-        let own = scope.run;
-        self.erased.by_run(scope).any(|(run, offsets)| {
-            let is_same = own.zip(run).map(|(one, other)| one == other);
-            offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
-        })
+    /// Counts a row of the table if an erasure has recorded it. Without the runs, a reused offset may belong to another.
+    fn count_if_erased(&mut self, offset: u64, scope: &RowScope) {
+        let is_in = |recorded: &ErasedOffsets| {
+            recorded.by_run(scope.clone()).any(|(run, offsets)| {
+                let is_same = scope.run.zip(run).map(|(one, other)| one == other);
+                offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
+            })
+        };
+        let has_returned = is_in(&self.erased);
+        self.left += u64::from(has_returned || is_in(&self.to_erase));
+        self.returned += u64::from(has_returned);
     }
 }
 
@@ -131,6 +139,7 @@ struct TableRows {
     has_coordinates: bool,
     loaded: u64,
     erased: u64,
+    undone: UndoneErasures,
     seen: u64,
     report: TableReport,
     problems: Vec<String>,
@@ -213,12 +222,16 @@ impl Verifier<'_> {
                 "may have rows of rewound runs {REWIND_MAY_BE_UNDONE}"
             ));
         }
-        if self.options.newest_only {
-            return Ok(rows);
-        }
-        let reads_rows = !self.options.without_data;
+        let reads_rows = !self.options.without_data && !self.options.newest_only;
         if reads_rows {
             rows.read_expected(follower, state.position.run).await?;
+            rows.read_erased(follower, &state.position).await?;
+        } else if state.position.erasures.current.undone_after.is_some() {
+            rows.read_erased(follower, &state.position).await?;
+            rows.problems.extend(rows.undone.problem(false));
+        }
+        if self.options.newest_only {
+            return Ok(rows);
         }
         let columns = Coordinates::columns(newest, FileKind::Data);
         let with_runs = run_column::append_to(columns.fields());
@@ -313,7 +326,7 @@ impl TableRows {
             .or_default()
     }
 
-    /// Reads the manifests up to the table's position, and the records of erasures.
+    /// Reads the manifests up to the table's position.
     async fn read_expected(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
         let (mut rewinds, mut later) = (HashMap::new(), Vec::new());
         self.has_coordinates = true;
@@ -359,7 +372,14 @@ impl TableRows {
             }
             later = run.partitions;
         }
-        Removals::read_visiting(&follower.place, &mut |rows| self.add_erased(rows)).await?;
+        Ok(())
+    }
+
+    /// Reads the records of erasures.
+    async fn read_erased(&mut self, follower: &Follower, position: &Position) -> Result<(), Error> {
+        let (place, erasures) = (&follower.place, position.erasures.current);
+        self.undone = UndoneErasures::new(&Removals::read(place).await?, erasures);
+        Removals::read_visiting(place, &mut |record, rows| self.add_erased(record, rows)).await?;
         Ok(())
     }
 
@@ -382,19 +402,20 @@ impl TableRows {
         }
     }
 
-    fn add_erased(&mut self, rows: ErasedRows) {
-        let Some(place) = rows
-            .in_table
-            .filter(|place| place.hour_ms.is_none_or(|ms| ms >= self.since_ms))
-        else {
+    fn add_erased(&mut self, record: u64, rows: ErasedRows) {
+        let is_unexpired = |place: &RowScope| place.hour_ms.is_none_or(|ms| ms >= self.since_ms);
+        let Some(place) = rows.in_table.clone().filter(is_unexpired) else {
             return;
         };
+        self.undone.add(record, &rows);
         let is_uncounted = |run| self.rewound_runs.contains(&run) || self.lost_runs.contains(&run);
         if place.run.is_some_and(is_uncounted) {
             return;
         }
         if !self.has_coordinates {
-            self.erased += rows.rows;
+            if !self.undone.contains(record) {
+                self.erased += rows.rows;
+            }
         } else if let Some(partition) = self
             .partitions
             .get_mut(&rows.topic)
@@ -432,7 +453,10 @@ impl TableRows {
                 .map(i64::cast_unsigned)
                 .collect();
             partition.any_erased |= &offsets;
-            partition.erased.add(place, offsets);
+            match self.undone.contains(record) {
+                true => partition.to_erase.add(place, offsets),
+                false => partition.erased.add(place, offsets),
+            }
         }
     }
 
@@ -453,9 +477,9 @@ impl TableRows {
             if let Some(((topic, number, offset), partition)) = found.zip(partition) {
                 let offset = offset.cast_unsigned();
                 offsets.entry((topic, number)).or_default().push(offset);
-                let is_erased = partition.any_erased.contains(offset)
-                    && partition.was_erased(offset, coordinates.scope(row, run));
-                partition.left += u64::from(is_erased);
+                if partition.any_erased.contains(offset) {
+                    partition.count_if_erased(offset, &coordinates.scope(row, run));
+                }
             } else if self.has_coordinates {
                 self.report.foreign_rows += 1;
                 continue;
@@ -502,7 +526,7 @@ impl TableRows {
                     findings
                         .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
                 );
-                self.erased += partition.erased.rows().saturating_sub(partition.left);
+                self.erased += partition.erased.rows().saturating_sub(partition.returned);
             }
         }
         problems.sort();
@@ -522,6 +546,8 @@ impl TableRows {
         }
         self.problems.append(&mut problems);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);
+        let has_rows_without_offsets = !self.has_coordinates || self.report.foreign_rows > 0;
+        (self.problems).extend(self.undone.problem(has_rows_without_offsets));
         self.report.erased_rows = self.erased.min(self.loaded.saturating_sub(seen));
         match self.loaded.saturating_sub(seen) - self.report.erased_rows {
             0 => {}
