@@ -42,7 +42,7 @@ pub(super) struct Erase {
     /// that are binary or have a value outside the field.
     #[arg(long)]
     unjudged: bool,
-    /// Confirm that this command completes the erasures that a rollback of the table may have undone.
+    /// Confirm that you have repeated all erasures that a rollback of the table may have undone. Needs --execute.
     #[arg(long)]
     after_rollback: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
         ));
     }
     let leaves_rows = execute && (report.unjudged > 0 || report.unfinished_loads > 0);
-    Ok((leaves_rows || report.other_secrets > 0).then_some(Exit::Partial))
+    Ok((leaves_rows || report.other_secrets > 0 || report.is_unconfirmed).then_some(Exit::Partial))
 }
 
 impl Erase {
@@ -190,6 +190,11 @@ impl Erase {
             out::line(&format!(
                 "  cannot judge {records}, such as {samples}; --unjudged removes them too, although they may be other people's"
             ))?;
+        }
+        if report.is_unconfirmed {
+            out::line(
+                "  --after-rollback had no effect, because the search was incomplete or the table was rolled back again; repeat it with fields that this dataset has, and their secrets",
+            )?;
         }
         let Some(RetainedFiles { until_ms, refs, .. }) = &report.table else {
             return Ok(());

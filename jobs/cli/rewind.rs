@@ -107,7 +107,8 @@ impl RewindCommand {
             dry_run: self.dry_run,
             report,
         };
-        ReportFormat::new(self.json, 1).print(&rewound, || print(dataset, report))?;
+        ReportFormat::new(self.json, 1)
+            .print(&rewound, || print(dataset, report, self.allow_erased))?;
         let mut worst = Worst::default();
         worst.add_aside(followed.map(drop).map_err(|error| {
             Failure::from(error)
@@ -135,7 +136,7 @@ impl RewindCommand {
     }
 }
 
-fn print(location: &str, report: &RewindReport) -> std::io::Result<()> {
+fn print(location: &str, report: &RewindReport, allows_erased: bool) -> std::io::Result<()> {
     let Some(first) = report.taken_back.first() else {
         return out::line(&format!("{location}: nothing to take back"));
     };
@@ -162,6 +163,9 @@ fn print(location: &str, report: &RewindReport) -> std::io::Result<()> {
     }
     if report.published.is_some() {
         out::line("load again soon: only the source holds these records now")?;
+        if allows_erased {
+            out::line("that load stores erased rows again; run `logferry erase` again after it")?;
+        }
     }
     Ok(())
 }

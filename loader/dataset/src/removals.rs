@@ -149,9 +149,15 @@ pub struct Removals {
     /// The versions of each replaced file, newest last.
     versions: BTreeMap<RunNumber, BTreeMap<String, Vec<PublishedFile>>>,
     pruned: Vec<PrunedDays>,
-    erasures: usize,
-    /// The records of a table's rows by their numbers, each with the one that it follows and its time.
-    of_table: BTreeMap<u64, (u64, i64)>,
+    /// The records that erase something, by their numbers.
+    erasures: BTreeMap<u64, ErasureHeader>,
+}
+
+/// The fields of a [`Removal`] that give its place among the erasures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct ErasureHeader {
+    at_ms: i64,
+    follows: Option<u64>,
 }
 
 impl Removals {
@@ -171,10 +177,11 @@ impl Removals {
             let removal: Removal = envelope::read(&*location.store, &path)
                 .await?
                 .unwrap_or_default();
-            all.erasures += usize::from(!removal.erased.is_empty());
             all.pruned.extend(removal.pruned);
-            if let Some(follows) = removal.follows {
-                all.of_table.insert(number, (follows, removal.at_ms));
+            if !removal.erased.is_empty() {
+                let Removal { at_ms, follows, .. } = removal;
+                all.erasures
+                    .insert(number, ErasureHeader { at_ms, follows });
             }
             for (run, file) in removal.replaced {
                 all.versions
@@ -193,22 +200,29 @@ impl Removals {
 
     /// The number of records that erase something.
     #[must_use]
-    pub const fn erasures(&self) -> usize {
-        self.erasures
+    pub fn erasures(&self) -> usize {
+        self.erasures.len()
     }
 
-    /// Returns the numbers and times of the records that a table lacks if the last one that it has committed is `last`.
+    /// Returns the records that are in effect if the table's last one is `last`. That includes all which follow none.
     #[must_use]
-    pub fn not_in_effect(&self, mut last: u64) -> BTreeMap<u64, i64> {
-        let mut others = BTreeMap::new();
-        for (&number, &(follows, at_ms)) in self.of_table.iter().rev() {
-            if number == last {
-                last = follows;
-            } else {
-                others.insert(number, at_ms);
+    pub fn erasures_in_effect(&self, mut last: u64) -> BTreeSet<u64> {
+        let mut in_effect = BTreeSet::new();
+        for (&number, header) in self.erasures.iter().rev() {
+            match header.follows {
+                Some(_) if number != last => continue,
+                Some(follows) => last = follows,
+                None => {}
             }
+            in_effect.insert(number);
         }
-        others
+        in_effect
+    }
+
+    /// Returns the time of a record that erases something, in milliseconds since the epoch.
+    #[must_use]
+    pub fn time_of_erasure(&self, record: u64) -> Option<i64> {
+        Some(self.erasures.get(&record)?.at_ms)
     }
 
     /// The number of prunes by date.

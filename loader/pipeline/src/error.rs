@@ -495,6 +495,14 @@ impl Error {
         matches!(self.exit(), Exit::Unavailable | Exit::Stopped)
     }
 
+    /// Describes the error for a report that goes on, with the remedy if the user has to act.
+    pub(crate) fn as_finding(&self) -> String {
+        match self.remedy().filter(|_| self.exit() == Exit::Usage) {
+            Some(remedy) => format!("{}; {remedy}", chain(self)),
+            None => chain(self),
+        }
+    }
+
     /// Returns advice for the operator.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {

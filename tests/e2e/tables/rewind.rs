@@ -423,29 +423,6 @@ fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows(
 }
 
 #[test]
-fn an_accepted_or_a_possible_rollback_warns_that_it_undoes_erasures() {
-    let catalog = RestCatalog::start().unwrap();
-    for (name, is_hidden, options) in [
-        ("db.accepted", false, &["--accept-table"][..]),
-        ("db.possible", true, &[]),
-    ] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
-        table.load_runs(1);
-        let erase = ["--field", "n", "--value", "0", "--execute"];
-        table.run("erase", &erase).expect(0);
-        table.ask(&json!(["rollback", 0]));
-        if is_hidden {
-            table.ask(&json!(["compact"]));
-            table.expire_beyond_the_metadata_log();
-        }
-        let loaded = table.job.load_with(options).expect(0);
-        assert_has(&loaded.stderr, "run `logferry erase` again");
-        table.run("erase", &erase).expect(0);
-        assert_eq!(table.stored_numbers(), Vec::from_iter(1..6));
-    }
-}
-
-#[test]
 fn another_writers_append_blocks_no_rewind() {
     let catalog = RestCatalog::start().unwrap();
     let mut table = Fixture::in_catalog(&catalog.url(), "db.appended", "").without_coordinates();

@@ -4,7 +4,7 @@ use serde_json::json;
 use test_support::RestCatalog;
 
 use super::{Fixture, KEEP_ONE_SNAPSHOT};
-use crate::harness::{Loaded, assert_has};
+use crate::harness::{Loaded, assert_has, now_ms};
 
 const AFTER_ROLLBACK: &str = "--after-rollback";
 
@@ -29,9 +29,16 @@ fn undo_the_second_erasure(table: &mut Fixture) {
     erase(table, "1", &["--execute"]).expect(0);
     table.load_runs(1);
     table.ask(&json!(["rollback", -3]));
+    let status = table.run("status", &[]).json;
+    assert_has(&status["table"]["error"].to_string(), "--accept-table");
     let accepted = table.job.load_with(&["--accept-table"]).expect(0);
     assert_has(&accepted.stderr, "may have undone erasures");
     assert_eq!(table.stored_numbers(), [1, 2, 3, 4, 5]);
+    for options in [&[][..], &["--newest"], &["--without-data"]] {
+        let verified = table.run("verify", options).expect(65);
+        verified.says(&["nothing is damaged"]);
+        assert_has(&verified.json["problems"].to_string(), AFTER_ROLLBACK);
+    }
 }
 
 #[test]
@@ -40,17 +47,13 @@ fn without_coordinates_an_undone_erasure_is_a_problem_until_it_is_repeated() {
     let mut table = Fixture::in_catalog(&catalog.url(), "db.undone", "").without_coordinates();
     undo_the_second_erasure(&mut table);
     assert_eq!(counts(&table), (65, 1, 6));
-    for options in [&[][..], &["--newest"], &["--without-data"]] {
-        let verified = table.run("verify", options).expect(65);
-        verified.says(&["nothing is damaged"]);
-        assert_has(&verified.json["problems"].to_string(), AFTER_ROLLBACK);
-    }
 
     // Another user's erasure, a preview and a misspelled field confirm nothing.
     erase(&table, "2", &["--execute"]).expect(0);
     erase(&table, "1", &[AFTER_ROLLBACK]).expect(0);
     let misspelled = ["--field", "N", "--execute", AFTER_ROLLBACK];
-    erase(&table, "99", &misspelled).expect(2);
+    let refused = erase(&table, "99", &misspelled).expect(2);
+    assert_eq!(refused.json["unconfirmed"], true);
     assert_eq!(counts(&table), (65, 2, 6));
 
     table.ask(&json!(["tag", "in_doubt"]));
@@ -64,7 +67,7 @@ fn without_coordinates_an_undone_erasure_is_a_problem_until_it_is_repeated() {
 }
 
 #[test]
-fn with_coordinates_an_undone_erasure_needs_a_confirmation_only_if_rows_have_lost_them() {
+fn offsets_show_that_an_erasure_was_repeated_unless_its_rows_have_lost_them() {
     let catalog = RestCatalog::start().unwrap();
     let mut table = Fixture::in_catalog(&catalog.url(), "db.kept", "");
     undo_the_second_erasure(&mut table);
@@ -79,8 +82,25 @@ fn with_coordinates_an_undone_erasure_needs_a_confirmation_only_if_rows_have_los
     assert_eq!(counts(&table), (65, 1, 7));
     erase(&table, "1", &["--execute", AFTER_ROLLBACK]).expect(0);
     assert_eq!(table.stored_numbers(), [2, 3, 4, 5]);
-    // Without its offset, the row has no longer stood for a loaded record.
-    assert_eq!(counts(&table), (0, 1, 7));
+    assert_eq!(counts(&table), (0, 2, 6));
+}
+
+#[test]
+fn an_expiry_that_the_rollback_has_undone_too_hides_no_erasure() {
+    let catalog = RestCatalog::start().unwrap();
+    let table = Fixture::in_catalog(&catalog.url(), "db.expired", "");
+    let old = |n| json!({"n": n, "ts": now_ms() - 3 * 86_400_000});
+    table.broker.add(&[old(0), old(1)]);
+    table.job.load().expect(0);
+    erase(&table, "0", &["--execute"]).expect(0);
+    table.job.edit("[iceberg]", "[iceberg]\nkeep = '1d'");
+    table.job.edit("[grouping]", "[grouping]\nmax_past = '1d'");
+    table.run("maintain", &[]).expect(0);
+    assert_eq!(table.stored_numbers(), [0; 0]);
+    table.ask(&json!(["rollback", 0]));
+    table.job.load_with(&["--accept-table"]).expect(0);
+    assert_eq!(table.stored_numbers(), [0, 1]);
+    assert_eq!(counts(&table).0, 65);
 }
 
 #[test]
@@ -101,9 +121,17 @@ fn a_hidden_rollback_puts_only_those_erasures_in_doubt_that_it_can_have_undone()
     erase(&table, "1", &["--execute"]).expect(0);
     table.ask(&json!(["rollback", -2]));
     hide_history(&table);
+    let loaded = table.job.load().expect(0);
+    assert_has(&loaded.stderr, "may have undone erasures");
     assert_eq!(counts(&table), (65, 1, 0));
     erase(&table, "1", &["--execute", AFTER_ROLLBACK]).expect(0);
     assert_eq!(counts(&table), (0, 2, 0));
+
+    // The second erasure is in doubt once more, but a confirmation without rows then lasts.
+    hide_history(&table);
+    erase(&table, "1", &["--execute", AFTER_ROLLBACK]).expect(0);
+    hide_history(&table);
+    assert_eq!(counts(&table), (0, 1, 1));
 }
 
 #[test]

@@ -44,7 +44,7 @@ pub struct Erasure<'a> {
     pub earlier_secrets: &'a [PathBuf],
     /// Also removes the rows and rejected records that cannot be judged.
     pub erases_unjudged: bool,
-    /// Confirms that the erasures which a rollback of the table may have undone are repeated with this one.
+    /// Confirms that the user has repeated all erasures that a rollback of the table may have undone.
     pub after_rollback: bool,
     /// False to count only.
     pub execute: bool,
@@ -88,14 +88,20 @@ pub struct ErasureReport {
     pub other_secrets: usize,
     /// The fields that no row has.
     pub unknown_fields: Vec<String>,
+    /// True if `after_rollback` had no effect, because the search was incomplete or the table was rolled back again.
+    #[serde(rename = "unconfirmed")]
+    pub is_unconfirmed: bool,
     /// Set for a table, whose older snapshots keep the old files.
     pub table: Option<RetainedFiles>,
 }
 
 impl ErasureReport {
-    /// Returns false if the search has missed a field, a file or a run.
+    /// Returns false if the search has missed a field, a secret, a file or a run.
     const fn has_searched_all(&self) -> bool {
-        self.unknown_fields.is_empty() && self.damaged_files.is_empty() && self.missing_runs == 0
+        self.unknown_fields.is_empty()
+            && self.other_secrets == 0
+            && self.damaged_files.is_empty()
+            && self.missing_runs == 0
     }
 }
 
@@ -196,14 +202,18 @@ impl<'a> Erasure<'a> {
         };
         let in_table = position.as_ref().map_or(RunNumber(0), |table| table.run);
         Box::pin(runs::erase(self, (place, in_table), &mut search, staging)).await?;
-        let report = search.into_report(self.values);
+        let mut report = search.into_report(self.values);
         if self.execute
             && self.after_rollback
-            && report.has_searched_all()
             && let Some((follower, position)) = follower.zip(position)
+            && position.erasures.current.undone.is_some()
         {
-            let searched = position.erasures.current;
-            Box::pin(follower.apply(&mut table::ConfirmRepeated { searched })).await?;
+            report.is_unconfirmed = !report.has_searched_all()
+                || !Box::pin(table::confirm_repeated(
+                    &follower,
+                    position.erasures.current,
+                ))
+                .await?;
         }
         Ok(report)
     }

@@ -15,11 +15,27 @@ const SUMMARY_KEY: &str = "logferry.erasures";
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SnapshotErasures {
-    /// The last record that it has committed.
+    /// The last record that is in effect.
     pub(crate) last: u64,
-    /// A rollback may have undone the records after this one, and the user has not repeated them yet.
+    /// The highest record that the table has ever committed. A rollback does not lower it.
+    highest: u64,
+    /// The records that a rollback may have undone, until the user confirms that they were repeated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) undone_after: Option<u64>,
+    pub(crate) undone: Option<RecordRange>,
+}
+
+/// Consecutive numbers of records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RecordRange {
+    first: u64,
+    last: u64,
+}
+
+impl RecordRange {
+    pub(crate) fn contains(self, record: u64) -> bool {
+        (self.first..=self.last).contains(&record)
+    }
 }
 
 impl SnapshotErasures {
@@ -35,6 +51,11 @@ impl SnapshotErasures {
         let json = serde_json::to_string(&self).ok()?;
         (self != Self::default()).then(|| (SUMMARY_KEY.to_owned(), json))
     }
+
+    /// Adds the record that the snapshot commits.
+    pub(super) fn add(&mut self, record: u64) {
+        (self.last, self.highest) = (record, self.highest.max(record));
+    }
 }
 
 /// The part of a table's position that concerns erasures.
@@ -42,11 +63,19 @@ impl SnapshotErasures {
 #[serde(deny_unknown_fields)]
 pub(crate) struct FollowedErasures {
     pub(crate) current: SnapshotErasures,
-    /// A record that all retained snapshots have, so that no rollback can undo it.
-    permanent: u64,
-    /// The next value of `permanent`, and a sequence number from which the ancestors of `main` have it.
+    /// The erasures that every retained snapshot has, so that no rollback can undo them.
+    permanent: SnapshotErasures,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    next_permanent: Option<(u64, i64)>,
+    next_permanent: Option<ErasuresSince>,
+}
+
+/// The erasures that the ancestors of `main` have from a sequence number on. They become permanent once only those
+/// snapshots remain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ErasuresSince {
+    erasures: SnapshotErasures,
+    sequence_number: i64,
 }
 
 impl FollowedErasures {
@@ -56,31 +85,94 @@ impl FollowedErasures {
 
     /// Notes that the table was, or may have been, rolled back to a snapshot with these erasures, if they are known.
     pub(super) fn note_rollback(&mut self, target: Option<SnapshotErasures>) {
-        let target = target.unwrap_or(SnapshotErasures {
-            last: self.permanent,
-            undone_after: None,
+        let highest = self.current.highest;
+        let mut erasures = target.unwrap_or(SnapshotErasures {
+            undone: self.current.undone,
+            ..self.permanent
         });
-        let now = self.current;
-        let undone = (target.last != now.last).then(|| target.last.min(now.last));
-        let doubts = [undone, now.undone_after, target.undone_after];
+        if erasures.highest < highest {
+            let first = erasures.highest + 1;
+            erasures.undone = Some(RecordRange {
+                first: (erasures.undone).map_or(first, |earlier| earlier.first.min(first)),
+                last: highest,
+            });
+        }
         self.current = SnapshotErasures {
-            last: target.last,
-            undone_after: doubts.into_iter().flatten().min(),
+            highest,
+            ..erasures
         };
-        (self.permanent, self.next_permanent) = (self.permanent.min(target.last), None);
+        // The doubt covers all ancestors of an unknown target. Otherwise each expiry by an engine that keeps no history
+        // would ask for the same confirmation.
+        self.next_permanent = target.is_none().then_some(ErasuresSince {
+            erasures: self.current,
+            sequence_number: 0,
+        });
     }
 
     /// Prepares the position for the next snapshot of `table`, and notes which snapshots have expired.
     pub(super) fn advance(&mut self, table: &TableMetadata) {
-        if let Some((record, sequence_number)) = self.next_permanent {
-            let with_record = (table.ancestors(table.main_id()))
-                .take_while(|snapshot| snapshot.sequence_number >= sequence_number);
-            if with_record.count() < table.snapshots.len() {
+        if let Some(next) = self.next_permanent {
+            let with_erasures = (table.ancestors(table.main_id()))
+                .take_while(|snapshot| snapshot.sequence_number >= next.sequence_number);
+            if with_erasures.count() < table.snapshots.len() {
                 return;
             }
-            self.permanent = record;
+            self.permanent = next.erasures;
         }
-        self.next_permanent = (self.current.last != self.permanent)
-            .then_some((self.current.last, table.last_sequence_number + 1));
+        self.next_permanent = (self.current != self.permanent).then_some(ErasuresSince {
+            erasures: self.current,
+            sequence_number: table.last_sequence_number + 1,
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commits a record, and returns the erasures of that snapshot.
+    fn erase(position: &mut FollowedErasures, record: u64) -> SnapshotErasures {
+        position.current.add(record);
+        position.current
+    }
+
+    fn undone(position: &FollowedErasures) -> Option<(u64, u64)> {
+        (position.current.undone).map(|range| (range.first, range.last))
+    }
+
+    #[test]
+    fn making_the_newest_snapshot_current_again_ends_the_doubt() {
+        let mut position = FollowedErasures::default();
+        let (older, newest) = (erase(&mut position, 1), erase(&mut position, 3));
+        position.note_rollback(Some(older));
+        assert_eq!(
+            (position.current.last, undone(&position)),
+            (1, Some((2, 3)))
+        );
+        position.note_rollback(Some(newest));
+        assert_eq!(position.current, newest);
+    }
+
+    #[test]
+    fn a_confirmation_does_not_hold_for_a_snapshot_from_before_the_erasure() {
+        let mut position = FollowedErasures::default();
+        erase(&mut position, 1);
+        for _ in 0..2 {
+            position.note_rollback(Some(SnapshotErasures::default()));
+            assert_eq!(undone(&position), Some((1, 1)));
+            position.current.undone = None;
+        }
+    }
+
+    #[test]
+    fn a_rollback_to_a_snapshot_in_doubt_adds_to_its_doubt() {
+        let mut position = FollowedErasures::default();
+        erase(&mut position, 1);
+        position.note_rollback(Some(SnapshotErasures::default()));
+        let in_doubt = position.current;
+        erase(&mut position, 2);
+        position.current.undone = None;
+        position.note_rollback(Some(in_doubt));
+        assert_eq!(undone(&position), Some((1, 2)));
     }
 }

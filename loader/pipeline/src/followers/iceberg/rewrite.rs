@@ -100,6 +100,8 @@ pub(crate) struct Rewriter<'a> {
     follower: &'a Follower,
     directory: String,
     pub(crate) schema: SchemaRef,
+    /// The time that the records of erased rows get.
+    pub(crate) started_ms: i64,
     /// The files that no commit has named yet.
     unsent: Vec<String>,
     checksums: ChecksumCheck,
@@ -115,6 +117,7 @@ impl<'a> Rewriter<'a> {
             follower,
             directory: format!("{}/{writer}", follower.data_directory(state)),
             schema: run_column::append_to(state.metadata().schema()?.to_arrow().fields()),
+            started_ms: now_ms(),
             unsent: Vec::new(),
             checksums: ChecksumCheck::default(),
         })
@@ -222,6 +225,7 @@ impl<'a> Rewriter<'a> {
             staging,
             replacements: &replacements,
             unsent: &mut self.unsent,
+            started_ms: self.started_ms,
             recorded: None,
         };
         let state = self.follower.apply(&mut replace).await?;
@@ -249,12 +253,14 @@ struct Replace<'a> {
     staging: &'a Staging,
     replacements: &'a [Replacement],
     unsent: &'a mut Vec<String>,
-    /// The record of the last try, which the next one may use again.
+    started_ms: i64,
+    /// The record of the last try, with its number.
     recorded: Option<(u64, Removal)>,
 }
 
 impl Replace<'_> {
-    /// Stores a record of exactly the rows that one commit erases, after the record `follows`. Returns its number.
+    /// Records the rows that one commit erases, and returns the record's number. A retry with the same rows and the same
+    /// predecessor reuses the record.
     async fn record(
         &mut self,
         follower: &Follower,
@@ -268,7 +274,7 @@ impl Replace<'_> {
             return Ok(*number);
         }
         let mut removal = Removal::default();
-        (removal.at_ms, removal.follows, removal.erased) = (now_ms(), Some(follows), erased);
+        (removal.at_ms, removal.follows, removal.erased) = (self.started_ms, Some(follows), erased);
         let number = removal.record(&follower.place).await?;
         failpoint!("erase.recorded");
         self.recorded = Some((number, removal));
@@ -300,7 +306,7 @@ impl TableChange for Replace<'_> {
         change.keeps_rows = erased.is_empty();
         if !change.keeps_rows {
             let erasures = &mut position.erasures.current;
-            erasures.last = self.record(follower, erasures.last, erased).await?;
+            erasures.add(self.record(follower, erasures.last, erased).await?);
         }
         let commit = follower.snapshot(state, change, position).await?;
         self.unsent.clear();

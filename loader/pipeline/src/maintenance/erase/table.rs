@@ -57,6 +57,7 @@ pub(super) async fn erase(
                 &state,
                 staging.map(Staging::run).unwrap_or_default(),
             )?;
+            rewriter.started_ms = erasure.now_ms;
             let done = eraser.round(&files, &left, &searched, &mut rewriter).await;
             rewriter.discard().await;
             done?;
@@ -95,13 +96,23 @@ pub(super) async fn erase(
     })
 }
 
-/// Records that the user has repeated the erasures that a rollback may have undone.
-pub(super) struct ConfirmRepeated {
-    /// The table's erasures at the end of the search. A rollback since then needs another confirmation.
-    pub(super) searched: SnapshotErasures,
+/// Records that the user has repeated the erasures that a rollback may have undone. Returns false if the table's erasures
+/// have changed since `searched`, and are still in doubt.
+pub(super) async fn confirm_repeated(
+    follower: &Follower,
+    searched: SnapshotErasures,
+) -> Result<bool, Error> {
+    let state = follower
+        .apply(&mut ConfirmRepeatedErasures { searched })
+        .await?;
+    Ok(state.position.erasures.current.undone.is_none())
 }
 
-impl TableChange for ConfirmRepeated {
+struct ConfirmRepeatedErasures {
+    searched: SnapshotErasures,
+}
+
+impl TableChange for ConfirmRepeatedErasures {
     async fn decide(
         &mut self,
         follower: &Follower,
@@ -109,7 +120,7 @@ impl TableChange for ConfirmRepeated {
     ) -> Result<Option<Commit>, Error> {
         let mut position = state.position.clone();
         let erasures = &mut position.erasures.current;
-        if *erasures != self.searched || erasures.undone_after.take().is_none() {
+        if *erasures != self.searched || erasures.undone.take().is_none() {
             return Ok(None);
         }
         (follower.snapshot(state, SnapshotChange::default(), position))

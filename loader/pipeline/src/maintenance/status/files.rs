@@ -12,7 +12,7 @@ use loader_iceberg::snapshot::MANIFEST_FILES;
 use serde::Serialize;
 
 use super::Status;
-use crate::error::{Error, chain};
+use crate::error::Error;
 use crate::followers::iceberg::IcebergContext;
 use crate::followers::iceberg::follower::{Access, Follower};
 
@@ -123,7 +123,7 @@ impl Status {
                     .read(&follower, newest)
                     .await
                     .err()
-                    .map(|error| chain(&error));
+                    .map(|error| error.as_finding());
                 table.maintained_ms = read_number(place, &place.layout.maintained()).await;
                 self.table = Some(table);
             }

@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::offsets::NOT_ERASED;
 use super::undone_erasures::UndoneErasures;
 use super::{Problem, Verifier};
-use crate::error::{Error, Exit, chain};
+use crate::error::{Error, Exit};
 use crate::followers::iceberg::follower::{Access, Follower, TableState};
 use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::{IcebergContext, TableFile, checksums, run_column};
@@ -99,28 +99,38 @@ struct PartitionRows {
     rewound: Vec<(Range<RunNumber>, Range<i64>)>,
     /// The offsets that one cluster has had twice, from a truncated or recreated log.
     reused: RoaringTreemap,
-    /// The offsets of the erasures that are in effect, and of those that were undone or never committed.
+    /// The offsets of all records of erasures.
+    recorded: ErasedOffsets,
+    /// All of `recorded` in one set.
+    any_recorded: RoaringTreemap,
+    /// The rows of `recorded` that the table has.
+    recorded_present: u64,
+    /// The offsets of the records that are in effect.
     erased: ErasedOffsets,
-    to_erase: ErasedOffsets,
-    /// All of both in one set.
-    any_erased: RoaringTreemap,
-    /// The rows of both that the table has, and those of `erased` alone.
-    left: u64,
-    returned: u64,
+    /// The rows of `erased` that the table has.
+    erased_present: u64,
 }
 
 impl PartitionRows {
     /// Counts a row of the table if an erasure has recorded it. Without the runs, a reused offset may belong to another.
-    fn count_if_erased(&mut self, offset: u64, scope: &RowScope) {
+    fn count_if_recorded(&mut self, offset: u64, scope: &RowScope) {
         let is_in = |recorded: &ErasedOffsets| {
             recorded.by_run(scope.clone()).any(|(run, offsets)| {
                 let is_same = scope.run.zip(run).map(|(one, other)| one == other);
                 offsets.contains(offset) && is_same.unwrap_or_else(|| !self.reused.contains(offset))
             })
         };
-        let has_returned = is_in(&self.erased);
-        self.left += u64::from(has_returned || is_in(&self.to_erase));
-        self.returned += u64::from(has_returned);
+        self.recorded_present += u64::from(is_in(&self.recorded));
+        self.erased_present += u64::from(is_in(&self.erased));
+    }
+
+    /// Counts the erased rows. An offset of a record that is not in effect may belong to a row that has only lost its
+    /// coordinates, so it counts only if the table has no foreign rows.
+    fn erased_rows(&self, has_foreign_rows: bool) -> u64 {
+        match has_foreign_rows {
+            true => self.erased.rows().saturating_sub(self.erased_present),
+            false => self.recorded.rows().saturating_sub(self.recorded_present),
+        }
     }
 }
 
@@ -176,16 +186,10 @@ impl Verifier<'_> {
             {
                 return Err(error);
             }
-            Err(error) => {
-                let remedy = error
-                    .remedy()
-                    .filter(|_| error.exit() == Exit::Usage)
-                    .map(|remedy| format!("; {remedy}"));
-                TableRows {
-                    problems: vec![chain(&error) + &remedy.unwrap_or_default()],
-                    ..TableRows::default()
-                }
-            }
+            Err(error) => TableRows {
+                problems: vec![error.as_finding()],
+                ..TableRows::default()
+            },
             Ok(rows) => rows,
         };
         rows.report.name = follower.name();
@@ -225,10 +229,9 @@ impl Verifier<'_> {
         let reads_rows = !self.options.without_data && !self.options.newest_only;
         if reads_rows {
             rows.read_expected(follower, state.position.run).await?;
+        }
+        if reads_rows || state.position.erasures.current.undone.is_some() {
             rows.read_erased(follower, &state.position).await?;
-        } else if state.position.erasures.current.undone_after.is_some() {
-            rows.read_erased(follower, &state.position).await?;
-            rows.problems.extend(rows.undone.problem(false));
         }
         if self.options.newest_only {
             return Ok(rows);
@@ -375,11 +378,12 @@ impl TableRows {
         Ok(())
     }
 
-    /// Reads the records of erasures.
+    /// Reads the records of erasures, and reports those that may be undone.
     async fn read_erased(&mut self, follower: &Follower, position: &Position) -> Result<(), Error> {
         let (place, erasures) = (&follower.place, position.erasures.current);
-        self.undone = UndoneErasures::new(&Removals::read(place).await?, erasures);
+        self.undone = UndoneErasures::new(Removals::read(place).await?, erasures);
         Removals::read_visiting(place, &mut |record, rows| self.add_erased(record, rows)).await?;
+        self.problems.extend(self.undone.problem());
         Ok(())
     }
 
@@ -403,17 +407,17 @@ impl TableRows {
     }
 
     fn add_erased(&mut self, record: u64, rows: ErasedRows) {
+        self.undone.add(record, &rows);
         let is_unexpired = |place: &RowScope| place.hour_ms.is_none_or(|ms| ms >= self.since_ms);
-        let Some(place) = rows.in_table.clone().filter(is_unexpired) else {
+        let Some(place) = rows.in_table.filter(is_unexpired) else {
             return;
         };
-        self.undone.add(record, &rows);
         let is_uncounted = |run| self.rewound_runs.contains(&run) || self.lost_runs.contains(&run);
         if place.run.is_some_and(is_uncounted) {
             return;
         }
         if !self.has_coordinates {
-            if !self.undone.contains(record) {
+            if self.undone.is_in_effect(record) {
                 self.erased += rows.rows;
             }
         } else if let Some(partition) = self
@@ -452,11 +456,11 @@ impl TableRows {
                 .filter(counts)
                 .map(i64::cast_unsigned)
                 .collect();
-            partition.any_erased |= &offsets;
-            match self.undone.contains(record) {
-                true => partition.to_erase.add(place, offsets),
-                false => partition.erased.add(place, offsets),
+            partition.any_recorded |= &offsets;
+            if self.undone.is_in_effect(record) {
+                partition.erased.add(place.clone(), offsets.clone());
             }
+            partition.recorded.add(place, offsets);
         }
     }
 
@@ -477,8 +481,8 @@ impl TableRows {
             if let Some(((topic, number, offset), partition)) = found.zip(partition) {
                 let offset = offset.cast_unsigned();
                 offsets.entry((topic, number)).or_default().push(offset);
-                if partition.any_erased.contains(offset) {
-                    partition.count_if_erased(offset, &coordinates.scope(row, run));
+                if partition.any_recorded.contains(offset) {
+                    partition.count_if_recorded(offset, &coordinates.scope(row, run));
                 }
             } else if self.has_coordinates {
                 self.report.foreign_rows += 1;
@@ -519,14 +523,14 @@ impl TableRows {
                 let findings = [
                     (outside, unloaded.as_str()),
                     (twice, "are in the table twice (T1)"),
-                    (partition.left, NOT_ERASED),
+                    (partition.recorded_present, NOT_ERASED),
                 ];
                 let findings = findings.into_iter().filter(|(count, _)| *count > 0);
                 problems.extend(
                     findings
                         .map(|(count, what)| format!("{topic}-{number}: {count} offsets {what}")),
                 );
-                self.erased += partition.erased.rows().saturating_sub(partition.returned);
+                self.erased += partition.erased_rows(self.report.foreign_rows > 0);
             }
         }
         problems.sort();
@@ -546,8 +550,6 @@ impl TableRows {
         }
         self.problems.append(&mut problems);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);
-        let has_rows_without_offsets = !self.has_coordinates || self.report.foreign_rows > 0;
-        (self.problems).extend(self.undone.problem(has_rows_without_offsets));
         self.report.erased_rows = self.erased.min(self.loaded.saturating_sub(seen));
         match self.loaded.saturating_sub(seen) - self.report.erased_rows {
             0 => {}

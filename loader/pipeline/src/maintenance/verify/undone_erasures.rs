@@ -1,69 +1,71 @@
-//! Decides whether a table may have erased rows that their offsets cannot show, because a rollback has undone an erasure.
+//! Finds the erasures that a rollback of a table may have undone, and that were not repeated.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use loader_dataset::removals::{ErasedRows, Removals};
 use roaring::RoaringTreemap;
 
-use crate::followers::iceberg::followed_erasures::SnapshotErasures;
+use crate::followers::iceberg::followed_erasures::{RecordRange, SnapshotErasures};
 
 /// The end of the problem of a table whose erasures may be undone.
 pub(super) const ERASURES_MAY_BE_UNDONE: &str =
     "run `logferry erase` again with their values, and give the last such command --after-rollback";
 
-/// The records of erasures that are not in effect in a table's snapshot.
+/// The records of erasures, as one snapshot of a table has them.
 #[derive(Debug, Default)]
 pub(super) struct UndoneErasures {
-    /// Their times by their numbers. They were undone, or never committed.
-    records: BTreeMap<u64, i64>,
-    undone_after: Option<u64>,
-    /// The time of the first that has rows in doubt.
-    first_ms: Option<i64>,
+    removals: Removals,
+    in_effect: BTreeSet<u64>,
+    in_doubt: Option<RecordRange>,
+    /// The first record that has rows in doubt.
+    first: Option<u64>,
     /// True if some of the rows in doubt have no offsets.
     lacks_offsets: bool,
-    /// The offsets of the others, unless a later erasure has taken them again.
-    offsets: HashMap<(String, i32), RoaringTreemap>,
+    /// The offsets of the others by cluster, topic and partition, unless a later erasure has taken them again.
+    offsets: BTreeMap<(Option<String>, String, i32), RoaringTreemap>,
 }
 
 impl UndoneErasures {
-    pub(super) fn new(removals: &Removals, snapshot: SnapshotErasures) -> Self {
+    pub(super) fn new(removals: Removals, snapshot: SnapshotErasures) -> Self {
         Self {
-            records: removals.not_in_effect(snapshot.last),
-            undone_after: snapshot.undone_after,
+            in_effect: removals.erasures_in_effect(snapshot.last),
+            removals,
+            in_doubt: snapshot.undone,
             ..Self::default()
         }
     }
 
-    pub(super) fn contains(&self, record: u64) -> bool {
-        self.records.contains_key(&record)
+    /// Returns false for a record that was undone, or never committed.
+    pub(super) fn is_in_effect(&self, record: u64) -> bool {
+        self.in_effect.contains(&record)
     }
 
     /// Adds rows of a record. The records must come in their order.
     pub(super) fn add(&mut self, record: u64, rows: &ErasedRows) {
-        if self.undone_after.is_none_or(|after| record <= after) {
+        let Some((in_doubt, scope)) = self.in_doubt.zip(rows.in_table.as_ref()) else {
             return;
-        }
+        };
         let offsets: RoaringTreemap = (rows.offsets.iter().copied())
             .map(i64::cast_unsigned)
             .collect();
-        let in_doubt = (self.offsets.entry((rows.topic.clone(), rows.partition))).or_default();
-        match self.records.get(&record) {
-            Some(at_ms) => {
-                self.first_ms.get_or_insert(*at_ms);
-                self.lacks_offsets |= (rows.offsets.len() as u64) < rows.rows;
-                *in_doubt |= offsets;
-            }
-            None => *in_doubt -= offsets,
+        let key = (scope.cluster.clone(), rows.topic.clone(), rows.partition);
+        if self.is_in_effect(record) {
+            *self.offsets.entry(key).or_default() -= offsets;
+        } else if in_doubt.contains(record) {
+            self.first.get_or_insert(record);
+            self.lacks_offsets |= (rows.offsets.len() as u64) < rows.rows;
+            *self.offsets.entry(key).or_default() |= offsets;
         }
     }
 
-    /// Returns the problem, unless the offsets of all rows in doubt can be compared with those of all rows in the table.
-    pub(super) fn problem(&self, has_rows_without_offsets: bool) -> Option<String> {
-        let first = jiff::Timestamp::from_millisecond(self.first_ms?).unwrap_or_default();
+    /// Returns the problem, unless the offsets show that all rows in doubt were erased again.
+    pub(super) fn problem(&self) -> Option<String> {
+        let since_ms = self.removals.time_of_erasure(self.first?)?;
+        let since = jiff::Timestamp::from_millisecond(since_ms).unwrap_or_default();
         let has_offsets = self.offsets.values().any(|offsets| !offsets.is_empty());
-        (self.lacks_offsets || (has_offsets && has_rows_without_offsets)).then(|| {
+        (self.lacks_offsets || has_offsets).then(|| {
             format!(
-                "may have erased rows, because a rollback may have undone the erasure of {first:.0} and later ones; {ERASURES_MAY_BE_UNDONE}"
+                "a rollback may have undone the erasures since {since:.0}; {ERASURES_MAY_BE_UNDONE}"
             )
         })
     }
