@@ -42,7 +42,7 @@ pub(super) struct Erase {
     /// that are binary or have a value outside the field.
     #[arg(long)]
     unjudged: bool,
-    /// Confirm that you have repeated all erasures that a rollback of the table may have undone. Needs --execute.
+    /// Confirm that you have repeated all erasures that a rollback of the table may have undone. Without --execute, it has no effect.
     #[arg(long)]
     after_rollback: bool,
     #[command(flatten)]
@@ -193,7 +193,7 @@ impl Erase {
         }
         if report.is_unconfirmed {
             out::line(
-                "  --after-rollback had no effect, because the search was incomplete or the table was rolled back again; repeat it with fields that this dataset has, and their secrets",
+                "  --after-rollback had no effect, because the search missed a field, a secret, a file or a run, or the table was rolled back again; fix that, and repeat the command",
             )?;
         }
         let Some(RetainedFiles { until_ms, refs, .. }) = &report.table else {

@@ -164,7 +164,9 @@ fn print(location: &str, report: &RewindReport, allows_erased: bool) -> std::io:
     if report.published.is_some() {
         out::line("load again soon: only the source holds these records now")?;
         if allows_erased {
-            out::line("that load stores erased rows again; run `logferry erase` again after it")?;
+            out::line(
+                "if rows were erased from these runs, that load stores them again; run `logferry erase` again after it",
+            )?;
         }
     }
     Ok(())

@@ -86,6 +86,22 @@ fn offsets_show_that_an_erasure_was_repeated_unless_its_rows_have_lost_them() {
 }
 
 #[test]
+fn erasing_a_row_again_does_not_count_for_another_with_the_same_offset() {
+    let catalog = RestCatalog::start().unwrap();
+    let mut table = Fixture::in_catalog(&catalog.url(), "db.reused", "");
+    table.load_runs(1);
+    table.recreate_topic();
+    table.add().load_with(&["--accept-gap"]).expect(0);
+    erase(&table, "1", &["--value", "7", "--execute"]).expect(0);
+    table.ask(&json!(["rollback", -2]));
+    table.job.load_with(&["--accept-table"]).expect(0);
+    erase(&table, "7", &["--execute"]).expect(0);
+    table.run("verify", &["--without-data"]).expect(65);
+    erase(&table, "1", &["--execute", AFTER_ROLLBACK]).expect(0);
+    assert_eq!(counts(&table), (0, 2, 0));
+}
+
+#[test]
 fn an_expiry_that_the_rollback_has_undone_too_hides_no_erasure() {
     let catalog = RestCatalog::start().unwrap();
     let table = Fixture::in_catalog(&catalog.url(), "db.expired", "");

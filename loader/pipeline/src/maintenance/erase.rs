@@ -206,7 +206,7 @@ impl<'a> Erasure<'a> {
         if self.execute
             && self.after_rollback
             && let Some((follower, position)) = follower.zip(position)
-            && position.erasures.current.undone.is_some()
+            && position.erasures.current.in_doubt.is_some()
         {
             report.is_unconfirmed = !report.has_searched_all()
                 || !Box::pin(table::confirm_repeated(

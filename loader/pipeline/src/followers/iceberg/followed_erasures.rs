@@ -21,7 +21,7 @@ pub(crate) struct SnapshotErasures {
     highest: u64,
     /// The records that a rollback may have undone, until the user confirms that they were repeated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) undone: Option<RecordRange>,
+    pub(crate) in_doubt: Option<RecordRange>,
 }
 
 /// Consecutive numbers of records.
@@ -83,17 +83,13 @@ impl FollowedErasures {
         *self == Self::default()
     }
 
-    /// Notes that the table was, or may have been, rolled back to a snapshot with these erasures, if they are known.
+    /// Notes that the table was rolled back to a snapshot with these erasures, if they are known.
     pub(super) fn note_rollback(&mut self, target: Option<SnapshotErasures>) {
-        let highest = self.current.highest;
-        let mut erasures = target.unwrap_or(SnapshotErasures {
-            undone: self.current.undone,
-            ..self.permanent
-        });
+        let (mut erasures, highest) = (target.unwrap_or(self.permanent), self.current.highest);
         if erasures.highest < highest {
             let first = erasures.highest + 1;
-            erasures.undone = Some(RecordRange {
-                first: (erasures.undone).map_or(first, |earlier| earlier.first.min(first)),
+            erasures.in_doubt = Some(RecordRange {
+                first: (erasures.in_doubt).map_or(first, |earlier| earlier.first.min(first)),
                 last: highest,
             });
         }
@@ -101,9 +97,17 @@ impl FollowedErasures {
             highest,
             ..erasures
         };
-        // The doubt covers all ancestors of an unknown target. Otherwise each expiry by an engine that keeps no history
-        // would ask for the same confirmation.
-        self.next_permanent = target.is_none().then_some(ErasuresSince {
+        self.next_permanent = None;
+    }
+
+    /// Notes that an expiry may hide a rollback. A confirmation stays valid, and the new doubt covers all retained
+    /// ancestors. Otherwise each expiry by an engine that keeps no history would ask for the same confirmation.
+    pub(super) fn note_possible_rollback(&mut self) {
+        self.note_rollback(Some(SnapshotErasures {
+            in_doubt: self.current.in_doubt,
+            ..self.permanent
+        }));
+        self.next_permanent = Some(ErasuresSince {
             erasures: self.current,
             sequence_number: 0,
         });
@@ -136,8 +140,8 @@ mod tests {
         position.current
     }
 
-    fn undone(position: &FollowedErasures) -> Option<(u64, u64)> {
-        (position.current.undone).map(|range| (range.first, range.last))
+    fn in_doubt(position: &FollowedErasures) -> Option<(u64, u64)> {
+        (position.current.in_doubt).map(|range| (range.first, range.last))
     }
 
     #[test]
@@ -146,7 +150,7 @@ mod tests {
         let (older, newest) = (erase(&mut position, 1), erase(&mut position, 3));
         position.note_rollback(Some(older));
         assert_eq!(
-            (position.current.last, undone(&position)),
+            (position.current.last, in_doubt(&position)),
             (1, Some((2, 3)))
         );
         position.note_rollback(Some(newest));
@@ -159,8 +163,8 @@ mod tests {
         erase(&mut position, 1);
         for _ in 0..2 {
             position.note_rollback(Some(SnapshotErasures::default()));
-            assert_eq!(undone(&position), Some((1, 1)));
-            position.current.undone = None;
+            assert_eq!(in_doubt(&position), Some((1, 1)));
+            position.current.in_doubt = None;
         }
     }
 
@@ -169,10 +173,23 @@ mod tests {
         let mut position = FollowedErasures::default();
         erase(&mut position, 1);
         position.note_rollback(Some(SnapshotErasures::default()));
-        let in_doubt = position.current;
+        let doubted = position.current;
         erase(&mut position, 2);
-        position.current.undone = None;
-        position.note_rollback(Some(in_doubt));
-        assert_eq!(undone(&position), Some((1, 2)));
+        position.current.in_doubt = None;
+        position.note_rollback(Some(doubted));
+        assert_eq!(in_doubt(&position), Some((1, 2)));
+    }
+
+    #[test]
+    fn a_rollback_to_an_unknown_snapshot_brings_back_the_doubt_of_the_retained_ones() {
+        let mut position = FollowedErasures::default();
+        erase(&mut position, 1);
+        position.note_possible_rollback();
+        position.permanent = position.current;
+        position.current.in_doubt = None;
+        position.note_possible_rollback();
+        assert_eq!(in_doubt(&position), None);
+        position.note_rollback(None);
+        assert_eq!(in_doubt(&position), Some((1, 1)));
     }
 }

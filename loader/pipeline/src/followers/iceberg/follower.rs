@@ -200,10 +200,11 @@ impl Follower {
                 return Err(self.rolled_back(metadata, &position));
             }
             (position.has_foreign_deletes, has_position) = (true, false);
-        }
-        if descent != Descent::Proven {
             let mut ancestors = metadata.ancestors(metadata.main_id()).chain(&expired);
             (position.erasures).note_rollback(ancestors.find_map(SnapshotErasures::of));
+        }
+        if descent == Descent::Unknown {
+            position.erasures.note_possible_rollback();
         }
         Ok(Some(TableState {
             table,
@@ -232,8 +233,8 @@ impl Follower {
     fn rolled_back(&self, table: &TableMetadata, position: &Position) -> Error {
         let snapshot = position.snapshot_id.unwrap_or_default();
         let undo = match table.snapshot(snapshot) {
-            Some(_) => format!("make snapshot {snapshot} current again"),
-            None => "that snapshot has expired".to_owned(),
+            Some(_) => format!("make snapshot {snapshot} current again; or,"),
+            None => "that snapshot has expired;".to_owned(),
         };
         refused(
             format!(
@@ -241,7 +242,7 @@ impl Follower {
                 self.name(),
                 position.run.directory()
             ),
-            format!("{undo}; {ACCEPT_ROLLBACK}"),
+            format!("{undo} {ACCEPT_ROLLBACK}"),
         )
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct Position {
     pub(super) rewritten_through: RunNumber,
     /// The last run that has loaded offsets which older runs have too, from another log or cluster.
     #[serde(default)]
-    pub(super) offsets_repeated_in: Option<RunNumber>,
+    pub(crate) offsets_repeated_in: Option<RunNumber>,
     /// The number of partitions that the last run lists, and the last run that has raised it.
     #[serde(default)]
     partitions: usize,

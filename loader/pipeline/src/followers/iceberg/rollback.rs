@@ -18,9 +18,9 @@ impl TableState {
                 "cannot check the table for a rollback, because the snapshots since logferry's last one have expired and are not in its metadata log; `logferry verify` counts missing rows; a greater `write.metadata.previous-versions-max` avoids this"
             );
         }
-        if self.descent != Descent::Proven && self.position.erasures.current.undone.is_some() {
+        if self.descent != Descent::Proven && self.position.erasures.current.in_doubt.is_some() {
             tracing::warn!(
-                "a rollback may have undone erasures; `logferry verify` says which to repeat"
+                "a rollback may have undone erasures; `logferry verify` says from when on to repeat them"
             );
         }
     }

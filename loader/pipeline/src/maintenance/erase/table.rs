@@ -105,7 +105,7 @@ pub(super) async fn confirm_repeated(
     let state = follower
         .apply(&mut ConfirmRepeatedErasures { searched })
         .await?;
-    Ok(state.position.erasures.current.undone.is_none())
+    Ok(state.position.erasures.current.in_doubt.is_none())
 }
 
 struct ConfirmRepeatedErasures {
@@ -120,7 +120,7 @@ impl TableChange for ConfirmRepeatedErasures {
     ) -> Result<Option<Commit>, Error> {
         let mut position = state.position.clone();
         let erasures = &mut position.erasures.current;
-        if *erasures != self.searched || erasures.undone.take().is_none() {
+        if *erasures != self.searched || erasures.in_doubt.take().is_none() {
             return Ok(None);
         }
         (follower.snapshot(state, SnapshotChange::default(), position))

@@ -230,7 +230,7 @@ impl Verifier<'_> {
         if reads_rows {
             rows.read_expected(follower, state.position.run).await?;
         }
-        if reads_rows || state.position.erasures.current.undone.is_some() {
+        if reads_rows || state.position.erasures.current.in_doubt.is_some() {
             rows.read_erased(follower, &state.position).await?;
         }
         if self.options.newest_only {
@@ -380,8 +380,8 @@ impl TableRows {
 
     /// Reads the records of erasures, and reports those that may be undone.
     async fn read_erased(&mut self, follower: &Follower, position: &Position) -> Result<(), Error> {
-        let (place, erasures) = (&follower.place, position.erasures.current);
-        self.undone = UndoneErasures::new(Removals::read(place).await?, erasures);
+        let place = &follower.place;
+        self.undone = UndoneErasures::new(Removals::read(place).await?, position);
         Removals::read_visiting(place, &mut |record, rows| self.add_erased(record, rows)).await?;
         self.problems.extend(self.undone.problem());
         Ok(())

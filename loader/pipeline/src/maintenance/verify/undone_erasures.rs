@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use loader_dataset::removals::{ErasedRows, Removals};
 use roaring::RoaringTreemap;
 
-use crate::followers::iceberg::followed_erasures::{RecordRange, SnapshotErasures};
+use crate::followers::iceberg::followed_erasures::RecordRange;
+use crate::followers::iceberg::position::Position;
 
 /// The end of the problem of a table whose erasures may be undone.
 pub(super) const ERASURES_MAY_BE_UNDONE: &str =
@@ -17,20 +18,22 @@ pub(super) struct UndoneErasures {
     removals: Removals,
     in_effect: BTreeSet<u64>,
     in_doubt: Option<RecordRange>,
-    /// The first record that has rows in doubt.
-    first: Option<u64>,
-    /// True if some of the rows in doubt have no offsets.
-    lacks_offsets: bool,
-    /// The offsets of the others by cluster, topic and partition, unless a later erasure has taken them again.
-    offsets: BTreeMap<(Option<String>, String, i32), RoaringTreemap>,
+    /// True if two rows of the table can have the same offset.
+    repeats_offsets: bool,
+    /// The first record in doubt whose offsets do not identify all its rows.
+    first_unidentified: Option<u64>,
+    /// The offsets of the others that no later erasure has taken again, by topic and partition, then by record.
+    offsets: BTreeMap<(String, i32), BTreeMap<u64, RoaringTreemap>>,
 }
 
 impl UndoneErasures {
-    pub(super) fn new(removals: Removals, snapshot: SnapshotErasures) -> Self {
+    pub(super) fn new(removals: Removals, position: &Position) -> Self {
+        let erasures = position.erasures.current;
         Self {
-            in_effect: removals.erasures_in_effect(snapshot.last),
+            in_effect: removals.erasures_in_effect(erasures.last),
             removals,
-            in_doubt: snapshot.undone,
+            in_doubt: erasures.in_doubt,
+            repeats_offsets: position.offsets_repeated_in.is_some(),
             ..Self::default()
         }
     }
@@ -42,31 +45,36 @@ impl UndoneErasures {
 
     /// Adds rows of a record. The records must come in their order.
     pub(super) fn add(&mut self, record: u64, rows: &ErasedRows) {
-        let Some((in_doubt, scope)) = self.in_doubt.zip(rows.in_table.as_ref()) else {
+        let Some(in_doubt) = self.in_doubt.filter(|_| rows.in_table.is_some()) else {
             return;
         };
         let offsets: RoaringTreemap = (rows.offsets.iter().copied())
             .map(i64::cast_unsigned)
             .collect();
-        let key = (scope.cluster.clone(), rows.topic.clone(), rows.partition);
-        if self.is_in_effect(record) {
-            *self.offsets.entry(key).or_default() -= offsets;
+        let is_in_effect = self.is_in_effect(record);
+        let by_record = (self.offsets.entry((rows.topic.clone(), rows.partition))).or_default();
+        if is_in_effect {
+            by_record.retain(|_, left| {
+                *left -= &offsets;
+                !left.is_empty()
+            });
         } else if in_doubt.contains(record) {
-            self.first.get_or_insert(record);
-            self.lacks_offsets |= (rows.offsets.len() as u64) < rows.rows;
-            *self.offsets.entry(key).or_default() |= offsets;
+            if self.repeats_offsets || offsets.len() < rows.rows {
+                self.first_unidentified.get_or_insert(record);
+            } else {
+                *by_record.entry(record).or_default() |= offsets;
+            }
         }
     }
 
     /// Returns the problem, unless the offsets show that all rows in doubt were erased again.
     pub(super) fn problem(&self) -> Option<String> {
-        let since_ms = self.removals.time_of_erasure(self.first?)?;
-        let since = jiff::Timestamp::from_millisecond(since_ms).unwrap_or_default();
-        let has_offsets = self.offsets.values().any(|offsets| !offsets.is_empty());
-        (self.lacks_offsets || has_offsets).then(|| {
-            format!(
-                "a rollback may have undone the erasures since {since:.0}; {ERASURES_MAY_BE_UNDONE}"
-            )
-        })
+        let with_offsets = self.offsets.values().flat_map(BTreeMap::keys).copied();
+        let first = with_offsets.chain(self.first_unidentified).min()?;
+        let since = jiff::Timestamp::from_millisecond(self.removals.time_of_erasure(first)?)
+            .unwrap_or_default();
+        Some(format!(
+            "a rollback may have undone the erasures since {since:.0}; {ERASURES_MAY_BE_UNDONE}"
+        ))
     }
 }
