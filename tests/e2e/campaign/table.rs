@@ -122,8 +122,15 @@ impl<'a> Table<'a> {
         )));
     }
 
+    /// Tries twice, because Spark's first call to HDFS can fail after a restart of the NameNode. A missing file would fail
+    /// both times.
     fn rows(&mut self, statement: &str) -> Vec<Value> {
-        serde_json::from_value(self.catalog.spark.sql(statement).unwrap()).unwrap()
+        let spark = &mut self.catalog.spark;
+        let rows = spark.sql(statement).or_else(|error| {
+            eprintln!("repeating a query: {error}");
+            spark.sql(statement)
+        });
+        serde_json::from_value(rows.unwrap()).unwrap()
     }
 
     pub(super) fn check_snapshots(&mut self, ledger: &Ledger) {
