@@ -224,12 +224,12 @@ impl MirrorTarget {
     /// # Errors
     /// [`MirrorError::Gone`], [`MirrorError::Offline`]; [`MirrorError::Fenced`] if it is not this mirror's any more.
     pub fn look(&self, at: &MirroredPartition) -> Result<MirroredAt, MirrorError> {
-        let standing = try_become_controller(at, false)?;
+        let position = local_position(at, false)?;
         if at.partition.writer() != Writer::Mirror(at.right.mirror_epoch) {
             let what = at.partition.id().to_string();
             return Err(MirrorError::Fenced { what });
         }
-        Ok(standing)
+        Ok(position)
     }
 
     /// Returns true if the copy may skip records that the source deleted before they were copied.
@@ -596,7 +596,7 @@ fn begin_all(topic: &Topic, is_new: bool) -> FollowedTopic {
         let partition = slot.ok_or_else(|| offline(topic, index))?;
         let begun = partition.admit(Writer::Mirror(mirror_epoch));
         begun.map_err(|error| failed(partition, &error))?;
-        try_become_controller(&MirroredPartition::alone(partition, mirror_epoch), is_new)
+        local_position(&MirroredPartition::alone(partition, mirror_epoch), is_new)
     });
     FollowedTopic {
         partitions: begun.collect(),
@@ -688,7 +688,7 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
     Ok(mirror)
 }
 
-fn try_become_controller(at: &MirroredPartition, is_new: bool) -> Result<MirroredAt, MirrorError> {
+fn local_position(at: &MirroredPartition, is_new: bool) -> Result<MirroredAt, MirrorError> {
     let partition = &at.partition;
     let named = || partition.id().to_string();
     if partition.is_closed() {

@@ -31,7 +31,7 @@ use crate::error::Error;
 const MAGIC: &[u8] = b"LFA";
 /// In version 2 a ledger may have settled hours, whose sums earlier builds would take for windows.
 const VERSION: u8 = 2;
-const USUAL_BYTES: usize = 8 << 10;
+const INITIAL_BUFFER_BYTES: usize = 8 << 10;
 /// The longest wait for another pass.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 const LOCK_POLL: Duration = Duration::from_millis(50);
@@ -67,8 +67,8 @@ pub(crate) struct StateDirectory {
 
 impl StateDirectory {
     /// Creates the directory if necessary, and waits for any other pass in it.
-    pub(crate) async fn open(directory: PathBuf, settings: u32) -> Result<Self, Error> {
-        let directory = directory.join(format!("{settings:08x}"));
+    pub(crate) async fn open(directory: PathBuf, settings_hash: u32) -> Result<Self, Error> {
+        let directory = directory.join(format!("{settings_hash:08x}"));
         for part in ["topics", "hours", "runs", "new/topics", "new/hours"] {
             fs::create_dir_all(directory.join(part)).map_err(at(&directory))?;
         }
@@ -125,7 +125,7 @@ impl StateDirectory {
     }
 
     /// Like [`Self::write`], but frees the thread for other topics: the rename waits for the disk.
-    pub(crate) async fn write_aside(
+    pub(crate) async fn write_async(
         self: &Arc<Self>,
         name: StateFile<'_>,
         value: &(impl Serialize + Sync),
@@ -171,7 +171,7 @@ impl StateDirectory {
         name: StateFile<'_>,
         value: &impl Serialize,
     ) -> Result<Vec<u8>, Error> {
-        let buffer = EncodeBuffer(Vec::with_capacity(USUAL_BYTES));
+        let buffer = EncodeBuffer(Vec::with_capacity(INITIAL_BUFFER_BYTES));
         let body = postcard::serialize_with_flavor(value, buffer);
         body.map_err(|error| at(&name.below(&self.directory))(io::Error::other(error)))
     }

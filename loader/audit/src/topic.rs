@@ -153,7 +153,7 @@ async fn store(
     let (archive, are_outdated) = (HourArchive { state, topic }, ledger.settled.are_outdated);
     archive.reopen(ledger, &|_| are_outdated)?;
     archive.settle(ledger, &context.settings)?;
-    state.write_aside(StateFile::Ledger(topic), ledger).await
+    state.write_async(StateFile::Ledger(topic), ledger).await
 }
 
 /// Finds the clusters that hold the topic, and makes them the ledger's tiers.

@@ -171,8 +171,8 @@ impl Bench {
                 assert_eq!(codes.len(), 1);
             }
             7 => self.commit(script),
-            8 => self.verification_guard(Duration::from_millis(u64::from(script.next()) * 100)),
-            9 => self.pass_to_deadline(),
+            8 => self.advance(Duration::from_millis(u64::from(script.next()) * 100)),
+            9 => self.advance_to_deadline(),
             10 => {
                 let count = usize::from(script.next()).min(self.joins.len());
                 self.joins.drain(..count);
@@ -271,14 +271,14 @@ impl Bench {
         };
     }
 
-    fn verification_guard(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now += time;
         self.with(Group::tick);
     }
 
     /// Runs the timer like the coordinator. Deadlines must advance, or it would spin; only zero-length steps
     /// may repeat a deadline.
-    fn pass_to_deadline(&mut self) {
+    fn advance_to_deadline(&mut self) {
         let Some(deadline) = self.group.next_deadline() else {
             return;
         };
@@ -299,7 +299,7 @@ impl Bench {
     /// Checks that time alone completes every pending request.
     fn settle(&mut self) {
         for _ in 0..MAX_EXPIRIES {
-            self.pass_to_deadline();
+            self.advance_to_deadline();
             check(&self.group);
             self.hear();
         }

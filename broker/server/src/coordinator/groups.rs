@@ -261,11 +261,11 @@ impl GroupCoordinator {
     fn change_with<T>(
         &self,
         cell: &GroupCell,
-        pass: Option<&VerificationGuard>,
+        guard: Option<&VerificationGuard>,
         transition: impl FnOnce(&mut Group, &GroupContext<'_>) -> T,
     ) -> T {
         let mut inner = cell.lock();
-        let journal = self.topic.of_group(inner.group.id.clone(), pass);
+        let journal = self.topic.of_group(inner.group.id.clone(), guard);
         let at = GroupContext {
             now: Instant::now(),
             wall_ms: self.node.clock.now_ms(),

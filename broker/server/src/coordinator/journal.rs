@@ -54,10 +54,10 @@ impl OffsetsTopic {
     pub(super) fn of_group<'a>(
         &'a self,
         group: ByteString,
-        pass: Option<&'a VerificationGuard>,
+        guard: Option<&'a VerificationGuard>,
     ) -> GroupJournal<'a> {
         GroupJournal {
-            pass,
+            guard,
             topic: self,
             group,
             pending_ack: RefCell::default(),
@@ -103,7 +103,7 @@ impl OffsetsTopic {
         &self,
         index: i32,
         records: &[(RecordKey, Option<Bytes>)],
-        pass: Option<&VerificationGuard>,
+        guard: Option<&VerificationGuard>,
     ) -> Result<Option<PendingAck>, ErrorCode> {
         let records = records
             .iter()
@@ -113,7 +113,7 @@ impl OffsetsTopic {
                 index,
                 records,
                 AppendOptions {
-                    pass,
+                    guard,
                     flushed: false,
                 },
             )
@@ -236,7 +236,7 @@ pub(super) fn read_entries(
 /// One group's journal. It always uses the same partition, so the records stay in order.
 #[derive(Debug)]
 pub(super) struct GroupJournal<'a> {
-    pass: Option<&'a VerificationGuard>,
+    guard: Option<&'a VerificationGuard>,
     topic: &'a OffsetsTopic,
     group: ByteString,
     pending_ack: RefCell<Option<PendingAck>>,
@@ -254,7 +254,7 @@ impl Journal for GroupJournal<'_> {
         if let Some(pending_ack) = self.topic.append(
             self.topic.state.partition_for(&self.group),
             records,
-            self.pass,
+            self.guard,
         )? {
             self.pending_ack.replace(Some(pending_ack));
         }

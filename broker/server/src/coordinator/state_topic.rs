@@ -67,7 +67,7 @@ pub(super) struct StateTopicSpec {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct AppendOptions<'a> {
     /// The verification guard of the transaction that the records belong to.
-    pub(super) pass: Option<&'a VerificationGuard>,
+    pub(super) guard: Option<&'a VerificationGuard>,
     /// True if a flush is required whatever the topic's settings.
     pub(super) flushed: bool,
 }
@@ -388,7 +388,7 @@ impl StateTopic {
             monotonic: self.node.clock.monotonic(),
         };
         let mut builder = BatchBuilder::new(Compression::None);
-        if let Some(VerificationGuard { producer, .. }) = options.pass {
+        if let Some(VerificationGuard { producer, .. }) = options.guard {
             builder = builder
                 .with_producer(producer.id, producer.epoch, -1)
                 .transactional(true);
@@ -405,9 +405,9 @@ impl StateTopic {
             .map_err(AppendError::Refused)?;
         let precondition = Precondition {
             leader_epoch,
-            guards: options.pass.as_slice(),
+            guards: options.guard.as_slice(),
         };
-        let placed = match options.pass {
+        let placed = match options.guard {
             Some(_) => partition.append_unsequenced(&batch, precondition, now),
             None => partition.append_one(batch, precondition, now),
         };

@@ -91,7 +91,7 @@ impl Bench {
         change(&mut self.group, &at)
     }
 
-    fn verification_guard(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.now += time;
         self.with(Group::tick);
     }
@@ -279,7 +279,7 @@ fn a_member_that_is_given_an_id_joins_with_it_or_is_forgotten() {
         ..new_member()
     });
     let late = join_response(&mut late).member_id;
-    bench.verification_guard(SESSION);
+    bench.advance(SESSION);
     let mut joined = bench.join(again(&late));
     assert_eq!(
         join_response(&mut joined).error_code,
@@ -311,9 +311,9 @@ fn a_member_not_heard_of_is_out_and_the_others_rebalance() {
     join_response(&mut first);
     bench.sync(&second, 2, &[]);
     bench.sync(&leader, 2, &[]);
-    bench.verification_guard(SESSION - Duration::from_millis(1));
+    bench.advance(SESSION - Duration::from_millis(1));
     assert_eq!(bench.heartbeat(&leader, 2), Ok(()));
-    bench.verification_guard(Duration::from_millis(1));
+    bench.advance(Duration::from_millis(1));
     assert_eq!(bench.state(), "PreparingRebalance");
     assert_eq!(bench.heartbeat(&second, 2), Err(ErrorCode::UnknownMemberId));
     let mut first = bench.join(again(&leader));
@@ -325,7 +325,7 @@ fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (mut bench, leader) = Bench::stable();
     let mut second = bench.join(new_member());
     for _ in 0..7 {
-        bench.verification_guard(SESSION - Duration::from_secs(1));
+        bench.advance(SESSION - Duration::from_secs(1));
         // The leader heartbeats but does nothing else.
         let _ = bench.heartbeat(&leader, 1);
     }
@@ -339,8 +339,8 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
     let mut bench = Bench::new();
     bench.config.initial_rebalance_delay = Duration::from_secs(1);
     let (mut one, mut two) = (bench.join(new_member()), bench.join(new_member()));
-    bench.verification_guard(Duration::from_secs(1));
-    bench.verification_guard(Duration::from_secs(1));
+    bench.advance(Duration::from_secs(1));
+    bench.advance(Duration::from_secs(1));
     let (one, two) = (join_response(&mut one), join_response(&mut two));
     let idle = if one.leader == one.member_id {
         &one
@@ -354,10 +354,10 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
     };
     let mut synced = bench.sync(&waiting.member_id, 1, &[]);
     for _ in 0..6 {
-        bench.verification_guard(SESSION - Duration::from_millis(1));
+        bench.advance(SESSION - Duration::from_millis(1));
         let _ = bench.heartbeat(&idle.member_id, 1);
     }
-    bench.verification_guard(Duration::from_secs(1));
+    bench.advance(Duration::from_secs(1));
     let response = synced.try_recv().unwrap();
     assert_eq!(response.error_code, code(ErrorCode::RebalanceInProgress));
     assert_eq!(
@@ -372,12 +372,12 @@ fn the_first_rebalance_waits_for_more_members_but_not_longer_than_they_allow() {
     bench.config.initial_rebalance_delay = Duration::from_secs(25);
     let mut members = vec![bench.join(new_member())];
     for _ in 0..2 {
-        bench.verification_guard(Duration::from_secs(20));
+        bench.advance(Duration::from_secs(20));
         members.push(bench.join(new_member()));
-        bench.verification_guard(Duration::from_secs(5));
+        bench.advance(Duration::from_secs(5));
         assert!(members.iter_mut().all(waits));
     }
-    bench.verification_guard(Duration::from_secs(10));
+    bench.advance(Duration::from_secs(10));
     let generations: Vec<i32> = members
         .iter_mut()
         .map(|m| join_response(m).generation_id)
@@ -544,7 +544,7 @@ fn static_members_without_time_to_join_are_waited_for_until_their_session_ends()
     bench.with(Group::abandon);
     let mut dues = 0;
     while let Some(due) = bench.group.next_deadline().filter(|_| dues < 20) {
-        bench.verification_guard(due.saturating_duration_since(bench.now));
+        bench.advance(due.saturating_duration_since(bench.now));
         dues += 1;
     }
     assert!(dues < 20, "the timer spins: {:?}", bench.group);
@@ -586,7 +586,7 @@ fn a_client_that_leaves_while_it_waits_has_its_session_to_return() {
     bench.with(Group::abandon);
     let mut first = bench.join(again(&leader));
     assert!(waits(&mut first), "the one that left may return");
-    bench.verification_guard(SESSION);
+    bench.advance(SESSION);
     assert_eq!(join_response(&mut first).members.len(), 1);
 }
 
@@ -604,7 +604,7 @@ fn a_restored_group_continues_where_it_was() {
     assert_eq!(bench.heartbeat(&leader, 1), Ok(()));
     let mut synced = bench.sync(&leader, 1, &[]);
     assert_eq!(assignment(&mut synced), "all");
-    bench.verification_guard(SESSION);
+    bench.advance(SESSION);
     assert_eq!(bench.state(), "Empty", "no member rejoined");
 }
 

@@ -19,7 +19,7 @@ use super::{
     MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds, check_paused, check_source,
     cluster::BeginRequest,
     leader::{LeaderRequest, wait_for_view},
-    offline, overrides, try_become_controller,
+    local_position, offline, overrides,
 };
 use crate::{
     cluster::topics::Topic,
@@ -135,7 +135,7 @@ impl MirrorTarget {
             }
             let here = here.indexed().map(|(index, slot)| {
                 let partition = slot.ok_or_else(|| offline(&here, index))?;
-                try_become_controller(&MirroredPartition::alone(partition, NO_MIRROR), false)
+                local_position(&MirroredPartition::alone(partition, NO_MIRROR), false)
             });
             partitions = here.chain(grown).collect();
         } else {
@@ -254,7 +254,7 @@ impl WriteTarget<'_> {
     pub(crate) async fn position(&self) -> Result<Standing, MirrorError> {
         match self.leader() {
             Some(leader) => leader.position().await,
-            None => try_become_controller(&self.to, false).map(Standing::from),
+            None => local_position(&self.to, false).map(Standing::from),
         }
     }
 

@@ -54,15 +54,15 @@ impl GroupCoordinator {
         &self,
         group: &ByteString,
         caller: &RequestingMember,
-        pass: &VerificationGuard,
+        guard: &VerificationGuard,
         offsets: Vec<(ByteString, i32, CommittedOffset)>,
     ) -> Result<(), ErrorCode> {
         let cell = self.cell_to_commit(group, caller).await?;
-        self.change_with(&cell, Some(pass), |group, at| {
+        self.change_with(&cell, Some(guard), |group, at| {
             group.check_offsets(caller, &offsets, true, at)?;
             // A marker that follows the write must find the group, and then waits for its lock.
-            self.note_staged(pass.producer.id, &group.id);
-            group.stage(pass.producer.id, offsets, at)
+            self.note_staged(guard.producer.id, &group.id);
+            group.stage(guard.producer.id, offsets, at)
         })?;
         self.settle(&cell).await
     }

@@ -155,7 +155,7 @@ impl TxnCell {
             topic.partition_for(&self.id),
             records,
             AppendOptions {
-                pass: None,
+                guard: None,
                 flushed,
             },
         );

@@ -169,7 +169,7 @@ async fn a_batch_that_its_marker_has_overtaken_is_refused() {
         raises_epoch: false,
     };
     for (ended, expected) in [(7, Err(ErrorCode::InvalidTxnState)), (8, Ok(()))] {
-        let pass = partition.verification_guard(producer).await.unwrap();
+        let guard = partition.verification_guard(producer).await.unwrap();
         write_marker(
             &broker.transactions,
             "orders",
@@ -185,7 +185,7 @@ async fn a_batch_that_its_marker_has_overtaken_is_refused() {
             batch.clone(),
             Precondition {
                 leader_epoch: None,
-                guards: &[&pass],
+                guards: &[&guard],
             },
             broker.now(),
         );

@@ -81,18 +81,18 @@ pub(crate) async fn verify_partitions(
     loop {
         let (mut guards, mut unopened) = (Vec::with_capacity(partitions.len()), Partitions::new());
         for partition in partitions {
-            let pass = partition
+            let guard = partition
                 .verification_guard(claim.producer)
                 .await
                 .map_err(|error| VerificationError::Unavailable(error.error_code()))?;
-            if !pass.is_open {
+            if !guard.is_open {
                 let id = partition.id();
                 unopened
                     .entry(id.topic.to_byte_string())
                     .or_default()
                     .insert(id.partition);
             }
-            guards.push(pass);
+            guards.push(guard);
         }
         let asked = if unopened.is_empty() {
             Ok(())

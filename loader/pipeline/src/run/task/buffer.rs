@@ -29,7 +29,7 @@ const BLOCK_BYTES: usize = 4 << 20;
 /// The buffered rows of an attempt.
 pub(super) struct RowBuffer {
     bytes: Arc<AtomicUsize>,
-    most_bytes: usize,
+    max_bytes: usize,
     /// The part of the limit that the encoders have taken for the pages of unfinished row groups.
     page_bytes: usize,
     /// The bytes of all batches so far, including those that are gone.
@@ -67,7 +67,7 @@ impl RowBuffer {
     pub(super) fn new(memory: &TaskMemory) -> Self {
         Self {
             bytes: Arc::new(AtomicUsize::new(0)),
-            most_bytes: memory.held_bytes,
+            max_bytes: memory.held_bytes,
             page_bytes: 0,
             added_bytes: 0,
             spill: SpillFile::new(memory.spill_dir.clone()),
@@ -91,19 +91,19 @@ impl RowBuffer {
     /// Returns the bytes of the newest batches that may stay in memory, if `more` bytes would exceed the limit.
     ///
     /// The first spill frees a quarter of the limit, so that a small excess costs little. Each later one frees as much as
-    /// all before it, so that a large task does not cut its files into many small segments.
+    /// all before it, so that a large task does not cut its files into many small batches.
     pub(super) fn bytes_to_keep(&self, more: usize) -> Option<usize> {
         let spilled = usize::try_from(self.spill.bytes()).unwrap_or(usize::MAX);
-        let most_bytes = self.most_bytes.saturating_sub(self.page_bytes);
-        let to_free = spilled.max(most_bytes / 4).saturating_add(more);
-        let is_full = self.bytes.load(Ordering::Relaxed).saturating_add(more) > most_bytes;
-        is_full.then(|| most_bytes.saturating_sub(to_free))
+        let max_bytes = self.max_bytes.saturating_sub(self.page_bytes);
+        let to_free = spilled.max(max_bytes / 4).saturating_add(more);
+        let is_full = self.bytes.load(Ordering::Relaxed).saturating_add(more) > max_bytes;
+        is_full.then(|| max_bytes.saturating_sub(to_free))
     }
 
-    /// Returns the bytes that further pages may take. Spilling does not free them, so no column begins a page
-    /// once they have half of the limit.
+    /// Returns the bytes that further pages may take. Spilling does not free them, so encoding stops after the
+    /// column with which they exceed half of the limit.
     pub(super) const fn room_for_pages(&self) -> usize {
-        (self.most_bytes / 2).saturating_sub(self.page_bytes)
+        (self.max_bytes / 2).saturating_sub(self.page_bytes)
     }
 
     /// Notes that the pages of one file have grown or shrunk from `before` to `after` bytes.
@@ -179,7 +179,7 @@ impl RowBuffer {
         waiting: &mut WaitingRows,
         schema: &SchemaRef,
     ) -> Result<(), EncodeError> {
-        let segment = match slices.as_slice() {
+        let spilled = match slices.as_slice() {
             [] => return Ok(()),
             [only] => self.spill.append(only)?,
             several => {
@@ -188,7 +188,7 @@ impl RowBuffer {
             }
         };
         slices.clear();
-        waiting.pieces.push(RowSlice::Disk(segment));
+        waiting.pieces.push(RowSlice::Disk(spilled));
         Ok(())
     }
 
@@ -228,7 +228,7 @@ impl RowBuffer {
     fn read(&mut self, piece: RowSlice, schema: &SchemaRef) -> Result<RecordBatch, EncodeError> {
         Ok(match piece {
             RowSlice::Memory { batch, rows } => batch.rows.slice(rows.start, rows.len()),
-            RowSlice::Disk(segment) => self.spill.read(segment, schema)?,
+            RowSlice::Disk(spilled) => self.spill.read(spilled, schema)?,
         })
     }
 }
@@ -243,7 +243,7 @@ impl RowSlice {
     const fn bytes_to_read(&self) -> usize {
         match self {
             Self::Memory { .. } => 0,
-            Self::Disk(segment) => segment.bytes_in_memory(),
+            Self::Disk(spilled) => spilled.bytes_in_memory(),
         }
     }
 

@@ -52,8 +52,8 @@ impl Encoder {
     }
 
     /// Returns true if [`Self::write_full_pages`] is worth calling.
-    pub(super) fn has_full_pages(&self, rows: &WaitingRows, held: &RowBuffer) -> bool {
-        held.room_for_pages() > 0
+    pub(super) fn has_full_pages(&self, rows: &WaitingRows, buffer: &RowBuffer) -> bool {
+        buffer.room_for_pages() > 0
             && matches!(self, Self::Parquet(encoder) if encoder.has_full_pages(rows.rows_in_memory()))
     }
 
@@ -61,7 +61,7 @@ impl Encoder {
     pub(super) fn write_full_pages(
         &mut self,
         rows: &mut WaitingRows,
-        held: &mut RowBuffer,
+        buffer: &mut RowBuffer,
         memory: &TaskMemory,
     ) -> Result<(), EncodeError> {
         let (Self::Parquet(encoder), Some(batches)) = (self, rows.in_memory()) else {
@@ -71,12 +71,15 @@ impl Encoder {
         let pages: Arc<dyn PageStoreFactory> =
             Arc::new(spool_limit(memory, memory.max_read_back()));
         let before = encoder.pending_bytes();
-        let encoded =
-            encoder.write_full_pages(&mut &batches[..], &pages, before + held.room_for_pages())?;
-        held.resize_pages(before, encoder.pending_bytes());
+        let encoded = encoder.write_full_pages(
+            &mut &batches[..],
+            &pages,
+            before + buffer.room_for_pages(),
+        )?;
+        buffer.resize_pages(before, encoder.pending_bytes());
         rows.advance(encoded);
         match batches.first().filter(|_| encoded > 0) {
-            Some(batch) => held.compact(rows, batch.schema_ref()),
+            Some(batch) => buffer.compact(rows, batch.schema_ref()),
             None => Ok(()),
         }
     }
@@ -86,20 +89,20 @@ impl Encoder {
         &mut self,
         rows: WaitingRows,
         schema: &SchemaRef,
-        held: &mut RowBuffer,
+        buffer: &mut RowBuffer,
         memory: &TaskMemory,
     ) -> Result<Spool, EncodeError> {
         match self {
             Self::Parquet(encoder) => {
-                let mut rows = held.take(rows, schema, memory)?;
+                let mut rows = buffer.take(rows, schema, memory)?;
                 let limit = spool_limit(memory, rows.read_bytes());
-                held.resize_pages(encoder.pending_bytes(), 0);
+                buffer.resize_pages(encoder.pending_bytes(), 0);
                 let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
                 encoder.write_leaves(&mut rows, &pages, Spool::new(limit))
             }
             Self::Avro(encoder) => {
                 let mut output = Spool::new(spool_limit(memory, 0));
-                for batch in held.batches(rows, schema) {
+                for batch in buffer.batches(rows, schema) {
                     encoder.write(&batch?, &mut output)?;
                 }
                 encoder.flush(&mut output)?;

@@ -60,7 +60,7 @@ pub(crate) struct TaskFiles<'a> {
     /// The final name of every file of this task, without its extension. It depends only on the plan.
     name: String,
     schema: SchemaRef,
-    held: RowBuffer,
+    buffer: RowBuffer,
     target: SinkDirectory,
     open: BTreeMap<Arc<str>, OpenFile>,
     /// Directories whose files have got rows since full row groups and pages were last written.
@@ -84,7 +84,7 @@ impl<'a> TaskFiles<'a> {
             directory,
             name: format!("part-{task:05}-{partition}-{start:020}"),
             schema: Arc::clone(schema),
-            held: RowBuffer::new(context.memory),
+            buffer: RowBuffer::new(context.memory),
             target: SinkDirectory {
                 store: Arc::clone(context.store),
                 staging: context.staging.clone(),
@@ -100,7 +100,7 @@ impl<'a> TaskFiles<'a> {
     fn spill(&mut self, kept_bytes: usize) -> Result<(), Error> {
         for file in self.open.values_mut() {
             for rows in file.full.iter_mut().chain([&mut file.waiting]) {
-                self.held
+                self.buffer
                     .spill(rows, &file.schema, kept_bytes)
                     .map_err(|error| classify_error(&self.context.memory.spill_dir, error))?;
             }
@@ -161,15 +161,15 @@ impl<'a> TaskFiles<'a> {
                 continue;
             };
             for rows in std::mem::take(&mut file.full) {
-                let piece = file.encode(rows, self.context, &mut self.held).await?;
+                let piece = file.encode(rows, self.context, &mut self.buffer).await?;
                 file.sink.put(&self.target, piece).await?;
             }
-            if file.encoder.has_full_pages(&file.waiting, &self.held) {
+            if file.encoder.has_full_pages(&file.waiting, &self.buffer) {
                 let memory = self.context.memory;
                 let _permit = memory.encoder().await;
                 let written =
                     file.encoder
-                        .write_full_pages(&mut file.waiting, &mut self.held, memory);
+                        .write_full_pages(&mut file.waiting, &mut self.buffer, memory);
                 written.map_err(|error| classify_error(&memory.spill_dir, error))?;
             }
         }
@@ -218,7 +218,7 @@ impl<'a> TaskFiles<'a> {
         let mut closing = JoinSet::new();
         for mut file in std::mem::take(&mut self.open).into_values() {
             let rows = std::mem::take(&mut file.waiting);
-            let last = file.encode(rows, self.context, &mut self.held).await?;
+            let last = file.encode(rows, self.context, &mut self.buffer).await?;
             let (ending, published) = file.end(last, &self.target, self.task).await?;
             if closing.len() >= MAX_CLOSING {
                 note_closed(&mut closing, &mut files).await?;
@@ -228,7 +228,7 @@ impl<'a> TaskFiles<'a> {
         while !closing.is_empty() {
             note_closed(&mut closing, &mut files).await?;
         }
-        let bytes = self.held.spilled_bytes();
+        let bytes = self.buffer.spilled_bytes();
         if bytes > 0 {
             tracing::info!(task = self.task, bytes, "rows spilled to local disk");
         }
@@ -310,7 +310,7 @@ impl OpenFile {
         &mut self,
         rows: WaitingRows,
         context: FileContext<'_>,
-        held: &mut RowBuffer,
+        buffer: &mut RowBuffer,
     ) -> Result<UploadChunk, Error> {
         if rows.is_empty() {
             return Ok(UploadChunk::default());
@@ -321,7 +321,7 @@ impl OpenFile {
         let _permit = memory.encoder().await;
         let encoded = self
             .encoder
-            .write(rows, &self.schema, held, memory)
+            .write(rows, &self.schema, buffer, memory)
             .map_err(failed)?;
         Ok(match encoded.disk {
             Some(bytes) => memory.send_from_disk(bytes).await,
@@ -371,7 +371,7 @@ impl ScanSink for TaskFiles<'_> {
 
     /// Spills the oldest rows if `bytes` more would exceed the limit. Blocks.
     fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
-        self.held
+        self.buffer
             .bytes_to_keep(bytes)
             .map_or(Ok(()), |kept_bytes| self.spill(kept_bytes))
     }
@@ -379,7 +379,7 @@ impl ScanSink for TaskFiles<'_> {
     /// Buffers a decoded chunk and writes any full row groups.
     async fn write(&mut self, chunk: Chunk) -> Result<(), Error> {
         self.count(&chunk)?;
-        let batch = self.held.hold(chunk.rows);
+        let batch = self.buffer.hold(chunk.rows);
         let oversize = batch.bytes > self.context.memory.pending_bytes * 2;
         for group in chunk.groups {
             self.add(FileKind::Data, group, &batch)?;
@@ -392,7 +392,7 @@ impl ScanSink for TaskFiles<'_> {
                 event_time_ms: None,
                 spans: Vec::new(),
             };
-            let batch = self.held.hold(rejected);
+            let batch = self.buffer.hold(rejected);
             self.add(FileKind::Rejected, group, &batch)?;
         }
         if oversize {

@@ -83,10 +83,10 @@ impl LeafSource for RowGroup {
                 .as_slice()
                 .piece(number - self.blocks.len(), leaf);
         };
-        let segment = block.get(leaf.number).ok_or_else(|| {
+        let spilled = block.get(leaf.number).ok_or_else(|| {
             arrow_schema::ArrowError::SchemaError(format!("the rows have no leaf {}", leaf.number))
         })?;
-        let batch = self.file.read(*segment, &schema_of(leaf))?;
+        let batch = self.file.read(*spilled, &schema_of(leaf))?;
         Ok(batch.columns().first().cloned())
     }
 }

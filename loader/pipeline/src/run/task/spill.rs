@@ -99,14 +99,14 @@ impl SpillFile {
     /// Reads a batch back. Blocks.
     pub(super) fn read(
         &mut self,
-        segment: SpilledBatch,
+        spilled: SpilledBatch,
         schema: &SchemaRef,
     ) -> Result<RecordBatch, ArrowError> {
         let SpilledBatch {
             offset,
             metadata,
             body,
-        } = segment;
+        } = spilled;
         let mut bytes = MutableBuffer::from_len_zeroed(metadata + body);
         if let Some(file) = &mut self.file {
             file.flush()?;
@@ -119,7 +119,7 @@ impl SpillFile {
         );
         let decoder = FileDecoder::new(SchemaRef::clone(schema), MetadataVersion::V5);
         let batch = decoder.read_record_batch(&block, &Buffer::from(bytes))?;
-        batch.ok_or_else(|| ArrowError::IpcError("no batch in a segment".to_owned()))
+        batch.ok_or_else(|| ArrowError::IpcError("no batch in the spilled bytes".to_owned()))
     }
 }
 

@@ -93,7 +93,7 @@ struct ValidatedBatch {
     /// The transaction that the batch names, and the version of its request.
     claim: Option<(TxnIdentity, i16)>,
     /// Set once the transaction is known to include the partition.
-    pass: Option<VerificationGuard>,
+    guard: Option<VerificationGuard>,
 }
 
 /// The outcome of validating one partition's data.
@@ -287,7 +287,7 @@ fn append_run(
     let batches: Vec<RecordBatch> = run.iter().map(|(_, piece)| piece.batch.clone()).collect();
     let guards: Vec<&VerificationGuard> = run
         .iter()
-        .filter_map(|(_, piece)| piece.pass.as_ref())
+        .filter_map(|(_, piece)| piece.guard.as_ref())
         .collect();
     match partition.append(
         &batches,

@@ -83,11 +83,11 @@ pub(super) async fn verify_all(
                 }
             };
         let mut opened = HashSet::new();
-        for ((piece, result), pass) in pieces.into_iter().zip(guards) {
+        for ((piece, result), guard) in pieces.into_iter().zip(guards) {
             let place = Arc::as_ptr(&piece.partition).addr();
-            if pass.is_open || opened.contains(&place) || may_open(piece, &claim) {
+            if guard.is_open || opened.contains(&place) || may_open(piece, &claim) {
                 opened.insert(place);
-                piece.pass = Some(pass);
+                piece.guard = Some(guard);
             } else {
                 *result = Some(refuse(
                     ErrorCode::OutOfOrderSequenceNumber,

@@ -89,7 +89,7 @@ pub(super) async fn validate(
         batch,
         acks_all: acks == -1,
         claim: None,
-        pass: None,
+        guard: None,
     })
 }
 
