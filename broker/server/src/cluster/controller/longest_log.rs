@@ -21,7 +21,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::note;
+use super::log_write_result;
 use crate::{
     cluster::{
         member::Member,
@@ -30,7 +30,7 @@ use crate::{
     rate_limited::warn_rate_limited,
 };
 
-/// The interval between checks for partitions that need such an election.
+/// The shortest interval between checks for partitions that need such an election.
 const INTERVAL: Duration = Duration::from_millis(250);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -52,16 +52,20 @@ type LogEnds = HashMap<(TopicPartition, BrokerId), Option<Position>>;
 
 /// Holds the elections that are due, until the future is dropped.
 pub(super) async fn run(member: &Member, dialer: &Dialer) {
+    let mut views = member.views();
     loop {
         sleep(INTERVAL).await;
-        let view = member.view();
-        let Some(session) = member.session() else {
+        let view = Arc::clone(&views.borrow_and_update());
+        let session = member.session();
+        let term = session
+            .as_ref()
+            .and_then(|session| session.controller_epoch(&view));
+        let due = term.map(|_| due(&view)).unwrap_or_default();
+        let Some((session, term)) = session.zip(term).filter(|_| !due.is_empty()) else {
+            drop(views.changed().await);
             continue;
         };
-        let Some(term) = session.controller_epoch(&view) else {
-            continue;
-        };
-        for some in due(&view).chunks(PIPELINE) {
+        for some in due.chunks(PIPELINE) {
             elect(member, dialer, (&session, term), &view, some).await;
         }
     }
@@ -138,7 +142,8 @@ pub(super) async fn elect(
                 controller_epoch: term.epoch(),
                 ..StoredState::clone(stored)
             };
-            note(session.store(id, &new, Some(term)).await).then(|| report(id, leader, &logs))
+            log_write_result(session.store(id, &new, Some(term)).await)
+                .then(|| report(id, leader, &logs))
         })
     });
     join_all(elections).await.into_iter().flatten().count()

@@ -41,20 +41,25 @@ async fn rounds(member: &Member) {
     let mut controller = Controller::default();
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        if let Some(session) = member.session() {
-            match session.controller_epoch(&view) {
+        let is_settled = match member.session() {
+            Some(session) => match session.controller_epoch(&view) {
                 Some(term) => controller.round(&session, &view, term).await,
-                None => drop(note(
-                    session.try_become_controller(member.id(), &view).await,
-                )),
-            }
+                None => {
+                    log_write_result(session.try_become_controller(member.id(), &view).await);
+                    false
+                }
+            },
+            None => false,
+        };
+        match is_settled {
+            true => drop(views.changed().await),
+            false => drop(timeout(INTERVAL, views.changed()).await),
         }
-        drop(timeout(INTERVAL, views.changed()).await);
     }
 }
 
 /// Logs a failed write, unless another write merely came first. Returns true for success.
-fn note(written: Result<(), api::Error>) -> bool {
+fn log_write_result(written: Result<(), api::Error>) -> bool {
     match written {
         Ok(()) => return true,
         Err(error) if is_conflict(&error) => debug!(%error, "another write came first"),
@@ -73,7 +78,13 @@ struct Controller {
 }
 
 impl Controller {
-    async fn round(&mut self, session: &ZkSession, view: &ClusterView, term: ControllerEpoch) {
+    /// Returns true if the view calls for no further write, so that only a new view needs another round.
+    async fn round(
+        &mut self,
+        session: &ZkSession,
+        view: &ClusterView,
+        term: ControllerEpoch,
+    ) -> bool {
         if self.term.replace(term) != Some(term) {
             info!(
                 controller_epoch = term.epoch(),
@@ -90,7 +101,7 @@ impl Controller {
                 }
             });
             for ((id, new), written) in some.iter().zip(join_all(sent).await) {
-                if note(written) {
+                if log_write_result(written) {
                     debug!(partition = %id, state = ?new.state, "state stored");
                     self.replaced
                         .insert((new.topic_id, id.partition), new.version);
@@ -108,13 +119,19 @@ impl Controller {
                 leaderless, "the controller changed states"
             );
         }
+        let mut is_settled = writes.is_empty();
         for (name, topic) in &view.topics {
-            if topic.deleted {
-                note(session.purge(name, topic, term).await);
+            let written = if topic.deleted {
+                session.purge(name, topic, term).await
             } else if !topic.replicas().eq(&topic.assigned) {
-                note(session.copy_replicas(name, topic, term).await);
-            }
+                session.copy_replicas(name, topic, term).await
+            } else {
+                continue;
+            };
+            log_write_result(written);
+            is_settled = false;
         }
+        is_settled
     }
 
     /// Returns the partition states that must change to match the brokers' registrations.

@@ -15,7 +15,10 @@ use crate::{
     rate_limited::warn_rate_limited,
 };
 
+/// The interval between checks while this broker has no session.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The longest interval during a session. It is limited because a new session may have a shorter timeout.
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
 /// Four times the longest wait of a fetch on a follower's first connection.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// The longest wait of an idle fetch on its other connections. It is long because each fetch visits all its partitions.
@@ -27,10 +30,15 @@ pub(crate) async fn run(node: &Node, member: &Member) {
     tokio::join!(suspend_leaders(node, member), follow_peers(member));
 }
 
+/// Returns the time until the next check. Nothing is to be done before the session can have expired.
+fn interval(member: &Member) -> Duration {
+    member.remaining_lease().clamp(INTERVAL, MAX_INTERVAL)
+}
+
 async fn suspend_leaders(node: &Node, member: &Member) {
     let mut was_isolated = false;
     loop {
-        sleep(INTERVAL).await;
+        sleep(interval(member)).await;
         let is_isolated = !member.has_live_session();
         if !std::mem::replace(&mut was_isolated, is_isolated) && !is_isolated {
             continue;
@@ -63,7 +71,10 @@ async fn follow_peers(member: &Member) {
         let begun = Instant::now();
         if member.has_live_session() {
             member.peer_placements.send_replace(None);
-        } else if let Some(placements) = ask_peers(member).await {
+            sleep(interval(member)).await;
+            continue;
+        }
+        if let Some(placements) = ask_peers(member).await {
             member
                 .peer_placements
                 .send_replace(Some(Arc::new(placements)));

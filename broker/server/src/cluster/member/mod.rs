@@ -162,8 +162,15 @@ impl Member {
 
     /// Returns true if, by this machine's clock, the session cannot have expired.
     pub(crate) fn has_live_session(&self) -> bool {
+        !self.remaining_lease().is_zero()
+    }
+
+    /// Returns the time before the session can expire.
+    fn remaining_lease(&self) -> Duration {
         let lease = self.lease.lock();
-        lease.is_some_and(|end| Instant::now() < end)
+        lease.map_or(Duration::ZERO, |end| {
+            end.saturating_duration_since(Instant::now())
+        })
     }
 
     /// Changes the faults in this broker's registration. ZooKeeper is updated asynchronously.

@@ -13,7 +13,7 @@ use broker_replication::{
     BrokerId, Brokers, Leadership, Life, Log as _, Position, State, Verdict, compare,
 };
 use prometheus::Histogram;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 use tracing::{info, warn};
 
 use super::{
@@ -29,6 +29,8 @@ pub(crate) struct Replication {
     brokers: RwLock<Brokers>,
     /// The time at which each follower last fetched any partition (R12).
     last_fetches: RwLock<BTreeMap<BrokerId, Duration>>,
+    /// Wakes the task that ends the membership after a disk failure.
+    pub(crate) log_went_offline: Notify,
 }
 
 impl Replication {
@@ -39,6 +41,7 @@ impl Replication {
             max_lag,
             brokers: RwLock::default(),
             last_fetches: RwLock::default(),
+            log_went_offline: Notify::new(),
         }
     }
 

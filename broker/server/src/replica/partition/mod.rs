@@ -354,9 +354,17 @@ impl Partition {
         let log = guard.as_mut().ok_or(PartitionError::Closed)?;
         let changed = change(log);
         if log.is_offline() {
-            self.wake_all();
+            self.signal_offline();
         }
         Ok(changed?)
+    }
+
+    /// Tells the waiting requests and the cluster member that the log has gone offline.
+    fn signal_offline(&self) {
+        self.wake_all();
+        if let Some(replication) = &self.replication {
+            replication.log_went_offline.notify_one();
+        }
     }
 
     /// Like [`Self::with_log`], for a change on the pool that waits for the disk. Appenders await
@@ -452,7 +460,7 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         let mut epochs = guards
             .iter()
-            .map(|pass| pass.leader_epoch)
+            .map(|guard| guard.leader_epoch)
             .chain(leader_epoch);
         if self.writer() != Writer::Producers || epochs.any(|epoch| epoch != self.leader_epoch()) {
             return Err(if self.is_replicated() {
@@ -461,7 +469,7 @@ impl Partition {
                 PartitionError::Fenced
             });
         }
-        if guards.iter().any(|pass| pass.is_revoked()) {
+        if guards.iter().any(|guard| guard.is_revoked()) {
             return Err(PartitionError::TransactionEnded);
         }
         Ok(())
@@ -543,7 +551,7 @@ impl Partition {
             Ok((flush, self.hidden_bytes.swap(0, Ordering::AcqRel)))
         })?;
         let timer = self.flush_seconds.start_timer();
-        let flushed = flush.run().inspect_err(|_| self.wake_all())?;
+        let flushed = flush.run().inspect_err(|_| self.signal_offline())?;
         timer.observe_duration();
         let moved = self.with_log(|log| {
             let recovery_point = log.finish_flush(&flushed);
