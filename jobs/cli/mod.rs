@@ -22,7 +22,6 @@ mod groups;
 mod help;
 mod history;
 mod init;
-mod json_syntax;
 mod load;
 mod maintain;
 mod mirror;

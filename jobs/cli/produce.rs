@@ -17,6 +17,7 @@ use broker_client::{Client, Producer, ProducerConfig, ProducerRecord};
 use broker_common::saved_text::bytes_without_bom;
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
+use loader_pipeline::decode::json;
 use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
 use serde::de::IgnoredAny;
@@ -31,7 +32,6 @@ use self::input::{BadLine, Input, Separator, json_object};
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
 use self::transaction::TransactionArgs;
-use super::json_syntax;
 use super::topics::{existing, topic_name};
 use super::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
@@ -336,10 +336,7 @@ impl Produce {
             }
             record.value = Some(encoded.map_err(bad)?.into());
         }
-        let is_object = || {
-            value.trim_ascii().starts_with(b"{")
-                && str::from_utf8(value).is_ok_and(json_syntax::is_json)
-        };
+        let is_object = || value.trim_ascii().starts_with(b"{") && json::is_json(value);
         if self.key.is_none() && self.timestamp.is_none() && (self.encoder.is_some() || is_object())
         {
             return Ok(record);

@@ -3,10 +3,9 @@
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use clap::ValueEnum;
-use serde_json::Value;
+use loader_pipeline::decode::json::is_json;
 use serde_json::value::RawValue;
 
-use crate::cli::json_syntax::is_json;
 use crate::text::is_visible;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -62,19 +61,21 @@ pub(super) fn json_line(
     line.extend_from_slice(b",\"key\":");
     match key {
         Some(key) => push_decoded(key, &mut line)?,
-        None => serde_json::to_writer(&mut line, &text(record.key))?,
+        None => push_text(record.key, &mut line)?,
     }
-    line.extend_from_slice(b",\"headers\":");
-    let headers = record.headers.iter();
-    let headers: Vec<_> = headers
-        .map(|(name, value)| [text(Some(name)), text(value)])
-        .collect();
-    serde_json::to_writer(&mut line, &headers)?;
-    line.extend_from_slice(b",\"value\":");
-    match (decoded, record.value.map(str::from_utf8)) {
+    line.extend_from_slice(b",\"headers\":[");
+    for (index, (name, value)) in record.headers.iter().enumerate() {
+        line.extend_from_slice(if index == 0 { b"[" } else { b",[" });
+        push_text(Some(name), &mut line)?;
+        line.push(b',');
+        push_text(value, &mut line)?;
+        line.push(b']');
+    }
+    line.extend_from_slice(b"],\"value\":");
+    match (decoded, record.value) {
         (Some(decoded), _) => push_decoded(decoded, &mut line)?,
-        (None, Some(Ok(json))) if is_json(json) => push_compact(json.as_bytes(), &mut line),
-        _ => serde_json::to_writer(&mut line, &text(record.value))?,
+        (None, Some(json)) if is_json(json) => push_compact(json, &mut line),
+        (None, value) => push_text(value, &mut line)?,
     }
     line.push(b'}');
     Ok(line)
@@ -98,13 +99,15 @@ fn push_compact(json: &[u8], line: &mut Vec<u8>) {
     }));
 }
 
-fn text(bytes: Option<&[u8]>) -> Value {
-    match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
-        None => Value::Null,
-        Some((Ok(text), _)) => text.into(),
-        Some((Err(_), bytes)) => {
+fn push_text(bytes: Option<&[u8]>, line: &mut Vec<u8>) -> serde_json::Result<()> {
+    match bytes
+        .map(|bytes| str::from_utf8(bytes).map_err(|_| bytes))
+        .transpose()
+    {
+        Ok(text) => serde_json::to_writer(line, &text),
+        Err(bytes) => {
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            serde_json::json!({ "hex": hex })
+            serde_json::to_writer(line, &serde_json::json!({ "hex": hex }))
         }
     }
 }

@@ -7,9 +7,12 @@
 //! dropped or kept. Their values are checked only for grammar.
 
 mod parts;
+mod syntax;
 
 pub use self::parts::{FieldLookup, has_key, lookup};
 pub(crate) use self::parts::{checked, elements, members, string_of};
+#[doc(hidden)]
+pub use self::syntax::is_json;
 use super::expansion::BEYOND_LIMIT;
 use super::object::{ObjectBuilder, Scratch};
 use super::rows::RowBuilder;

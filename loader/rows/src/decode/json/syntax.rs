@@ -5,10 +5,14 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Returns true for exactly one JSON value. Like many readers, it refuses lone surrogates, numbers beyond a double and
-/// very deep nesting, which `IgnoredAny` lets pass.
-pub(super) fn is_json(text: &str) -> bool {
-    serde_json::from_str::<CheckedValue>(text).is_ok()
+/// Returns true for exactly one JSON value in UTF-8. Like many readers, it refuses lone surrogates, numbers beyond a
+/// double and very deep nesting, which `IgnoredAny` lets pass.
+///
+/// Only logferry's command uses it. It is here because this crate is compiled for speed.
+#[must_use]
+pub fn is_json(bytes: &[u8]) -> bool {
+    simdutf8::basic::from_utf8(bytes)
+        .is_ok_and(|text| serde_json::from_str::<CheckedValue>(text).is_ok())
 }
 
 struct CheckedValue;
@@ -86,8 +90,13 @@ mod tests {
         for (texts, expected) in [(&valid[..], true), (&invalid, false)] {
             for text in texts {
                 let is_value = text.parse::<serde_json::Value>().is_ok();
-                assert_eq!([is_json(text), is_value], [expected; 2], "{text}");
+                assert_eq!(
+                    [is_json(text.as_bytes()), is_value],
+                    [expected; 2],
+                    "{text}"
+                );
             }
         }
+        assert!(!is_json(b"\"\xff\""));
     }
 }
