@@ -12,21 +12,19 @@ mod hybrid;
 mod page_cache;
 mod values;
 
-use std::io::Write;
-
 use arrow_array::{Array, ArrayRef};
 use arrow_schema::{DataType, TimeUnit};
 use parquet::arrow::arrow_writer::PageStore;
 use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::writer::SerializedRowGroupWriter;
 use parquet::schema::types::ColumnDescPtr;
 
 use self::bounds::{Bounds, PageSummary};
-use self::chunk::ChunkWriter;
+use self::chunk::{ChunkWriter, EncodedChunk};
 use self::dictionary::Dictionary;
 use self::page_cache::PageCache;
 use self::values::{ByteArray, Double, FlatType, Float, Int32, Int64};
+use super::nan::has_nan;
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut};
 
 /// Returns false if a column needs the library's writer.
@@ -65,10 +63,10 @@ pub(super) struct PageBuffers {
 pub(super) struct FlatColumn {
     chunk: ChunkWriter,
     write_page: fn(&mut Self, &[ArrayRef], &mut PageBuffers) -> Result<(), EncodeError>,
-    /// The limits of an empty page.
-    cut: RowGroupCut,
+    page_limit: RowGroupCut,
     is_optional: bool,
     is_time: bool,
+    has_nan: bool,
     dictionary: Dictionary,
     /// False once the dictionary is full.
     uses_dictionary: bool,
@@ -96,12 +94,13 @@ impl FlatColumn {
                 | PhysicalType::INT96
                 | PhysicalType::FIXED_LEN_BYTE_ARRAY => Self::write::<ByteArray>,
             },
-            cut: RowGroupCut::new(
+            page_limit: RowGroupCut::new(
                 properties.data_page_row_count_limit(),
                 properties.data_page_size_limit(),
             ),
             is_optional: column.max_def_level() > 0,
             is_time: matches!(leaf.field.data_type(), DataType::Timestamp(..)),
+            has_nan: false,
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
             uses_dictionary: properties.dictionary_enabled(column.path()),
             encoded_rows: 0,
@@ -115,25 +114,23 @@ impl FlatColumn {
         rows: &mut dyn LeafSource,
         buffers: &mut PageBuffers,
     ) -> Result<Vec<ArrayRef>, EncodeError> {
-        leaf.in_parts(rows, self.encoded_rows, self.cut.clone(), |parts| {
+        leaf.in_parts(rows, self.encoded_rows, self.page_limit.clone(), |parts| {
             (self.write_page)(self, &parts, buffers)
         })
     }
 
-    /// Encodes the remaining rows, and appends the chunk to a row group.
-    pub(super) fn finish<W: Write + Send>(
+    /// Encodes the remaining rows, and returns the chunk, with true if it has NaN.
+    pub(super) fn finish(
         mut self,
         leaf: &Leaf,
         rows: &mut dyn LeafSource,
         buffers: &mut PageBuffers,
-        group: &mut SerializedRowGroupWriter<'_, W>,
-    ) -> Result<(), EncodeError> {
+    ) -> Result<(EncodedChunk, bool), EncodeError> {
         let last = self.write_full_pages(leaf, rows, buffers)?;
         if !last.is_empty() {
             (self.write_page)(&mut self, &last, buffers)?;
         }
-        let (reader, result) = self.chunk.finish(self.dictionary.page())?;
-        Ok(group.append_column(&reader, result)?)
+        Ok((self.chunk.finish(self.dictionary.page())?, self.has_nan))
     }
 
     /// The memory of its pages and its dictionary.
@@ -151,6 +148,7 @@ impl FlatColumn {
             nulls: parts.iter().map(|part| part.null_count()).sum(),
             ..PageSummary::default()
         };
+        self.has_nan = self.has_nan || parts.iter().any(has_nan);
         buffers.page.clear();
         match self.is_optional {
             true => buffers.write_levels(parts, &summary),

@@ -13,6 +13,7 @@ mod dictionary;
 mod flat;
 mod hive3;
 mod leaves;
+mod nan;
 pub mod parquet;
 mod row_groups;
 

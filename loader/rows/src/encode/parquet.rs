@@ -8,33 +8,32 @@
 //! however many columns and files there are. If memory allows, a file of flat columns can also encode its pages
 //! [while rows arrive](ParquetEncoder::write_full_pages), with the same result.
 
+mod settings;
+
 use std::fmt;
 use std::io::Write;
-use std::str::FromStr;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, Field, Schema, SchemaRef};
 use broker_common::sync::Mutex;
-use bytesize::ByteSize;
-use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{
     ArrowColumnWriter, ArrowRowGroupWriterFactory, InMemoryPageStoreFactory, PageStore,
     PageStoreArgs, PageStoreFactory, compute_leaves,
 };
-use parquet::basic::{Compression as Codec, Encoding, GzipLevel, Type as PhysicalType, ZstdLevel};
+use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{
     DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT, EnabledStatistics, WriterProperties,
 };
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{ColumnPath, TypePtr};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use parquet::schema::types::ColumnPath;
 
+pub use self::settings::{Compatibility, Compression, DictionaryRule, ParquetSettings};
 use super::dictionary::{ColumnSample, SAMPLE_ROWS};
 use super::flat::{FlatColumn, PageBuffers, is_flat};
-use super::{EncodeError, Leaf, LeafSource, RowGroupCut, contains_type, hive3};
+use super::{EncodeError, Leaf, LeafSource, contains_type, hive3, nan};
 use crate::quantity::in_bytes;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -42,179 +41,7 @@ pub use crate::released::ParquetOptions;
 
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
-pub const CREATED_BY: &str = "logferry version 5";
-
-/// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
-/// level: `zstd:1`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Compression {
-    /// No compression.
-    None,
-    /// Snappy.
-    Snappy,
-    /// LZ4 in its raw form, `LZ4_RAW` in Parquet.
-    Lz4,
-    /// Gzip, level 0 to 9.
-    Gzip(u8),
-    /// Zstandard, level 1 to 22.
-    Zstd(u8),
-}
-
-/// The rule for using dictionary encoding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DictionaryRule {
-    /// Per column: if at most half of the values in the file's first 8,192 rows are distinct.
-    #[default]
-    Auto,
-    /// Every column gets a dictionary.
-    Always,
-    /// No column gets a dictionary.
-    Never,
-}
-
-/// The readers whose Parquet types the files use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Compatibility {
-    /// The types of today's Parquet specification.
-    #[default]
-    Standard,
-    /// Timestamps are `INT96`, and all decimals are byte arrays. Hive 3 reads no others.
-    Hive3,
-}
-
-impl Compatibility {
-    /// Returns true for the default.
-    #[must_use]
-    pub const fn is_standard(&self) -> bool {
-        matches!(self, Self::Standard)
-    }
-
-    /// Returns the Parquet schema for these columns.
-    fn file_type(self, schema: &Schema) -> Result<TypePtr, EncodeError> {
-        let standard = ArrowSchemaConverter::new().convert(schema)?;
-        Ok(match self {
-            Self::Standard => standard.root_schema_ptr(),
-            Self::Hive3 => hive3::file_type(&standard.root_schema_ptr())?,
-        })
-    }
-
-    /// Returns true if a leaf of this type is stored as `INT96`.
-    fn is_int96(self, data_type: &DataType) -> bool {
-        self == Self::Hive3
-            && contains_type(data_type, &|found| matches!(found, DataType::Timestamp(..)))
-    }
-}
-
-/// Options of Parquet files.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "RawParquetSettings")]
-#[non_exhaustive]
-pub struct ParquetSettings {
-    /// Default `zstd:1`, which compresses column pages about as well as level 3 in two thirds of the CPU
-    /// time. In a job file for [`Compatibility::Hive3`] the default is `snappy`, which needs no native library.
-    pub compression: Compression,
-    /// A row group ends at this many rows. Default 1,048,576.
-    pub row_group_rows: usize,
-    /// The maximum unencoded size of a row group's values. At most 512 MiB. Default 64 MiB.
-    #[serde(with = "crate::quantity::byte_size")]
-    pub row_group_bytes: ByteSize,
-    /// Size of a data page before compression. Default 1 MiB.
-    #[serde(with = "crate::quantity::byte_size")]
-    pub data_page_bytes: ByteSize,
-    /// Default `auto`.
-    pub dictionary: DictionaryRule,
-    /// Write integers, dates and timestamps without a dictionary as differences (`DELTA_BINARY_PACKED`):
-    /// smaller, but Impala and fastparquet cannot read it. Default false.
-    pub delta: bool,
-    /// Default `standard`.
-    #[serde(skip_serializing_if = "Compatibility::is_standard")]
-    pub compatibility: Compatibility,
-}
-
-/// [`ParquetSettings`] as a file has them. The default of one key depends on another.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct RawParquetSettings {
-    compression: Option<Compression>,
-    row_group_rows: Option<usize>,
-    #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
-    row_group_bytes: Option<ByteSize>,
-    #[serde(deserialize_with = "crate::quantity::byte_size::optional")]
-    data_page_bytes: Option<ByteSize>,
-    dictionary: DictionaryRule,
-    delta: bool,
-    compatibility: Compatibility,
-}
-
-impl From<RawParquetSettings> for ParquetSettings {
-    fn from(written: RawParquetSettings) -> Self {
-        let usual = Self::default();
-        Self {
-            compression: written.compression.unwrap_or(match written.compatibility {
-                Compatibility::Standard => usual.compression,
-                Compatibility::Hive3 => Compression::Snappy,
-            }),
-            row_group_rows: written.row_group_rows.unwrap_or(usual.row_group_rows),
-            row_group_bytes: written.row_group_bytes.unwrap_or(usual.row_group_bytes),
-            data_page_bytes: written.data_page_bytes.unwrap_or(usual.data_page_bytes),
-            dictionary: written.dictionary,
-            delta: written.delta,
-            compatibility: written.compatibility,
-        }
-    }
-}
-
-impl Default for ParquetSettings {
-    fn default() -> Self {
-        Self {
-            compression: Compression::Zstd(1),
-            row_group_rows: 1 << 20,
-            row_group_bytes: ByteSize::mib(64),
-            data_page_bytes: ByteSize::mib(1),
-            dictionary: DictionaryRule::Auto,
-            delta: false,
-            compatibility: Compatibility::Standard,
-        }
-    }
-}
-
-impl ParquetSettings {
-    /// Reports every option out of its range.
-    ///
-    /// # Errors
-    /// All problems in one text.
-    pub fn validate(&self) -> Result<(), EncodeError> {
-        let mut problems = Vec::new();
-        if let Err(problem) = self.compression.codec() {
-            problems.push(problem);
-        }
-        if self.compatibility == Compatibility::Hive3 && self.compression == Compression::Lz4 {
-            problems.push(
-                "Hive 3 cannot read the compression lz4; remove that key, or use gzip".to_owned(),
-            );
-        }
-        if self.row_group_rows == 0 {
-            problems.push("row_group_rows is 0".to_owned());
-        }
-        for (name, size) in [
-            ("row_group_bytes", self.row_group_bytes),
-            ("data_page_bytes", self.data_page_bytes),
-        ] {
-            if !(ByteSize::kib(4)..=ByteSize::mib(512)).contains(&size) {
-                problems.push(format!("{name} is {size}, but must be 4 KiB to 512 MiB"));
-            }
-        }
-        if problems.is_empty() {
-            return Ok(());
-        }
-        Err(EncodeError::Options {
-            problem: problems.join("; "),
-        })
-    }
-}
+pub const CREATED_BY: &str = "logferry version 6";
 
 /// Writes one Parquet file, and returns the bytes of each row group in a `W`.
 ///
@@ -222,7 +49,7 @@ impl ParquetSettings {
 /// keep; between row groups the footer's entries, and the [`Self::pending_bytes`].
 pub struct ParquetEncoder<W: Write = Vec<u8>> {
     schema: SchemaRef,
-    options: ParquetSettings,
+    settings: ParquetSettings,
     /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
     /// The columns of the next row group that have begun.
@@ -235,7 +62,7 @@ pub struct ParquetEncoder<W: Write = Vec<u8>> {
 impl<W: Write> fmt::Debug for ParquetEncoder<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ParquetEncoder")
-            .field("options", &self.options)
+            .field("settings", &self.settings)
             .field("rows", &self.rows)
             .finish_non_exhaustive()
     }
@@ -245,9 +72,9 @@ impl ParquetEncoder {
     /// Creates an encoder for rows with this schema.
     ///
     /// # Errors
-    /// Options out of range.
-    pub fn in_memory(schema: SchemaRef, options: &ParquetSettings) -> Result<Self, EncodeError> {
-        Self::with_settings(schema, options)
+    /// Settings out of range.
+    pub fn in_memory(schema: SchemaRef, settings: &ParquetSettings) -> Result<Self, EncodeError> {
+        Self::with_settings(schema, settings)
     }
 }
 
@@ -255,15 +82,15 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     /// Like [`ParquetEncoder::in_memory`], for any kind of output.
     ///
     /// # Errors
-    /// Options out of range.
+    /// Settings out of range.
     pub fn with_settings(
         schema: SchemaRef,
-        options: &ParquetSettings,
+        settings: &ParquetSettings,
     ) -> Result<Self, EncodeError> {
-        options.validate()?;
+        settings.validate()?;
         Ok(Self {
             schema,
-            options: options.clone(),
+            settings: settings.clone(),
             file: None,
             open_columns: Vec::new(),
             needs_library_writer: false,
@@ -359,7 +186,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let mut file = self.take_file(rows, &leaves)?;
         *file.inner_mut() = output;
         let properties = Arc::clone(file.properties());
-        let compatibility = self.options.compatibility;
+        let compatibility = self.settings.compatibility;
         let mut descriptors = file
             .schema_descr()
             .columns()
@@ -377,7 +204,11 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
                     Some(flat) => flat,
                     None => FlatColumn::new(leaf, column, &properties, new_page_store(pages)?),
                 };
-                flat.finish(leaf, rows, &mut buffers, &mut group)?;
+                let ((bytes, mut chunk), has_nan) = flat.finish(leaf, rows, &mut buffers)?;
+                if has_nan {
+                    nan::remove_bounds(&mut chunk)?;
+                }
+                group.append_column(&bytes, chunk)?;
                 descriptors.next();
                 continue;
             }
@@ -388,7 +219,9 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             };
             let mut writers = writers_of(&field, compatibility, &properties, pages)?
                 .split_off(leaf.repeated_keys);
+            let mut has_nan = false;
             leaf.in_steps(rows, |step| {
+                has_nan = has_nan || nan::has_nan(step);
                 let columns = match is_int96 {
                     true => compute_leaves(&field, &hive3::int96_values(step, &field)?)?,
                     false => compute_leaves(&field, step)?,
@@ -402,6 +235,9 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
                 let mut chunk = writer.close()?;
                 if column.physical_type() == PhysicalType::INT96 {
                     hive3::relabel(chunk.close_mut(), column)?;
+                }
+                if has_nan {
+                    nan::remove_bounds(chunk.close_mut())?;
                 }
                 chunk.append_to_row_group(&mut group)?;
             }
@@ -432,7 +268,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             Some(file) => Ok(file),
             None => Ok(SerializedFileWriter::new(
                 W::default(),
-                self.options.compatibility.file_type(&self.schema)?,
+                self.settings.compatibility.file_type(&self.schema)?,
                 Arc::new(self.properties(rows, leaves)?),
             )?),
         }
@@ -443,10 +279,10 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         first_rows: &mut dyn LeafSource,
         leaves: &[Leaf],
     ) -> Result<WriterProperties, EncodeError> {
-        let options = &self.options;
-        let codec = options.compression.codec();
+        let settings = &self.settings;
+        let codec = settings.compression.codec();
         let codec = codec.map_err(|problem| EncodeError::Options { problem })?;
-        let page = in_bytes(options.data_page_bytes);
+        let page = in_bytes(settings.data_page_bytes);
         let keys = self.keys_for_hive();
         let mut properties = WriterProperties::builder()
             .set_created_by(CREATED_BY.to_owned())
@@ -454,7 +290,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .set_compression(codec)
             .set_data_page_size_limit(page)
             .set_statistics_enabled(EnabledStatistics::Page)
-            .set_dictionary_enabled(options.dictionary != DictionaryRule::Never);
+            .set_dictionary_enabled(settings.dictionary != DictionaryRule::Never);
         for leaf in leaves {
             let field = &leaf.field;
             if field.data_type().is_nested() {
@@ -462,14 +298,14 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             }
             let sample = ColumnSample::take(first_rows, leaf)?;
             let path = ColumnPath::new(vec![field.name().clone()]);
-            let dictionary = match options.dictionary {
+            let dictionary = match settings.dictionary {
                 DictionaryRule::Auto => sample.repeats(),
                 DictionaryRule::Always => true,
                 DictionaryRule::Never => false,
             };
             properties = properties.set_column_dictionary_enabled(path.clone(), dictionary);
-            let is_int96 = options.compatibility.is_int96(field.data_type());
-            if options.delta && !dictionary && is_integer(field.data_type()) && !is_int96 {
+            let is_int96 = settings.compatibility.is_int96(field.data_type());
+            if settings.delta && !dictionary && is_integer(field.data_type()) && !is_int96 {
                 properties =
                     properties.set_column_encoding(path.clone(), Encoding::DELTA_BINARY_PACKED);
             }
@@ -487,7 +323,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     fn keys_for_hive(&self) -> Vec<KeyValue> {
         let columns = DataType::Struct(self.schema.fields().clone());
         let has_dates = contains_type(&columns, &|found| *found == DataType::Date32);
-        let has_int96 = self.options.compatibility.is_int96(&columns);
+        let has_int96 = self.settings.compatibility.is_int96(&columns);
         let keys = [
             (has_dates, "writer.date.proleptic", "true"),
             (has_int96, "writer.time.zone", "UTC"),
@@ -561,91 +397,6 @@ const fn is_integer(data_type: &DataType) -> bool {
         data_type,
         DataType::Int32 | DataType::Int64 | DataType::Date32 | DataType::Timestamp(_, _)
     )
-}
-
-impl ParquetSettings {
-    /// Returns the splitter for these row group limits.
-    #[must_use]
-    pub fn row_group_cut(&self) -> RowGroupCut {
-        let bytes = in_bytes(self.row_group_bytes);
-        RowGroupCut::new(self.row_group_rows, bytes)
-    }
-}
-
-impl Compression {
-    fn codec(self) -> Result<Codec, String> {
-        Ok(match self {
-            Self::None => Codec::UNCOMPRESSED,
-            Self::Snappy => Codec::SNAPPY,
-            Self::Lz4 => Codec::LZ4_RAW,
-            Self::Gzip(level) => Codec::GZIP(
-                GzipLevel::try_new(u32::from(level))
-                    .map_err(|_| format!("gzip has no level {level}, only 0 to 9"))?,
-            ),
-            Self::Zstd(level) => Codec::ZSTD(
-                ZstdLevel::try_new(i32::from(level))
-                    .map_err(|_| format!("zstd has no level {level}, only 1 to 22"))?,
-            ),
-        })
-    }
-}
-
-impl FromStr for Compression {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (name, level) = match text.split_once(':') {
-            Some((name, level)) => (name, Some(level)),
-            None => (text, None),
-        };
-        let level = match level.map(|level| level.trim().parse::<u8>()) {
-            Some(Ok(level)) => Some(level),
-            Some(Err(_)) => return Err(format!("`{text}`: the level is not a number")),
-            None => None,
-        };
-        let parsed = match (name.trim(), level) {
-            ("none", None) => Self::None,
-            ("snappy", None) => Self::Snappy,
-            ("lz4", None) => Self::Lz4,
-            ("gzip", level) => Self::Gzip(level.unwrap_or(6)),
-            ("zstd", level) => Self::Zstd(level.unwrap_or(3)),
-            ("none" | "snappy" | "lz4", Some(_)) => {
-                return Err(format!("`{text}`: {name} has no levels"));
-            }
-            _ => {
-                return Err(format!(
-                    "`{text}` is not one of none, snappy, lz4, gzip[:0-9], zstd[:1-22]"
-                ));
-            }
-        };
-        parsed.codec().map(|_| parsed)
-    }
-}
-
-impl fmt::Display for Compression {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::None => f.write_str("none"),
-            Self::Snappy => f.write_str("snappy"),
-            Self::Lz4 => f.write_str("lz4"),
-            Self::Gzip(level) => write!(f, "gzip:{level}"),
-            Self::Zstd(level) => write!(f, "zstd:{level}"),
-        }
-    }
-}
-
-impl Serialize for Compression {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Compression {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?
-            .parse()
-            .map_err(serde::de::Error::custom)
-    }
 }
 
 #[cfg(test)]

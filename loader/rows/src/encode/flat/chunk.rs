@@ -22,7 +22,7 @@ use super::values::FlatType;
 use crate::encode::EncodeError;
 
 /// The bytes of a chunk, and its description.
-pub(super) type EncodedChunk = (ChunkBytes, ColumnCloseResult);
+pub(in crate::encode) type EncodedChunk = (ChunkBytes, ColumnCloseResult);
 
 pub(super) struct ChunkWriter {
     column: ColumnDescPtr,
@@ -191,7 +191,7 @@ fn compress(compression: Compression, body: &[u8]) -> Result<Vec<u8>> {
 }
 
 /// The pages of a chunk in file order.
-pub(super) struct StoredPages {
+pub(in crate::encode) struct StoredPages {
     current: Bytes,
     later: VecDeque<PageKey>,
     /// The lock only keeps an encoder `Sync`.
@@ -210,7 +210,7 @@ impl Read for StoredPages {
 }
 
 /// The length and the pages of a chunk, which can be read once from their start.
-pub(super) struct ChunkBytes(u64, Mutex<Option<StoredPages>>);
+pub(in crate::encode) struct ChunkBytes(u64, Mutex<Option<StoredPages>>);
 
 impl Length for ChunkBytes {
     fn len(&self) -> u64 {

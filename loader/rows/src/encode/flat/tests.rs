@@ -107,9 +107,10 @@ fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) 
     column
         .write_full_pages(&leaf, &mut &pieces[..pieces.len() / 2], &mut buffers)
         .unwrap();
-    column
-        .finish(&leaf, &mut &pieces[..], &mut buffers, &mut group)
+    let ((bytes, chunk), _) = column
+        .finish(&leaf, &mut &pieces[..], &mut buffers)
         .unwrap();
+    group.append_column(&bytes, chunk).unwrap();
     group.close().unwrap();
     file.into_inner().unwrap()
 }

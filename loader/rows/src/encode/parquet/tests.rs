@@ -4,8 +4,9 @@ use arrow_array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray, Str
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema};
 use bytes::Bytes;
+use bytesize::ByteSize;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
-use parquet::basic::{LogicalType, TimeUnit};
+use parquet::basic::{Compression as Codec, LogicalType, TimeUnit};
 use parquet::file::metadata::ParquetMetaData;
 use proptest::prelude::*;
 
@@ -254,7 +255,7 @@ fn the_footer_names_no_build_and_types_are_parquets_own() {
     let batch = RecordBatch::new_empty(Arc::clone(&schema));
     let (_, metadata) = read(file(&batch, &options(), &[1]));
     let footer = metadata.file_metadata();
-    assert_eq!(footer.created_by(), Some("logferry version 5"));
+    assert_eq!(footer.created_by(), Some("logferry version 6"));
     let calendar = KeyValue::new("writer.date.proleptic".to_owned(), "true".to_owned());
     assert_eq!(footer.key_value_metadata(), Some(&vec![calendar]));
     let (_, without_dates) = read(file(&batch.project(&[0, 5]).unwrap(), &options(), &[1]));
