@@ -55,6 +55,7 @@
 //! | `signals` | the broker's handling of SIGHUP, SIGTERM and a second SIGTERM |
 //! | `campaign` | seeded sequences of faults at loads, connections, HDFS, brokers, clock and source, several at once (I1 to I7) |
 //! | `avro` | Avro, text and raw records; the registry and its clients; Java Avro as the reference |
+//! | `filtered_reads` | readers that skip row groups and pages by their statistics lose no row |
 //! | `formats` | Protobuf, JSON Schema, change events and lines of text; paths, keys, filters, masks and `source.end` |
 //! | `zookeeper_consumers` | `cat` in a group commits what it has written; consumers come and go over 64 partitions |
 //! | `sql` | queries over archive and tail, their output and their bad input; windows and joins through kills |
@@ -85,6 +86,7 @@ mod datacentres;
 mod day_of_cron;
 mod determinism;
 mod failover;
+mod filtered_reads;
 mod first_path;
 mod flights;
 mod foreign_clients;

@@ -7,7 +7,8 @@ use test_support::{Metastore, MetastoreOptions, Python, jars};
 
 use super::files::{AVRO, HIVE_3, avro_tables_spell_names_as_their_files_do};
 use super::types::reads_every_type;
-use super::{Shown, all_scenarios};
+use super::{Shown, all_scenarios, hive};
+use crate::filtered_reads::FilteredDataset;
 use crate::harness::{assert_has, assert_success};
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/hive/programs");
@@ -67,6 +68,17 @@ fn reads_whole_runs(metastore: &Metastore, dialect: &str, engine: impl Fn() -> C
         rows.ends_with(&format!("{first}000002\t7\t150\t7\n1.5\tx\t12\n").repeat(2)),
         "{rows}"
     );
+}
+
+/// Has an engine run queries whose filters let it skip row groups and pages.
+fn reads_under_filters(metastore: &Metastore, name: &str, mut engine: Command) {
+    let dataset = FilteredDataset::load(&hive(&metastore.uri(), "filtered"));
+    engine
+        .args(dataset.queries("filtered"))
+        .current_dir(dataset.job.dir.path());
+    let output = engine.output().unwrap();
+    assert_success(&output);
+    dataset.assert_rows(name, &String::from_utf8(output.stdout).unwrap());
 }
 
 /// Returns Hive 3's Metastore in the copy of a test that has a network of its own, because it listens on every
@@ -137,13 +149,15 @@ fn long_hive_3_and_spark() {
         return;
     };
     all_scenarios(&metastore);
-    reads_whole_runs(&metastore, "spark", || {
+    let spark = || {
         let mut spark = python.command();
         spark
             .env("SPARK_LOCAL_IP", "127.0.0.1")
             .args([format!("{PROGRAMS}/spark_sql.py"), metastore.uri()]);
         spark
-    });
+    };
+    reads_whole_runs(&metastore, "spark", spark);
+    reads_under_filters(&metastore, "Spark", spark());
 }
 
 #[test]
@@ -151,6 +165,9 @@ fn long_hive_3_and_spark() {
 fn long_hive_itself() {
     let metastore = Metastore::start(&MetastoreOptions::default()).unwrap();
     reads_whole_runs(&metastore, "hive", || hive_sql(jars::HIVE, &metastore));
+    let mut hive = hive_sql(jars::HIVE, &metastore);
+    hive.arg("set hive.optimize.index.filter=true");
+    reads_under_filters(&metastore, "Hive", hive);
 }
 
 #[test]
