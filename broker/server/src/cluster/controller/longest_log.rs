@@ -56,17 +56,17 @@ pub(super) async fn run(member: &Member, dialer: &Dialer) {
     loop {
         sleep(INTERVAL).await;
         let view = Arc::clone(&views.borrow_and_update());
-        let session = member.session();
-        let term = session
-            .as_ref()
-            .and_then(|session| session.controller_epoch(&view));
-        let due = term.map(|_| due(&view)).unwrap_or_default();
-        let Some((session, term)) = session.zip(term).filter(|_| !due.is_empty()) else {
+        if let Some(session) = member.session()
+            && let Some(term) = session.controller_epoch(&view)
+            && let partitions = due(&view)
+            && !partitions.is_empty()
+        {
+            for some in partitions.chunks(PIPELINE) {
+                elect(member, dialer, (&session, term), &view, some).await;
+            }
+        } else {
+            // A new session always publishes a new view.
             drop(views.changed().await);
-            continue;
-        };
-        for some in due.chunks(PIPELINE) {
-            elect(member, dialer, (&session, term), &view, some).await;
         }
     }
 }

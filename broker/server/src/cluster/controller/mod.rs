@@ -44,10 +44,7 @@ async fn rounds(member: &Member) {
         let is_settled = match member.session() {
             Some(session) => match session.controller_epoch(&view) {
                 Some(term) => controller.round(&session, &view, term).await,
-                None => {
-                    log_write_result(session.try_become_controller(member.id(), &view).await);
-                    false
-                }
+                None => log_write_result(session.try_become_controller(member.id(), &view).await),
             },
             None => false,
         };

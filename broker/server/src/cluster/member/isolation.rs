@@ -30,7 +30,7 @@ pub(crate) async fn run(node: &Node, member: &Member) {
     tokio::join!(suspend_leaders(node, member), follow_peers(member));
 }
 
-/// Returns the time until the next check. Nothing is to be done before the session can have expired.
+/// Returns the time until the next check. Isolation cannot begin before the lease ends.
 fn interval(member: &Member) -> Duration {
     member.remaining_lease().clamp(INTERVAL, MAX_INTERVAL)
 }

@@ -7,22 +7,27 @@ use tokio::time::sleep;
 use crate::{
     cluster::node::Node,
     rate_limited::warn_rate_limited,
-    replica::high_watermarks::{FILE_NAME, HighWatermarks},
+    replica::{
+        high_watermarks::{FILE_NAME, HighWatermarks},
+        partition::Replication,
+    },
 };
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Writes checkpoints until the future is dropped.
-pub(crate) async fn run(node: &Node) {
+pub(crate) async fn run(node: &Node, replication: &Replication) {
     let mut written = HighWatermarks::default();
     loop {
         sleep(INTERVAL).await;
-        store(node, &mut written).await;
+        if replication.take_checkpoint_request() && !store(node, &mut written).await {
+            replication.request_checkpoint();
+        }
     }
 }
 
-/// Rewrites the file, whose content is `written`, if a high watermark has changed.
-pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) {
+/// Rewrites the file, whose content is `written`, if a high watermark has changed. Returns false if that fails.
+pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) -> bool {
     let mut now = HighWatermarks::default();
     for topic in node.topics.all() {
         for partition in topic.online() {
@@ -30,13 +35,17 @@ pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) {
         }
     }
     if now == *written {
-        return;
+        return true;
     }
     let data_dir = node.config.data_dir.clone();
     let write = move || now.write(&data_dir).map(|()| now);
     match node.pool.run(write).await {
-        Ok(Ok(now)) => *written = now,
+        Ok(Ok(now)) => {
+            *written = now;
+            return true;
+        }
         Ok(Err(error)) => warn_rate_limited!(%error, "cannot write {FILE_NAME}, retrying"),
         Err(_) => {}
     }
+    false
 }

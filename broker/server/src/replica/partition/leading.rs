@@ -2,7 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -29,8 +32,10 @@ pub(crate) struct Replication {
     brokers: RwLock<Brokers>,
     /// The time at which each follower last fetched any partition (R12).
     last_fetches: RwLock<BTreeMap<BrokerId, Duration>>,
-    /// Wakes the task that ends the membership after a disk failure.
-    pub(crate) log_went_offline: Notify,
+    /// Wakes the task that ends the membership after a disk failure or a panic.
+    pub(crate) log_broke: Notify,
+    /// True if any log may have changed since the last checkpoint began.
+    needs_checkpoint: AtomicBool,
 }
 
 impl Replication {
@@ -41,7 +46,8 @@ impl Replication {
             max_lag,
             brokers: RwLock::default(),
             last_fetches: RwLock::default(),
-            log_went_offline: Notify::new(),
+            log_broke: Notify::new(),
+            needs_checkpoint: AtomicBool::new(true),
         }
     }
 
@@ -57,6 +63,19 @@ impl Replication {
                 .write()
                 .insert(follower.broker, self.clock.monotonic());
         }
+    }
+
+    /// Asks for another checkpoint of the high watermarks.
+    pub(crate) fn request_checkpoint(&self) {
+        // Reading first spares the appends of all partitions a write to one cache line.
+        if !self.needs_checkpoint.load(Ordering::SeqCst) {
+            self.needs_checkpoint.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Returns true if a checkpoint was requested since the last call.
+    pub(crate) fn take_checkpoint_request(&self) -> bool {
+        self.needs_checkpoint.swap(false, Ordering::SeqCst)
     }
 
     fn is_live(&self, life: Life) -> bool {
@@ -302,8 +321,8 @@ impl Partition {
 
     /// Returns the log ends of the followers that lack records, if this broker leads.
     pub(crate) fn lagging_ends(&self) -> Vec<i64> {
-        let log_end = self.reader.offsets().log_end;
         let ends = self.as_leader(|leadership| {
+            let log_end = self.reader.offsets().log_end;
             let ends = leadership
                 .stored()
                 .replicas

@@ -350,20 +350,26 @@ impl Partition {
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
     ) -> Result<T, PartitionError> {
-        let mut guard = self.log.lock().map_err(|_| PartitionError::Poisoned)?;
+        let Ok(mut guard) = self.log.lock() else {
+            self.signal_failure();
+            return Err(PartitionError::Poisoned);
+        };
         let log = guard.as_mut().ok_or(PartitionError::Closed)?;
         let changed = change(log);
+        if let Some(replication) = &self.replication {
+            replication.request_checkpoint();
+        }
         if log.is_offline() {
-            self.signal_offline();
+            self.signal_failure();
         }
         Ok(changed?)
     }
 
-    /// Tells the waiting requests and the cluster member that the log has gone offline.
-    fn signal_offline(&self) {
+    /// Wakes the waiting requests after a failure, and also the cluster member if the log is broken.
+    fn signal_failure(&self) {
         self.wake_all();
-        if let Some(replication) = &self.replication {
-            replication.log_went_offline.notify_one();
+        if let Some(replication) = self.replication.as_ref().filter(|_| self.is_broken()) {
+            replication.log_broke.notify_one();
         }
     }
 
@@ -551,7 +557,7 @@ impl Partition {
             Ok((flush, self.hidden_bytes.swap(0, Ordering::AcqRel)))
         })?;
         let timer = self.flush_seconds.start_timer();
-        let flushed = flush.run().inspect_err(|_| self.signal_offline())?;
+        let flushed = flush.run().inspect_err(|_| self.signal_failure())?;
         timer.observe_duration();
         let moved = self.with_log(|log| {
             let recovery_point = log.finish_flush(&flushed);

@@ -2,6 +2,7 @@
 
 mod access;
 mod copies;
+mod disks;
 mod groups;
 mod joining;
 mod longest_log;
