@@ -54,6 +54,8 @@ public final class HiveSql {
         conf.set("hive.execution.engine", "mr");
         conf.set("mapreduce.framework.name", "local");
         conf.set("hive.exec.submit.local.task.via.child", "false");
+        // The cache would lie in /tmp/hive, which all runs share.
+        conf.set("hive.query.results.cache.enabled", "false");
         SessionState.start(conf);
         for (String statement : List.of(arguments).subList(2, arguments.length)) {
             if (statement.startsWith("set ")) {
