@@ -119,7 +119,7 @@ impl FlatColumn {
         })
     }
 
-    /// Encodes the remaining rows, and returns the chunk, with true if it has NaN.
+    /// Encodes the remaining rows, and returns the chunk and whether it has NaN.
     pub(super) fn finish(
         mut self,
         leaf: &Leaf,

@@ -11,7 +11,9 @@ use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::Result;
 use parquet::file::statistics::Statistics;
 
-/// Returns true if an array has NaN at any depth. A list or a map must not be a slice of a longer one.
+/// Returns true if an array has NaN at any depth, even below a null parent. The keys of maps are strings.
+///
+/// A list or a map must not be a slice of a longer one, which `Leaf::in_steps` guarantees.
 pub(super) fn has_nan(values: &ArrayRef) -> bool {
     match values.data_type() {
         DataType::Float32 => values

@@ -1,6 +1,9 @@
 use arrow_array::builder::{ListBuilder, StringBuilder};
 use arrow_array::cast::AsArray;
-use arrow_array::{ArrayRef, Int64Array, ListArray, RecordBatch, StringArray, StructArray};
+use arrow_array::types::Float64Type;
+use arrow_array::{
+    ArrayRef, Float64Array, Int64Array, ListArray, RecordBatch, StringArray, StructArray,
+};
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema};
 use bytes::Bytes;
@@ -421,4 +424,27 @@ fn pages_that_are_encoded_while_rows_arrive_give_the_same_bytes() {
             "{columns:?} in {max_bytes} bytes"
         );
     }
+}
+
+#[test]
+fn only_the_chunks_with_nan_lack_bounds_whatever_the_batches() {
+    let value = |n: u32| Some(if n == 1_024 { f64::NAN } else { f64::from(n) });
+    let flat: ArrayRef = Arc::new((0..3_000).map(value).collect::<Float64Array>());
+    let lists =
+        ListArray::from_iter_primitive::<Float64Type, _, _>((0..3_000).map(|n| Some([value(n)])));
+    let batch = RecordBatch::try_from_iter([("flat", flat), ("lists", Arc::new(lists))]).unwrap();
+    let whole = file(&batch, &options(), &[usize::MAX]);
+    assert!(whole == file(&batch, &options(), &[100, 7]));
+    let (_, metadata) = read(whole);
+    let chunks = metadata
+        .row_groups()
+        .iter()
+        .flat_map(|group| group.columns());
+    let has_bounds: Vec<_> = chunks
+        .map(|chunk| {
+            chunk.statistics().unwrap().max_bytes_opt().is_some()
+                || chunk.column_index_offset().is_some()
+        })
+        .collect();
+    assert_eq!(has_bounds, [true, true, false, false, true, true]);
 }
