@@ -24,7 +24,6 @@ use self::chunk::{ChunkWriter, EncodedChunk};
 use self::dictionary::Dictionary;
 use self::page_cache::PageCache;
 use self::values::{ByteArray, Double, FlatType, Float, Int32, Int64};
-use super::nan::has_nan;
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut};
 
 /// Returns false if a column needs the library's writer.
@@ -66,7 +65,6 @@ pub(super) struct FlatColumn {
     page_limit: RowGroupCut,
     is_optional: bool,
     is_time: bool,
-    has_nan: bool,
     dictionary: Dictionary,
     /// False once the dictionary is full.
     uses_dictionary: bool,
@@ -100,7 +98,6 @@ impl FlatColumn {
             ),
             is_optional: column.max_def_level() > 0,
             is_time: matches!(leaf.field.data_type(), DataType::Timestamp(..)),
-            has_nan: false,
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
             uses_dictionary: properties.dictionary_enabled(column.path()),
             encoded_rows: 0,
@@ -119,18 +116,18 @@ impl FlatColumn {
         })
     }
 
-    /// Encodes the remaining rows, and returns the chunk and whether it has NaN.
+    /// Encodes the remaining rows.
     pub(super) fn finish(
         mut self,
         leaf: &Leaf,
         rows: &mut dyn LeafSource,
         buffers: &mut PageBuffers,
-    ) -> Result<(EncodedChunk, bool), EncodeError> {
+    ) -> Result<EncodedChunk, EncodeError> {
         let last = self.write_full_pages(leaf, rows, buffers)?;
         if !last.is_empty() {
             (self.write_page)(&mut self, &last, buffers)?;
         }
-        Ok((self.chunk.finish(self.dictionary.page())?, self.has_nan))
+        self.chunk.finish(self.dictionary.page())
     }
 
     /// The memory of its pages and its dictionary.
@@ -148,7 +145,6 @@ impl FlatColumn {
             nulls: parts.iter().map(|part| part.null_count()).sum(),
             ..PageSummary::default()
         };
-        self.has_nan = self.has_nan || parts.iter().any(has_nan);
         buffers.page.clear();
         match self.is_optional {
             true => buffers.write_levels(parts, &summary),

@@ -204,10 +204,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
                     Some(flat) => flat,
                     None => FlatColumn::new(leaf, column, &properties, new_page_store(pages)?),
                 };
-                let ((bytes, mut chunk), has_nan) = flat.finish(leaf, rows, &mut buffers)?;
-                if has_nan {
-                    nan::remove_bounds(&mut chunk)?;
-                }
+                let (bytes, chunk) = flat.finish(leaf, rows, &mut buffers)?;
                 group.append_column(&bytes, chunk)?;
                 descriptors.next();
                 continue;

@@ -1,4 +1,4 @@
-//! The statistics of a column chunk and of its pages.
+//! The statistics of a column chunk and of its pages. A chunk with NaN gets no bounds; `encode::nan` says why.
 
 use std::marker::PhantomData;
 
@@ -20,6 +20,7 @@ const MAX_COMPARED_BYTES: usize = 4 << 10;
 /// The least and the greatest value of a page.
 pub(super) struct Bounds<'a, T> {
     extremes: Option<(&'a [u8], &'a [u8])>,
+    has_nan: bool,
     order: PhantomData<T>,
 }
 
@@ -27,6 +28,7 @@ impl<T> Default for Bounds<'_, T> {
     fn default() -> Self {
         Self {
             extremes: None,
+            has_nan: false,
             order: PhantomData,
         }
     }
@@ -36,10 +38,11 @@ impl<'a, T: FlatType> Bounds<'a, T> {
     #[inline]
     pub(super) fn add(&mut self, value: &'a [u8]) {
         match &mut self.extremes {
+            _ if T::is_nan(value) => self.has_nan = true,
             Some((_, max)) if T::is_less(max, value) => *max = value,
             Some((min, _)) if T::is_less(value, min) => *min = value,
-            None if T::is_ordered(value) => self.extremes = Some((value, value)),
-            _ => {}
+            Some(_) => {}
+            None => self.extremes = Some((value, value)),
         }
     }
 }
@@ -63,6 +66,7 @@ pub(super) struct ChunkStatistics {
     previous: Option<(Vec<u8>, Vec<u8>)>,
     ascends: bool,
     descends: bool,
+    has_nan: bool,
 }
 
 /// Converts a count to the type that the format has for it.
@@ -80,6 +84,7 @@ impl ChunkStatistics {
             previous: None,
             ascends: true,
             descends: true,
+            has_nan: false,
         }
     }
 
@@ -93,6 +98,7 @@ impl ChunkStatistics {
         self.total.string_bytes = page
             .string_bytes
             .map(|bytes| bytes + self.total.string_bytes.unwrap_or(0));
+        self.has_nan |= bounds.has_nan;
         match bounds.extremes {
             Some((min, max)) => {
                 let start = |value: &[u8]| value.len().min(MAX_COMPARED_BYTES);
@@ -107,12 +113,9 @@ impl ChunkStatistics {
                 self.index.append(false, lower, upper, signed(page.nulls));
                 self.extend::<T>(min, max);
             }
-            None if page.nulls == page.rows => {
-                self.index
-                    .append(true, Vec::new(), Vec::new(), signed(page.nulls));
-            }
-            // The index cannot describe a page that has only NaN.
-            None => self.index.to_invalid(),
+            None => self
+                .index
+                .append(true, Vec::new(), Vec::new(), signed(page.nulls)),
         }
         self.index.append_histograms(&None, &self.levels(page));
     }
@@ -177,7 +180,7 @@ impl ChunkStatistics {
     where
         Statistics: From<ValueStatistics<V>>,
     {
-        let (min, max) = self.extremes.clone().unzip();
+        let (min, max) = self.extremes.clone().filter(|_| !self.has_nan).unzip();
         let lower = min.as_deref().map(|min| self.lower_bound(min));
         let upper = max.as_deref().map(|max| self.upper_bound(max));
         let is_exact = |bound: &Option<_>, extreme| bound.is_some() && bound == extreme;
@@ -220,7 +223,7 @@ impl ChunkStatistics {
                 (false, true) => BoundaryOrder::DESCENDING,
                 (false, false) => BoundaryOrder::UNORDERED,
             });
-        let index = self.index.valid().then(|| self.index.build());
+        let index = (!self.has_nan).then(|| self.index.build());
         Ok((metadata, index.transpose()?))
     }
 }

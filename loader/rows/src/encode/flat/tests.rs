@@ -7,7 +7,7 @@ use arrow_array::{
 };
 use bytes::Bytes;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
-use parquet::arrow::arrow_writer::{ArrowWriterOptions, InMemoryPageStore};
+use parquet::arrow::arrow_writer::{ArrowWriterOptions, InMemoryPageStore, compute_leaves};
 use parquet::arrow::{ArrowSchemaConverter, ArrowWriter};
 use parquet::basic::Compression;
 use parquet::file::metadata::PageIndexPolicy;
@@ -18,6 +18,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
+use crate::encode::nan;
 
 /// Runs of equal values, with no nulls, some, or nearly only nulls.
 fn column<V: Clone + std::fmt::Debug>(
@@ -61,6 +62,8 @@ fn any_array() -> impl Strategy<Value = ArrayRef> {
         of!(TimestampMillisecondArray, long()),
         of!(TimestampMicrosecondArray, long()),
         of!(TimestampNanosecondArray, long()),
+        of!(Float32Array, select(&[0.0, -0.0, 1.5, f32::INFINITY])),
+        of!(Float64Array, select(&[0.0, -0.0, -1.5, f64::NEG_INFINITY])),
         of!(
             Float32Array,
             select(&[f32::NAN, 0.0, -0.0, 1.5, f32::NEG_INFINITY])
@@ -72,17 +75,26 @@ fn any_array() -> impl Strategy<Value = ArrayRef> {
     ]
 }
 
+/// Writes a column with the library's writer, and applies our rule for NaN.
 fn by_library(batch: &RecordBatch, properties: &WriterProperties) -> Vec<u8> {
     let options = ArrowWriterOptions::new()
         .with_properties(properties.clone())
         .with_skip_arrow_metadata(true);
-    let mut writer =
-        ArrowWriter::try_new_with_options(Vec::new(), batch.schema(), options).unwrap();
+    let writer = ArrowWriter::try_new_with_options(Vec::new(), batch.schema(), options).unwrap();
+    let (mut file, factory) = writer.into_serialized_writer().unwrap();
+    let mut writer = factory.create_column_writers(0).unwrap().remove(0);
     // The library looks at its limit of rows only between two writes.
     for row in 0..batch.num_rows() {
-        writer.write(&batch.slice(row, 1)).unwrap();
+        let leaves = compute_leaves(batch.schema().field(0), &batch.column(0).slice(row, 1));
+        writer.write(&leaves.unwrap()[0]).unwrap();
     }
-    writer.into_inner().unwrap()
+    let (mut chunk, mut group) = (writer.close().unwrap(), file.next_row_group().unwrap());
+    if nan::has_nan(batch.column(0)) {
+        nan::remove_bounds(chunk.close_mut()).unwrap();
+    }
+    chunk.append_to_row_group(&mut group).unwrap();
+    group.close().unwrap();
+    file.into_inner().unwrap()
 }
 
 fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) -> Vec<u8> {
@@ -107,7 +119,7 @@ fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) 
     column
         .write_full_pages(&leaf, &mut &pieces[..pieces.len() / 2], &mut buffers)
         .unwrap();
-    let ((bytes, chunk), _) = column
+    let (bytes, chunk) = column
         .finish(&leaf, &mut &pieces[..], &mut buffers)
         .unwrap();
     group.append_column(&bytes, chunk).unwrap();

@@ -11,9 +11,8 @@ pub(super) trait FlatType {
 
     fn is_less(one: &[u8], other: &[u8]) -> bool;
 
-    /// False for NaN, which no bound may be.
-    fn is_ordered(_: &[u8]) -> bool {
-        true
+    fn is_nan(_: &[u8]) -> bool {
+        false
     }
 
     /// Returns a lower or an upper bound as the format stores it.
@@ -144,8 +143,8 @@ macro_rules! float_type {
             $name,
             $native,
             #[inline]
-            fn is_ordered(value: &[u8]) -> bool {
-                !<$native>::from_le_bytes(fixed(value)).is_nan()
+            fn is_nan(value: &[u8]) -> bool {
+                <$native>::from_le_bytes(fixed(value)).is_nan()
             },
             /// A bound of zero covers both zeros.
             fn stored_bound(value: &[u8], is_upper: bool) -> Vec<u8> {
