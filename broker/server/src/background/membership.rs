@@ -23,8 +23,6 @@ use crate::{
 
 /// The time between two checks of the free space, and between two attempts to create a log.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The time between two searches for a log that a panic has poisoned, and that nothing has written since.
-const POISON_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs the tasks once the broker has registered, and returns only an error that ends the membership.
 pub(crate) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: Arc<Dialer>) -> Error {
@@ -137,7 +135,7 @@ async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
 /// Waits for a log to go offline. Such a broker must leave, because it may lead the partition and has lost pages.
 async fn first_offline_log(shared: &Arc<Shared>, member: &Arc<Member>) -> Error {
     let partition = loop {
-        drop(timeout(POISON_INTERVAL, member.replication.log_broke.notified()).await);
+        member.replication.log_broke.notified().await;
         if let Some(partition) = shared.topics.first_failed() {
             break partition;
         }

@@ -350,10 +350,19 @@ impl Partition {
         &self,
         change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
     ) -> Result<T, PartitionError> {
-        let Ok(mut guard) = self.log.lock() else {
-            self.signal_failure();
-            return Err(PartitionError::Poisoned);
-        };
+        struct SignalOnPanic<'a>(&'a Partition);
+
+        impl Drop for SignalOnPanic<'_> {
+            fn drop(&mut self) {
+                if std::thread::panicking() {
+                    self.0.signal_failure();
+                }
+            }
+        }
+
+        // It is dropped after the guard, and so finds the lock poisoned.
+        let _signal = SignalOnPanic(self);
+        let mut guard = self.log.lock().map_err(|_| PartitionError::Poisoned)?;
         let log = guard.as_mut().ok_or(PartitionError::Closed)?;
         let changed = change(log);
         if let Some(replication) = &self.replication {
