@@ -55,13 +55,10 @@ pub(crate) async fn run<F: Future<Output = Error>>(
         error = Box::pin(duties(Arc::clone(dialer))) => Err(error),
         () = leave => Ok(()),
     };
-    drop(
-        timeout(
-            RESIGN_TIMEOUT,
-            checkpoint::store(node, &mut HighWatermarks::default()),
-        )
-        .await,
-    );
+    let mut written = HighWatermarks::default();
+    if let Ok(Err(error)) = timeout(RESIGN_TIMEOUT, checkpoint::store(node, &mut written)).await {
+        warn!(%error, "cannot store the high watermarks; the next start uses older ones");
+    }
     if let Some(session) = member.replace_session(None) {
         drop(timeout(RESIGN_TIMEOUT, session.resign(member.id)).await);
     }

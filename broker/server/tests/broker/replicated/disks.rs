@@ -1,4 +1,4 @@
-//! What a member writes to its disk, and what it does when the disk fails.
+//! Tests a cluster member's checkpoints, and its reaction to a failed disk.
 
 use std::{fs, io::ErrorKind, sync::Arc};
 
