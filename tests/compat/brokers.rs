@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ pub(crate) struct Brokers {
     /// `host:port` of every broker, separated by commas.
     pub(crate) bootstrap: String,
     pub(crate) zookeeper: ZooKeeper,
+    program: PathBuf,
     // Declared after the processes so that it is dropped last.
     folder: Scratch,
 }
@@ -29,6 +31,11 @@ pub(crate) struct Brokers {
 impl Brokers {
     /// Starts the cluster and waits until each broker knows the others.
     pub(crate) fn start() -> Result<Self> {
+        Self::start_build(logferry().get_program().as_ref())
+    }
+
+    /// Like [`Self::start`], with this build of logferry.
+    pub(crate) fn start_build(program: &Path) -> Result<Self> {
         let zookeeper = ZooKeeper::start(&ZooKeeperOptions::default())?;
         let ports = free_ports(NODES)?.into_iter();
         let addresses: Vec<String> = ports.map(|port| format!("127.0.0.1:{port}")).collect();
@@ -36,6 +43,7 @@ impl Brokers {
             processes: Vec::new(),
             bootstrap: addresses.join(","),
             zookeeper,
+            program: program.to_owned(),
             folder: Scratch::new("logferry-brokers-")?,
         };
         let ensemble = brokers.zookeeper.address();
@@ -57,7 +65,7 @@ impl Brokers {
 
     fn launch(&self, node: usize) -> Result<Process> {
         let id = node + 1;
-        let mut command = logferry();
+        let mut command = Command::new(&self.program);
         command.args(["broker", "--config"]);
         command.arg(self.folder.path().join(format!("{id}.toml")));
         let log = self.folder.path().join(format!("{id}.log"));

@@ -71,6 +71,8 @@ sys.exit(status != 0)";
 }
 
 /// Runs the commands in turn, and calls `after` with the name of each. Returns one row of costs for each round.
+///
+/// Every second round runs in reverse, because a command may inherit warm memory from the one before it.
 pub(crate) fn take_turns(
     commands: &[(&'static str, Command)],
     rounds: usize,
@@ -80,9 +82,14 @@ pub(crate) fn take_turns(
         let spent = cost(command)?;
         after(name).map(|()| spent)
     };
-    (0..rounds)
-        .map(|_| commands.iter().map(measure).collect())
-        .collect()
+    let round = |round| {
+        if round % 2 == 0 {
+            return commands.iter().map(measure).collect();
+        }
+        let costs: Result<Vec<_>> = commands.iter().rev().map(measure).collect();
+        Ok(costs?.into_iter().rev().collect())
+    };
+    (0..rounds).map(round).collect()
 }
 
 /// Runs a command that must succeed, and returns its trimmed output.

@@ -8,6 +8,7 @@ mod brokers;
 mod clients;
 mod side;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -49,6 +50,9 @@ pub(crate) struct Options {
         default_value = "cpu,java,latency,article,failover"
     )]
     sections: Vec<Section>,
+    /// An earlier build of logferry, which takes the place of Apache Kafka.
+    #[arg(long, value_name = "FILE")]
+    earlier: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -69,7 +73,13 @@ enum Section {
 /// Runs the chosen sections.
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     let mut bench = Bench {
-        sides: [Side::ours()?, Side::kafka()?],
+        sides: [
+            Side::ours()?,
+            options
+                .earlier
+                .as_deref()
+                .map_or_else(Side::kafka, Side::earlier)?,
+        ],
         pages: Vec::new(),
         rounds,
     };

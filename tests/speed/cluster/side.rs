@@ -1,5 +1,6 @@
 //! One side of the comparison: three of our brokers and their ZooKeeper, or three Apache Kafka nodes.
 
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,13 +19,21 @@ const KAFKA_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A cluster with default settings.
 pub(super) enum Side {
-    Ours(Box<Brokers>),
+    /// A build of logferry, with its name in the report.
+    Ours(Box<Brokers>, &'static str),
     Kafka(Box<Kafka>),
 }
 
 impl Side {
     pub(super) fn ours() -> Result<Self> {
-        Ok(Self::Ours(Box::new(Brokers::start()?)))
+        Ok(Self::Ours(Box::new(Brokers::start()?), "logferry"))
+    }
+
+    pub(super) fn earlier(program: &Path) -> Result<Self> {
+        Ok(Self::Ours(
+            Box::new(Brokers::start_build(program)?),
+            "earlier build",
+        ))
     }
 
     /// Starts Apache Kafka with the JVM options of its own scripts. Each node is broker and controller.
@@ -46,14 +55,14 @@ impl Side {
 
     pub(super) const fn name(&self) -> &'static str {
         match self {
-            Self::Ours(_) => "logferry",
+            Self::Ours(_, name) => name,
             Self::Kafka(_) => "Apache Kafka",
         }
     }
 
     pub(super) fn bootstrap(&self) -> &str {
         match self {
-            Self::Ours(brokers) => &brokers.bootstrap,
+            Self::Ours(brokers, _) => &brokers.bootstrap,
             Self::Kafka(kafka) => kafka.bootstrap(),
         }
     }
@@ -61,14 +70,14 @@ impl Side {
     /// The time after which a silent broker is declared dead.
     pub(super) fn session_timeout(&self) -> Duration {
         match self {
-            Self::Ours(_) => broker_server::ClusterConfig::default().session_timeout,
+            Self::Ours(..) => broker_server::ClusterConfig::default().session_timeout,
             Self::Kafka(_) => KAFKA_SESSION_TIMEOUT,
         }
     }
 
     pub(super) fn kill(&mut self, node: usize) -> Result<()> {
         match self {
-            Self::Ours(brokers) => brokers.kill(node),
+            Self::Ours(brokers, _) => brokers.kill(node),
             Self::Kafka(kafka) => kafka.kill(node),
         }
     }
@@ -76,7 +85,7 @@ impl Side {
     /// Starts a node again and waits until it has caught up. Stops it cleanly first if it runs.
     pub(super) fn restart(&mut self, node: usize) -> Result<()> {
         match self {
-            Self::Ours(brokers) => brokers.restart(node)?,
+            Self::Ours(brokers, _) => brokers.restart(node)?,
             Self::Kafka(kafka) => kafka.restart(node)?,
         }
         wait_in_sync(self.bootstrap())
@@ -122,7 +131,7 @@ impl Side {
     /// Returns the context for a failed measurement.
     pub(super) fn describe(&self, topic: &str) -> String {
         match self {
-            Self::Ours(brokers) => format!("logferry, {topic}:\n{}", brokers.logs()),
+            Self::Ours(brokers, name) => format!("{name}, {topic}:\n{}", brokers.logs()),
             Self::Kafka(_) => format!("Apache Kafka, {topic}"),
         }
     }
@@ -204,7 +213,7 @@ impl Side {
     /// The CPU time of all servers. Ours include ZooKeeper, as Kafka's include the controllers.
     fn cpu(&self) -> Result<Duration> {
         match self {
-            Self::Ours(brokers) => {
+            Self::Ours(brokers, _) => {
                 let pids = brokers.processes.iter().map(test_support::Process::pid);
                 pids.chain([brokers.zookeeper.pid(0)?])
                     .map(probe::cpu)
