@@ -16,7 +16,7 @@ use self::parse::{AffectedRecords, InvalidCount, parse};
 use crate::archive::HourArchive;
 use crate::clusters::Cluster;
 use crate::error::Error;
-use crate::ledger::{Ledger, ReceivedCount, UnreadSpan};
+use crate::ledger::{Ledger, ReceivedCount, RepeatedObservation, StoredLedger, UnreadSpan};
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, last_record};
 use crate::scope::{ClusterScope, Scope};
 use crate::settings::AuditSettings;
@@ -31,6 +31,7 @@ const MAX_PENDING_COUNTS: usize = 500_000;
 pub(crate) struct CountBatch {
     /// The ledger's expected generation. A lower one means that it lost an earlier batch.
     generation: u64,
+    repeated: Option<RepeatedObservation>,
     counts: Vec<PendingCount>,
 }
 
@@ -57,6 +58,9 @@ pub(crate) struct GlobalState {
     /// The last record before each position, by cluster and partition. It shows whether the log was rewritten.
     #[serde(deserialize_with = "crate::state::appended")]
     last_records: BTreeMap<String, BTreeMap<i32, RecordFingerprint>>,
+    /// By topic.
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) repeated: BTreeMap<String, RepeatedObservation>,
 }
 
 /// The audit's position in one cluster's counts topic.
@@ -117,12 +121,19 @@ impl CountBatch {
         state: &StateDirectory,
         settings: &AuditSettings,
     ) -> Result<Ledger, Error> {
-        let mut ledger: Ledger = state.read(StateFile::Ledger(topic))?;
+        let (mut ledger, crc): (Ledger, _) = state
+            .read_with_crc(StateFile::Ledger(topic))?
+            .unwrap_or_default();
         if ledger.generation < self.generation {
             let topic = topic.to_string();
             return Err(Error::Stale { topic });
         }
         ledger.generation = self.generation + u64::from(!self.counts.is_empty());
+        let observed_ms = ledger.observed_ms.filter(|_| self.counts.is_empty());
+        ledger.stored = observed_ms.map(|observed_ms| StoredLedger { crc, observed_ms });
+        if let Some(observation) = self.repeated {
+            ledger.move_observation(observation.stored_ms, observation.repeated_ms);
+        }
         ledger.check_clock(settings);
         ledger.expire(settings.since_ms);
         ledger.event_times.retain(settings);
@@ -193,7 +204,11 @@ impl<'a> NewCounts<'a> {
         let next = self.head.generations.entry(topic.to_string()).or_default();
         let generation = *next;
         *next += u64::from(!counts.is_empty());
-        CountBatch { generation, counts }
+        CountBatch {
+            generation,
+            repeated: self.head.repeated.remove(topic.as_str()),
+            counts,
+        }
     }
 
     /// Reads a cluster's counts topic to its end.

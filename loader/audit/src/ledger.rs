@@ -72,6 +72,9 @@ pub(crate) struct Ledger {
     /// The producer instance of the previous record.
     #[serde(skip)]
     recent: Option<ProducerKey>,
+    /// Describes the ledger's file, unless it is known to be outdated.
+    #[serde(skip)]
+    pub(crate) stored: Option<StoredLedger>,
     /// The estimated growth since the ledger was last found to fit.
     growth: usize,
     /// The last record before each cursor, which shows whether the log was rewritten.
@@ -85,6 +88,21 @@ pub(crate) struct Ledger {
     /// Since version 2.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) settled: SettledHours,
+}
+
+/// The file from which a ledger was read.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StoredLedger {
+    pub(crate) crc: u32,
+    pub(crate) observed_ms: i64,
+}
+
+/// A pass that found nothing new in a topic. The head keeps it, so that the ledger need not be written.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct RepeatedObservation {
+    /// The time of the observation in the ledger's file.
+    pub(crate) stored_ms: i64,
+    pub(crate) repeated_ms: i64,
 }
 
 /// One process that writes to the topic. Times are by its own clock, except `heard_ms`.
@@ -301,6 +319,20 @@ impl Ledger {
         {
             Some(known) => known.to_ms = known.to_ms.max(to_ms),
             None => self.unread.push(UnreadSpan { from_ms, to_ms }),
+        }
+    }
+
+    /// Gives the newest observation another time.
+    pub(crate) fn move_observation(&mut self, from_ms: i64, to_ms: i64) {
+        if self.observed_ms == Some(from_ms) {
+            self.observed_ms = Some(to_ms);
+            for log in self
+                .tiers
+                .iter_mut()
+                .flat_map(|tier| tier.logs.values_mut())
+            {
+                log.observations.move_newest(from_ms, to_ms);
+            }
         }
     }
 

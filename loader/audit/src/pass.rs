@@ -167,6 +167,10 @@ fn record_outcome(
         summary.fail(error);
     }
     if !audited.is_forgotten {
+        let repeated = audited
+            .repeated
+            .map(|repeated| (topic.to_string(), repeated));
+        inbox.head.repeated.extend(repeated);
         return Ok(Some(audited.report));
     }
     inbox.head.generations.remove(topic.as_str());

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! lock          one pass at a time
-//! head          the positions in the counts topics
+//! head          the positions in the counts topics, and the times of passes that left a ledger as it was
 //! topics/NAME   the ledger of a topic
 //! hours/NAME    the windows of its settled hours
 //! runs/NAME     the digest of a topic's dataset, or `@all` for a shared one
@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_common::atomic_file;
+use crc32c::crc32c;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -98,13 +99,21 @@ impl StateDirectory {
         &self,
         name: StateFile<'_>,
     ) -> Result<T, Error> {
+        Ok(self.read_with_crc(name)?.unwrap_or_default().0)
+    }
+
+    /// Returns a file's value and the checksum of its body, unless it is absent or damaged.
+    pub(crate) fn read_with_crc<T: DeserializeOwned>(
+        &self,
+        name: StateFile<'_>,
+    ) -> Result<Option<(T, u32)>, Error> {
         let path = name.below(&self.directory);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
             read => read.map_err(at(&path))?,
         };
         match bytes.strip_prefix(MAGIC) {
-            Some([1..=VERSION, rest @ ..]) => Ok(decode(rest).unwrap_or_default()),
+            Some([1..=VERSION, rest @ ..]) => Ok(decode(rest)),
             Some([version, ..]) if *version > VERSION => {
                 let problem = format!(
                     "{} has version {version}, but this build reads up to version {VERSION}",
@@ -115,7 +124,7 @@ impl StateDirectory {
                     "use the build that wrote it, or another state directory",
                 ))
             }
-            _ => Ok(T::default()),
+            _ => Ok(None),
         }
     }
 
@@ -162,7 +171,7 @@ impl StateDirectory {
 
     fn content(&self, name: StateFile<'_>, value: &impl Serialize) -> Result<Vec<u8>, Error> {
         let body = self.encode(name, value)?;
-        Ok([MAGIC, &[VERSION], &crc(&body), &body].concat())
+        Ok([MAGIC, &[VERSION], &crc32c(&body).to_be_bytes(), &body].concat())
     }
 
     /// Encodes a file's body, or a part of it.
@@ -230,13 +239,10 @@ pub(crate) fn unused<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     T::deserialize(deserializer).map(|_| T::default())
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<(T, u32)> {
     let (stored, body) = bytes.split_first_chunk()?;
-    (*stored == crc(body)).then(|| postcard::from_bytes(body).ok())?
-}
-
-fn crc(body: &[u8]) -> [u8; 4] {
-    crc32c::crc32c(body).to_be_bytes()
+    let crc = Some(crc32c(body)).filter(|crc| crc.to_be_bytes() == *stored)?;
+    Some((postcard::from_bytes(body).ok()?, crc))
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> Error {

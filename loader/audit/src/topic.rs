@@ -8,7 +8,7 @@ use crate::clusters::Cluster;
 use crate::context::AuditContext;
 use crate::counts::CountBatch;
 use crate::error::Error;
-use crate::ledger::{Ledger, Tier};
+use crate::ledger::{Ledger, RepeatedObservation, Tier};
 use crate::read::{TierLogs, TopicReader};
 use crate::reconcile::{DatasetTopic, TopicFacts, needs_windows};
 use crate::report::TopicReport;
@@ -21,6 +21,7 @@ pub(crate) struct TopicOutcome {
     pub(crate) errors: Vec<Error>,
     /// True if the topic and all its windows are gone.
     pub(crate) is_forgotten: bool,
+    pub(crate) repeated: Option<RepeatedObservation>,
 }
 
 /// The clusters that a topic passes through.
@@ -83,9 +84,13 @@ pub(crate) async fn audit_topic(
         Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
-    if is_open {
-        errors.extend(store_unless_stale(context, topic, &mut ledger, &mut obstacle).await);
-    }
+    let repeated = match is_open {
+        true => store_unless_stale(context, topic, &mut ledger, &mut obstacle).await,
+        false => Ok(None),
+    };
+    let repeated = repeated
+        .map_err(|error| errors.push(error))
+        .unwrap_or_default();
     let mut problem = obstacle.map(|obstacle| match obstacle {
         ObserveError::Down(tier) => format!("{tier} cannot be read"),
         ObserveError::Failed(error) => in_full(errors.push_mut(error)),
@@ -123,37 +128,51 @@ pub(crate) async fn audit_topic(
         report,
         errors,
         is_forgotten,
+        repeated,
     }
 }
 
-/// Returns an error of the state directory. A ledger that has lost its settled hours is emptied instead of stored.
+/// Like [`store`], but a ledger that has lost its settled hours is emptied instead.
 async fn store_unless_stale(
     context: &AuditContext,
     topic: &TopicName,
     ledger: &mut Ledger,
     obstacle: &mut Option<ObserveError<'_>>,
-) -> Option<Error> {
+) -> Result<Option<RepeatedObservation>, Error> {
     if !matches!(obstacle, Some(ObserveError::Failed(Error::Stale { .. }))) {
         match store(context, topic, ledger).await {
             Err(error @ Error::Stale { .. }) => *obstacle = Some(ObserveError::Failed(error)),
-            stored => return stored.err(),
+            stored => return stored,
         }
     }
     *ledger = Ledger::default();
-    None
+    Ok(None)
 }
 
-/// Stores the windows of the hours that have settled, and then the ledger.
+/// Stores the windows of the hours that have settled, and then the ledger, unless only its time has changed.
 async fn store(
     context: &AuditContext,
     topic: &TopicName,
     ledger: &mut Ledger,
-) -> Result<(), Error> {
+) -> Result<Option<RepeatedObservation>, Error> {
     let state = &context.state;
     let (archive, are_outdated) = (HourArchive { state, topic }, ledger.settled.are_outdated);
     archive.reopen(ledger, &|_| are_outdated)?;
     archive.settle(ledger, &context.settings)?;
-    state.write_async(StateFile::Ledger(topic), ledger).await
+    let file = StateFile::Ledger(topic);
+    if let Some((stored, repeated_ms)) = ledger.stored.zip(ledger.observed_ms) {
+        let stored_ms = stored.observed_ms;
+        ledger.move_observation(repeated_ms, stored_ms);
+        let body = state.encode(file, ledger);
+        ledger.move_observation(stored_ms, repeated_ms);
+        if crc32c::crc32c(&body?) == stored.crc {
+            return Ok(Some(RepeatedObservation {
+                stored_ms,
+                repeated_ms,
+            }));
+        }
+    }
+    state.write_async(file, ledger).await.map(|()| None)
 }
 
 /// Finds the clusters that hold the topic, and makes them the ledger's tiers.

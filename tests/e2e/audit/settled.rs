@@ -1,4 +1,4 @@
-//! An audit reads the windows of settled hours only if it needs them, and then finds what it would without settling.
+//! An audit reads and writes only the state that it needs, and still finds the same.
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -81,6 +81,50 @@ fn late_counts_late_records_and_rewinds_reach_their_own_windows() {
         numbers(&report.json["topics"][0]),
         [[25, 0, 1, 1, 0, 0], [0, 0, 0, 0, 0, 25]]
     );
+}
+
+#[test]
+fn an_audit_with_nothing_new_leaves_the_ledger_alone_and_still_reveals_later_records_as_late() {
+    let broker = broker_with(&[]);
+    let state = broker.folder().join("state");
+    let audit_at = |minute: i64| {
+        let time = jiff::Timestamp::from_millisecond(*PAST_MS + minute * 60_000).unwrap();
+        let mut audit = logferry();
+        audit
+            .args([
+                "audit",
+                "t",
+                "--json",
+                "--brokers",
+                &broker.address,
+                "--state",
+            ])
+            .arg(&state);
+        Loaded::from(
+            at_time(&time.strftime("%F %T UTC").to_string(), &audit)
+                .output()
+                .unwrap(),
+        )
+    };
+    Server::new(&broker, "web/1").send_and_count(*PAST_MS, 1..=2);
+    audit_at(5).expect(76);
+    let ledger = files_below(&state)
+        .into_iter()
+        .find(|file| file.ends_with("topics/t"))
+        .unwrap();
+    let before = fs::read(&ledger).unwrap();
+    // The window's deadline, at minute 15, lies between these audits.
+    audit_at(12).expect(76);
+    audit_at(30).expect(0);
+    assert_eq!(fs::read(&ledger).unwrap(), before);
+
+    Server::new(&broker, "slow/1").send_and_count(*PAST_MS, 1..=1);
+    for minute in [40, 41, 42] {
+        assert_eq!(
+            findings(&audit_at(minute).expect(0)),
+            ["late source 1 slow:[[1,1]]"]
+        );
+    }
 }
 
 #[test]

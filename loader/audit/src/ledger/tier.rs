@@ -59,6 +59,12 @@ impl EndOffsetHistory {
         self.0.push((time_ms, end));
     }
 
+    pub(super) fn move_newest(&mut self, from_ms: i64, to_ms: i64) {
+        if let Some((time_ms, _)) = self.0.last_mut().filter(|(time_ms, _)| *time_ms == from_ms) {
+            *time_ms = to_ms;
+        }
+    }
+
     /// Returns the end at the first observation after a deadline. Later offsets are late.
     pub(crate) fn end_after(&self, deadline_ms: i64) -> u64 {
         let index = self
