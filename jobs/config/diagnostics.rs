@@ -77,7 +77,18 @@ pub(super) fn extract<T: DeserializeOwned>(
         }
         let parts = key.split('.').filter(|part| !part.is_empty());
         let path: Vec<String> = parts.map(str::to_owned).collect();
-        lines.push(line(layers.origin_of(&path), &path, &what));
+        // Without a key of its own, a mistake names its keys between backticks.
+        let mut named = what
+            .split('`')
+            .skip(1)
+            .step_by(2)
+            .filter(|name| key.is_empty() && name.contains('.'));
+        let variable = named.find_map(|name| layers.variable_of(name));
+        lines.push(line(
+            variable.unwrap_or_else(|| layers.origin_of(&path)),
+            &path,
+            &what,
+        ));
     }
     if lines.len() > MOST {
         lines.truncate(MOST);

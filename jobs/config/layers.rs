@@ -105,6 +105,15 @@ impl Layers {
         replaced
     }
 
+    /// Returns the variable that gives a dotted key its value, if one does.
+    pub(super) fn variable_of(&self, key: &str) -> Option<&Origin> {
+        let (origin, _) = self
+            .0
+            .iter()
+            .rfind(|(_, values)| values.find_ref(key).is_some())?;
+        matches!(origin, Origin::Variable { .. }).then_some(origin)
+    }
+
     /// The last source that set most of `path`. The file stands for the configuration as a whole.
     pub(super) fn origin_of(&self, path: &[String]) -> &Origin {
         let candidates = self.0.iter().filter_map(|(origin, values)| {

@@ -372,6 +372,20 @@ fn values_that_cannot_be_meant_are_refused_together() {
 }
 
 #[test]
+fn a_value_out_of_range_is_blamed_on_the_variable_or_the_file_that_has_it() {
+    let mut job = Job::new(
+        "127.0.0.1:9",
+        "events",
+        "[engine]\nthreads = 2\nattempts = 0\n",
+    );
+    job.set("LOGFERRY__JOB__ENGINE__THREADS", "0");
+    job.load().expect(2).says(&[
+        "LOGFERRY__JOB__ENGINE__THREADS: `engine.threads` is 0",
+        ".toml: `engine.attempts`",
+    ]);
+}
+
+#[test]
 fn one_directory_over_the_limit_fails_the_run_and_rejected_records_do_not_count() {
     let mut lines = events(0, 30, 10);
     lines.push("not json".to_owned());
