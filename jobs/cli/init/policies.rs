@@ -6,8 +6,7 @@ use loader_pipeline::source::infer::JobProposal;
 use crate::cli::columns::quoted;
 use crate::text::counted;
 
-const HOUR_MS: i64 = 3_600_000;
-const DAY_MS: i64 = 24 * HOUR_MS;
+const DAY_MS: i64 = 86_400_000;
 /// The defaults of the job file.
 const MAX_PAST_DAYS: i64 = 30;
 const MAX_FUTURE_DAYS: i64 = 1;
@@ -50,11 +49,12 @@ impl Policies {
         let mut limits = format!("max_rejected_percent = {percent}");
         let mut needs_limits = percent > 1;
         if let Some(times) = &found.timestamps_ms {
-            policies.widen_window(now_ms - times.start(), times.end() - now_ms);
-            let hours = (times.end() - times.start()) / HOUR_MS + 2;
+            let days = policies.widen_window(now_ms - times.start(), times.end() - now_ms);
+            // Records outside the samples may be of any hour in the window.
+            let hours = days * 24 + 1;
             if hours > MAX_GROUPS {
                 limits += &format!(
-                    "\n# The records span this many hours, and each has a directory.\nmax_groups = {hours}"
+                    "\n# `max_past` and `max_future` admit this many hours, and each may have a directory.\nmax_groups = {hours}"
                 );
                 needs_limits = true;
             }
@@ -93,10 +93,13 @@ impl Policies {
         }
     }
 
-    fn widen_window(&mut self, past_ms: i64, future_ms: i64) {
+    /// Makes the window include these distances from now, and returns its length in days.
+    fn widen_window(&mut self, past_ms: i64, future_ms: i64) -> i64 {
         let (past, future) = (past_ms / DAY_MS + 1, future_ms / DAY_MS + 1);
+        let mut max_past = MAX_PAST_DAYS;
         if past >= MAX_PAST_DAYS {
-            self.window = format!("max_past = \"{}d\"", past + SPARE_DAYS);
+            max_past = past + SPARE_DAYS;
+            self.window = format!("max_past = \"{max_past}d\"");
             self.warnings.push(format!(
                 "the samples reach back up to {past} days; the job raises `grouping.max_past`"
             ));
@@ -107,5 +110,6 @@ impl Policies {
                 "the samples reach ahead up to {future} days; the job raises `grouping.max_future`"
             ));
         }
+        max_past + future.max(MAX_FUTURE_DAYS)
     }
 }

@@ -102,6 +102,22 @@ fn a_line_that_does_not_match_is_set_aside_alone() {
 }
 
 #[test]
+fn the_job_of_init_has_room_for_the_hours_that_its_samples_lack() {
+    let line = |hours_ago: i64| {
+        let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours_ago);
+        COMMON.replace(
+            "10/Oct/2025:13:55:36 -0700",
+            &time.strftime("%d/%b/%Y:%T +0000").to_string(),
+        )
+    };
+    let broker = OurBroker::holding(&[line(2_100)]);
+    let job = initialised(&broker, "t", &[]);
+    broker.add(&(0..2_100).map(line).collect::<Vec<_>>());
+    let loaded = job.load().expect(0);
+    assert!(loaded.manifest()["files"].as_array().unwrap().len() > 2_000);
+}
+
+#[test]
 fn named_groups_become_typed_columns() {
     let broker = OurBroker::holding(&[
         "03.02.2026 04:05 WARN 007 1.5",
