@@ -50,7 +50,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, member: &Arc<Member>, dialer: Arc<
     };
     tokio::select! {
         error = reconcile(shared, member, me) => error,
-        error = first_offline_log(shared, member) => error,
+        error = first_broken_log(shared, member) => error,
         _ = others => Error::Internal { operation: "replication" },
     }
 }
@@ -74,6 +74,9 @@ async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Erro
                 &broker.security,
             );
             let hosted = broker.topics.reconcile(&this, &view, me, &doomed);
+            // A partition may have signalled before it was listed, so that the woken task did not find it.
+            this.replication.request_checkpoint();
+            this.replication.log_broke.notify_one();
             for name in &hosted.gone {
                 broker.groups.forget_topic(name.as_str());
             }
@@ -132,11 +135,12 @@ async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
     }
 }
 
-/// Waits for a log to go offline. Such a broker must leave, because it may lead the partition and has lost pages.
-async fn first_offline_log(shared: &Arc<Shared>, member: &Arc<Member>) -> Error {
+/// Waits for a log to go offline or be poisoned. The broker must then leave, because it may lead the partition and may
+/// have lost pages.
+async fn first_broken_log(shared: &Arc<Shared>, member: &Arc<Member>) -> Error {
     let partition = loop {
         member.replication.log_broke.notified().await;
-        if let Some(partition) = shared.topics.first_failed() {
+        if let Some(partition) = shared.topics.first_broken() {
             break partition;
         }
     };

@@ -56,7 +56,8 @@ pub(crate) async fn run<F: Future<Output = Error>>(
         () = leave => Ok(()),
     };
     let mut written = HighWatermarks::default();
-    if let Ok(Err(error)) = timeout(RESIGN_TIMEOUT, checkpoint::store(node, &mut written)).await {
+    let stored = timeout(RESIGN_TIMEOUT, checkpoint::store(node, &mut written)).await;
+    if let Err(error) = stored.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         warn!(%error, "cannot store the high watermarks; the next start uses older ones");
     }
     if let Some(session) = member.replace_session(None) {

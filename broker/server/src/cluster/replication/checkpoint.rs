@@ -41,8 +41,12 @@ pub(crate) async fn store(node: &Node, written: &mut HighWatermarks) -> io::Resu
     if now != *written {
         let data_dir = node.config.data_dir.clone();
         let write = move || now.write(&data_dir).map(|()| now);
-        let ended = |JobFailed| Err(io::Error::other("the write was cancelled"));
-        *written = node.pool.run(write).await.unwrap_or_else(ended)?;
+        let job_failed = |JobFailed| {
+            Err(io::Error::other(
+                "the write panicked, or the broker is stopping",
+            ))
+        };
+        *written = node.pool.run(write).await.unwrap_or_else(job_failed)?;
     }
     Ok(())
 }

@@ -114,7 +114,7 @@ impl Topics {
     }
 
     /// Returns a partition whose log has failed since the start.
-    pub(crate) fn first_failed(&self) -> Option<TopicPartition> {
+    pub(crate) fn first_broken(&self) -> Option<TopicPartition> {
         let topics = self.all();
         let mut open = topics
             .iter()

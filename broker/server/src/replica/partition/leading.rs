@@ -32,7 +32,7 @@ pub(crate) struct Replication {
     brokers: RwLock<Brokers>,
     /// The time at which each follower last fetched any partition (R12).
     last_fetches: RwLock<BTreeMap<BrokerId, Duration>>,
-    /// Wakes the task that ends the membership after a disk failure or a panic.
+    /// Wakes the task that looks for a broken log, and ends the membership if it finds one.
     pub(crate) log_broke: Notify,
     /// True if any log may have changed since the last checkpoint began.
     needs_checkpoint: AtomicBool,

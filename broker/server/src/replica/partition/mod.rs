@@ -360,7 +360,7 @@ impl Partition {
             }
         }
 
-        // It is dropped after the guard, and so finds the lock poisoned.
+        // Declared before the guard, so that the lock is already poisoned when this is dropped.
         let _signal = SignalOnPanic(self);
         let mut guard = self.log.lock().map_err(|_| PartitionError::Poisoned)?;
         let log = guard.as_mut().ok_or(PartitionError::Closed)?;
