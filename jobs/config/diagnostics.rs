@@ -77,18 +77,7 @@ pub(super) fn extract<T: DeserializeOwned>(
         }
         let parts = key.split('.').filter(|part| !part.is_empty());
         let path: Vec<String> = parts.map(str::to_owned).collect();
-        // Without a key of its own, a mistake names its keys between backticks.
-        let mut named = what
-            .split('`')
-            .skip(1)
-            .step_by(2)
-            .filter(|name| key.is_empty() && name.contains('.'));
-        let variable = named.find_map(|name| layers.variable_of(name));
-        lines.push(line(
-            variable.unwrap_or_else(|| layers.origin_of(&path)),
-            &path,
-            &what,
-        ));
+        lines.push(line(origin_of_mistake(layers, &path, &what), &path, &what));
     }
     if lines.len() > MOST {
         lines.truncate(MOST);
@@ -104,6 +93,14 @@ pub(super) fn extract<T: DeserializeOwned>(
         )
         .try_this(format!("correct it; {manual}"))
     })
+}
+
+/// Returns the source to blame. A mistake without a `path` names its keys in its message, between backticks.
+fn origin_of_mistake<'a>(layers: &'a Layers, path: &[String], what: &str) -> &'a Origin {
+    let quoted = what.split('`').skip(1).step_by(2);
+    let mut keys = quoted.filter(|key| path.is_empty() && key.contains('.'));
+    let variable = keys.find_map(|key| layers.variable_of(key));
+    variable.unwrap_or_else(|| layers.origin_of(path))
 }
 
 /// An example of the subject's variables, and the place of its keys in the manual.

@@ -31,7 +31,7 @@ const MAX_PENDING_COUNTS: usize = 500_000;
 pub(crate) struct CountBatch {
     /// The ledger's expected generation. A lower one means that it lost an earlier batch.
     generation: u64,
-    repeated: Option<RepeatedObservation>,
+    repeated_observation: Option<RepeatedObservation>,
     counts: Vec<PendingCount>,
 }
 
@@ -58,9 +58,9 @@ pub(crate) struct GlobalState {
     /// The last record before each position, by cluster and partition. It shows whether the log was rewritten.
     #[serde(deserialize_with = "crate::state::appended")]
     last_records: BTreeMap<String, BTreeMap<i32, RecordFingerprint>>,
-    /// By topic.
+    /// The last pass that left each topic's ledger unwritten.
     #[serde(deserialize_with = "crate::state::appended")]
-    pub(crate) repeated: BTreeMap<String, RepeatedObservation>,
+    pub(crate) repeated_observations: BTreeMap<String, RepeatedObservation>,
 }
 
 /// The audit's position in one cluster's counts topic.
@@ -131,8 +131,8 @@ impl CountBatch {
         ledger.generation = self.generation + u64::from(!self.counts.is_empty());
         let observed_ms = ledger.observed_ms.filter(|_| self.counts.is_empty());
         ledger.stored = observed_ms.map(|observed_ms| StoredLedger { crc, observed_ms });
-        if let Some(observation) = self.repeated {
-            ledger.move_observation(observation.stored_ms, observation.repeated_ms);
+        if let Some(observation) = self.repeated_observation {
+            ledger.retime_observation(observation.stored_ms, observation.repeated_ms);
         }
         ledger.check_clock(settings);
         ledger.expire(settings.since_ms);
@@ -206,7 +206,7 @@ impl<'a> NewCounts<'a> {
         *next += u64::from(!counts.is_empty());
         CountBatch {
             generation,
-            repeated: self.head.repeated.remove(topic.as_str()),
+            repeated_observation: self.head.repeated_observations.remove(topic.as_str()),
             counts,
         }
     }

@@ -322,8 +322,8 @@ impl Ledger {
         }
     }
 
-    /// Gives the newest observation another time.
-    pub(crate) fn move_observation(&mut self, from_ms: i64, to_ms: i64) {
+    /// Changes the newest observation's time to `to_ms` if it is `from_ms`.
+    pub(crate) fn retime_observation(&mut self, from_ms: i64, to_ms: i64) {
         if self.observed_ms == Some(from_ms) {
             self.observed_ms = Some(to_ms);
             for log in self
@@ -331,7 +331,7 @@ impl Ledger {
                 .iter_mut()
                 .flat_map(|tier| tier.logs.values_mut())
             {
-                log.observations.move_newest(from_ms, to_ms);
+                log.observations.retime_newest(from_ms, to_ms);
             }
         }
     }

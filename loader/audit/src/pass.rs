@@ -168,9 +168,9 @@ fn record_outcome(
     }
     if !audited.is_forgotten {
         let repeated = audited
-            .repeated
+            .repeated_observation
             .map(|repeated| (topic.to_string(), repeated));
-        inbox.head.repeated.extend(repeated);
+        inbox.head.repeated_observations.extend(repeated);
         return Ok(Some(audited.report));
     }
     inbox.head.generations.remove(topic.as_str());

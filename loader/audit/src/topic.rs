@@ -21,7 +21,7 @@ pub(crate) struct TopicOutcome {
     pub(crate) errors: Vec<Error>,
     /// True if the topic and all its windows are gone.
     pub(crate) is_forgotten: bool,
-    pub(crate) repeated: Option<RepeatedObservation>,
+    pub(crate) repeated_observation: Option<RepeatedObservation>,
 }
 
 /// The clusters that a topic passes through.
@@ -48,12 +48,7 @@ pub(crate) async fn audit_topic(
     topic: &TopicName,
     delivery: CountBatch,
 ) -> TopicOutcome {
-    let AuditContext {
-        settings,
-        state,
-        question,
-        ..
-    } = context;
+    let (settings, state, question) = (&context.settings, &context.state, &context.question);
     let (loads, unreadable) = context.loads(topic).await;
     let mut ledger = Ledger::default();
     let opened = delivery
@@ -84,13 +79,13 @@ pub(crate) async fn audit_topic(
         Err(obstacle) => (ClusterChain::default(), Some(obstacle)),
     };
     let mut errors: Vec<Error> = unreadable.into_iter().collect();
-    let repeated = match is_open {
-        true => store_unless_stale(context, topic, &mut ledger, &mut obstacle).await,
-        false => Ok(None),
-    };
-    let repeated = repeated
-        .map_err(|error| errors.push(error))
-        .unwrap_or_default();
+    let mut repeated_observation = None;
+    if is_open {
+        match store_unless_stale(context, topic, &mut ledger, &mut obstacle).await {
+            Ok(repeated) => repeated_observation = repeated,
+            Err(error) => errors.push(error),
+        }
+    }
     let mut problem = obstacle.map(|obstacle| match obstacle {
         ObserveError::Down(tier) => format!("{tier} cannot be read"),
         ObserveError::Failed(error) => in_full(errors.push_mut(error)),
@@ -128,7 +123,7 @@ pub(crate) async fn audit_topic(
         report,
         errors,
         is_forgotten,
-        repeated,
+        repeated_observation,
     }
 }
 
@@ -162,9 +157,10 @@ async fn store(
     let file = StateFile::Ledger(topic);
     if let Some((stored, repeated_ms)) = ledger.stored.zip(ledger.observed_ms) {
         let stored_ms = stored.observed_ms;
-        ledger.move_observation(repeated_ms, stored_ms);
+        // With the stored time, an unchanged ledger has the file's checksum.
+        ledger.retime_observation(repeated_ms, stored_ms);
         let body = state.encode(file, ledger);
-        ledger.move_observation(stored_ms, repeated_ms);
+        ledger.retime_observation(stored_ms, repeated_ms);
         if crc32c::crc32c(&body?) == stored.crc {
             return Ok(Some(RepeatedObservation {
                 stored_ms,

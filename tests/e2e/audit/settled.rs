@@ -1,4 +1,4 @@
-//! An audit reads and writes only the state that it needs, and still finds the same.
+//! An audit reads and writes only the state that it needs, without changing its findings.
 
 use std::fs;
 use std::ops::RangeInclusive;

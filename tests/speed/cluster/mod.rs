@@ -165,12 +165,12 @@ impl Bench {
                 short(spent.per_cpu_second(records)),
             ))?;
         }
-        let [(ours, _), (kafka, _)] = both.as_array().context("not two sides")?;
+        let [(ours, _), (other, _)] = both.as_array().context("not two sides")?;
         say(&format!(
             "{name:<24} {:<14} {:>9.2} records/s {:>9.2} records/CPU s",
             "ratio",
-            ours.per_second(records) / kafka.per_second(records),
-            ours.per_cpu_second(records) / kafka.per_cpu_second(records),
+            ours.per_second(records) / other.per_second(records),
+            ours.per_cpu_second(records) / other.per_cpu_second(records),
         ))
     }
 

@@ -59,7 +59,7 @@ impl EndOffsetHistory {
         self.0.push((time_ms, end));
     }
 
-    pub(super) fn move_newest(&mut self, from_ms: i64, to_ms: i64) {
+    pub(super) fn retime_newest(&mut self, from_ms: i64, to_ms: i64) {
         if let Some((time_ms, _)) = self.0.last_mut().filter(|(time_ms, _)| *time_ms == from_ms) {
             *time_ms = to_ms;
         }
