@@ -90,6 +90,8 @@ pub(crate) struct NewCounts<'a> {
     pub(crate) head: GlobalState,
     /// The time since which an open transaction hides counts.
     pub(crate) open_transaction_ms: Option<i64>,
+    /// A topic whose producers have counted records that were older than all windows even then.
+    backdated_topic: Option<TopicName>,
     held: BTreeMap<TopicName, Vec<PendingCount>>,
     size: usize,
 }
@@ -105,7 +107,7 @@ impl GlobalState {
         self.ignored = None;
     }
 
-    pub(crate) fn warning(&self) -> Option<String> {
+    fn warning(&self) -> Option<String> {
         let InvalidCounts { records, last, .. } = self.ignored.as_ref()?;
         Some(format!(
             "invalid counts were ignored ({records}); the last is {last}"
@@ -183,9 +185,21 @@ impl<'a> NewCounts<'a> {
             state,
             head,
             open_transaction_ms: None,
+            backdated_topic: None,
             held: BTreeMap::new(),
             size: 0,
         })
+    }
+
+    /// Warns of counts that no window takes.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let backdated = self.backdated_topic.as_ref().map(|topic| {
+            format!(
+                "producers have counted records with times before `audit.keep`, first in topic {topic}; to audit \
+                 them, raise `audit.keep`, up to 90d, and give --from"
+            )
+        });
+        self.head.warning().into_iter().chain(backdated)
     }
 
     /// The topics that have counts or a ledger.
@@ -404,6 +418,14 @@ impl<'a> NewCounts<'a> {
         ) {
             Ok(None) => return,
             Ok(Some((topic, count))) => {
+                let kept_ms = self.settings.now_ms - self.settings.since_ms;
+                let age_ms = count
+                    .sent_ms
+                    .unwrap_or(record.timestamp)
+                    .saturating_sub(count.window_end_ms);
+                if count.count > 0 && age_ms > kept_ms {
+                    self.backdated_topic.get_or_insert_with(|| topic.clone());
+                }
                 let arrival = ReceivedCount {
                     count,
                     timestamp_ms: record.timestamp,

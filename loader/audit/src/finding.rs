@@ -325,7 +325,7 @@ impl Finding {
             Cause::Late => format!("{records} reached {tier} late"),
             Cause::Skew => format!("a server's clock is {detail}"),
             Cause::Undated => {
-                format!("{records} came without a time, or with one outside the days of the audit")
+                format!("{records} came without a time, or with one before `audit.keep` or more than a day ahead")
             }
         }
     }

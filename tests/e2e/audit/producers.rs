@@ -57,6 +57,34 @@ fn clocks_that_are_an_hour_off_lose_nothing_and_are_named() {
 }
 
 #[test]
+fn a_first_audit_warns_of_counted_records_that_are_older_than_its_windows() {
+    let broker = broker_with(&[]);
+    let (mut job, old_ms) = (job(&broker, ""), *PAST_MS - 120 * HOUR_MS);
+    let line = json!({"n": 1, "ts": old_ms}).to_string();
+    let mut backfill = producer(&broker, "backfill", "10m");
+    backfill
+        .args(["--format=json", "--timestamp=ts"])
+        .stdin(Stdio::piped());
+    let mut child = spawn(backfill);
+    writeln!(child.stdin.as_mut().unwrap(), "{line}").unwrap();
+    assert_success(&child.wait_with_output().unwrap());
+    job.load().expect(0);
+    let report = audit(&job, &[]).json;
+    assert_eq!(report["produced"], 0);
+    assert_has(
+        &report["warnings"].to_string(),
+        "before `audit.keep`, first in topic t",
+    );
+
+    job.set("LOGFERRY__JOB__AUDIT__KEEP", "7d");
+    let report = audit(&job, &["--from=-6d"]).json;
+    assert_eq!(
+        (&report["produced"], &report["warnings"]),
+        (&json!(1), &json!([]))
+    );
+}
+
+#[test]
 fn a_producer_that_is_killed_in_mid_window_leaves_it_unproven() {
     let broker = OurBroker::start();
     broker.create_topic("t", 1, &[]);
