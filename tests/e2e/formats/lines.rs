@@ -118,6 +118,14 @@ fn the_job_of_init_has_room_for_the_hours_that_its_samples_lack() {
 }
 
 #[test]
+fn the_job_of_init_loads_times_before_1970() {
+    let broker = OurBroker::holding(&[COMMON.replace("2025", "1900")]);
+    let job = initialised(&broker, "t", &[]);
+    job.load().expect(0);
+    assert_eq!(job.select("dt"), json!([["1900-10-10"]]));
+}
+
+#[test]
 fn named_groups_become_typed_columns() {
     let broker = OurBroker::holding(&[
         "03.02.2026 04:05 WARN 007 1.5",

@@ -124,7 +124,8 @@ impl JobProposal {
     fn add(&mut self, record: &Record<'_>, decoder: &mut Decoder) {
         self.records += 1;
         let time = self.event_time(record, decoder).unwrap_or(record.timestamp);
-        if time > 0 {
+        // Producers write -1 and 0 for an unknown time.
+        if !matches!(time, -1 | 0) && time >= jiff::Timestamp::MIN.as_millisecond() {
             let (least, greatest) = self
                 .timestamps_ms
                 .take()
