@@ -74,7 +74,7 @@ fn a_time_in_a_job_file_needs_no_quotes() {
 #[test]
 fn messages_use_the_users_words_and_show_invisible_characters() {
     let broker = Broker::start();
-    let more = "tls = true\n\"start\u{200b}\" = 'latest'\n[engine]\nthreads = -1\nattempts = '3'\nspill_dir = {}";
+    let more = "tls = true\n\"start\u{200b}\" = 'latest'\n[engine]\nthreads = -1\nattempts = '3'\nspill_dir = {}\n[grouping]\nmax_past = 30";
     ends(
         &load(&broker, more, &[]),
         2,
@@ -82,6 +82,7 @@ fn messages_use_the_users_words_and_show_invisible_characters() {
             "threads: is -1, must be a whole number, 0 or more",
             "spill_dir: is a table, must be a path in quotes",
             "attempts: is the text \"3\": write the number without quotes",
+            "max_past: is 30, must be a duration with its unit",
             "tls: is true, must be a table",
             r"source.start\u{200b}: unknown key",
         ],

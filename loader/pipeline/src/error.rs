@@ -508,7 +508,7 @@ impl Error {
     pub fn remedy(&self) -> Option<String> {
         let text = match self {
             Self::Config { .. } => {
-                "correct the job file; `logferry docs job-file` describes every key"
+                "correct the job file, or a LOGFERRY__JOB__ variable that overrides it; `logferry docs job-file` describes every key"
             }
             Self::UnknownTopics { .. } => {
                 "check `source.topics` and `source.brokers`; `logferry topics` lists the topics"

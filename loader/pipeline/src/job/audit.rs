@@ -128,8 +128,12 @@ impl AuditConfig {
             "`audit.keep` must be between 1h and 90d",
         );
         check(
-            self.grace < self.keep && self.silence <= Period::days(90),
-            "`audit.grace` must be shorter than `audit.keep`, and `audit.silence` at most 90d",
+            self.grace < self.keep,
+            "`audit.grace` must be shorter than `audit.keep`",
+        );
+        check(
+            self.silence <= Period::days(90),
+            "`audit.silence` must be at most 90d",
         );
         let counts = TopicName::new(&*self.counts_topic).err();
         problems.extend(counts.map(|why| format!("`audit.counts_topic`: {why}")));
