@@ -72,6 +72,9 @@ pub(super) struct AuditTarget {
     /// Time within which a window's records are expected after its end, instead of `audit.grace` [default: 5m].
     #[arg(long, value_name = "PERIOD")]
     grace: Option<Period>,
+    /// Age of the oldest window, instead of `audit.keep` [default: 3d].
+    #[arg(long, value_name = "PERIOD")]
+    keep: Option<Period>,
     /// Directory of the audit's state, instead of `audit.state` [default: below ~/.local/state/logferry].
     #[arg(long, value_name = "DIRECTORY")]
     state: Option<PathBuf>,
@@ -103,6 +106,7 @@ impl AuditTarget {
     fn overriding(&self, mut config: AuditConfig) -> AuditConfig {
         config.window = self.window.unwrap_or(config.window);
         config.grace = self.grace.unwrap_or(config.grace);
+        config.keep = self.keep.unwrap_or(config.keep);
         config.state = self.state.clone().or(config.state);
         config
     }

@@ -5,6 +5,7 @@ mod parse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use broker_client::audit::Count;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordFingerprint, TimestampType};
 use broker_client::{BatchKind, FetchedBatch};
@@ -16,6 +17,7 @@ use self::parse::{AffectedRecords, InvalidCount, parse};
 use crate::archive::HourArchive;
 use crate::clusters::Cluster;
 use crate::error::Error;
+use crate::finding::time;
 use crate::ledger::{Ledger, ReceivedCount, RepeatedObservation, StoredLedger, UnreadSpan};
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, last_record};
 use crate::scope::{ClusterScope, Scope};
@@ -61,6 +63,17 @@ pub(crate) struct GlobalState {
     /// The last pass that left each topic's ledger unwritten.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) repeated_observations: BTreeMap<String, RepeatedObservation>,
+    /// The last one that was read.
+    #[serde(deserialize_with = "crate::state::appended")]
+    backdated: Option<BackdatedCount>,
+}
+
+/// A count whose window was already older than `keep` when it was sent.
+#[derive(Debug, Serialize, Deserialize)]
+struct BackdatedCount {
+    topic: String,
+    window_start_ms: i64,
+    sent_ms: i64,
 }
 
 /// The audit's position in one cluster's counts topic.
@@ -90,8 +103,6 @@ pub(crate) struct NewCounts<'a> {
     pub(crate) head: GlobalState,
     /// The time since which an open transaction hides counts.
     pub(crate) open_transaction_ms: Option<i64>,
-    /// A topic whose producers have counted records that were older than all windows even then.
-    backdated_topic: Option<TopicName>,
     held: BTreeMap<TopicName, Vec<PendingCount>>,
     size: usize,
 }
@@ -104,14 +115,25 @@ impl GlobalState {
         self.generations
             .values_mut()
             .for_each(|generation| *generation = 0);
-        self.ignored = None;
+        (self.ignored, self.backdated) = (None, None);
     }
 
-    fn warning(&self) -> Option<String> {
-        let InvalidCounts { records, last, .. } = self.ignored.as_ref()?;
-        Some(format!(
-            "invalid counts were ignored ({records}); the last is {last}"
-        ))
+    /// Returns the warnings about invalid and backdated counts.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let invalid = self
+            .ignored
+            .iter()
+            .map(|InvalidCounts { records, last, .. }| {
+                format!("invalid counts were ignored ({records}); the last is {last}")
+            });
+        invalid.chain(self.backdated.iter().map(|count| {
+            format!(
+                "producers have counted records older than `audit.keep`, such as those of {} in topic {}; raise it \
+                 with --keep and give --from. No audit covers more than 90 days",
+                time(count.window_start_ms),
+                count.topic
+            )
+        }))
     }
 }
 
@@ -176,6 +198,8 @@ impl<'a> NewCounts<'a> {
         }
         head.ignored
             .take_if(|ignored| ignored.read_ms < settings.since_ms);
+        head.backdated
+            .take_if(|count| count.sent_ms < settings.since_ms);
         head.unread.retain(|(_, unread)| {
             (settings.since_ms..=settings.now_ms + HOUR_MS).contains(&unread.to_ms)
         });
@@ -185,21 +209,9 @@ impl<'a> NewCounts<'a> {
             state,
             head,
             open_transaction_ms: None,
-            backdated_topic: None,
             held: BTreeMap::new(),
             size: 0,
         })
-    }
-
-    /// Warns of counts that no window takes.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        let backdated = self.backdated_topic.as_ref().map(|topic| {
-            format!(
-                "producers have counted records with times before `audit.keep`, first in topic {topic}; to audit \
-                 them, raise `audit.keep`, up to 90d, and give --from"
-            )
-        });
-        self.head.warning().into_iter().chain(backdated)
     }
 
     /// The topics that have counts or a ledger.
@@ -418,14 +430,7 @@ impl<'a> NewCounts<'a> {
         ) {
             Ok(None) => return,
             Ok(Some((topic, count))) => {
-                let kept_ms = self.settings.now_ms - self.settings.since_ms;
-                let age_ms = count
-                    .sent_ms
-                    .unwrap_or(record.timestamp)
-                    .saturating_sub(count.window_end_ms);
-                if count.count > 0 && age_ms > kept_ms {
-                    self.backdated_topic.get_or_insert_with(|| topic.clone());
-                }
+                self.note_if_backdated(&topic, &count, record.timestamp);
                 let arrival = ReceivedCount {
                     count,
                     timestamp_ms: record.timestamp,
@@ -449,6 +454,21 @@ impl<'a> NewCounts<'a> {
         };
         self.size += 1;
         self.held.entry(topic).or_default().push(held);
+    }
+
+    fn note_if_backdated(&mut self, topic: &TopicName, count: &Count, timestamp_ms: i64) {
+        let AuditSettings {
+            now_ms, since_ms, ..
+        } = *self.settings;
+        let sent_ms = count.sent_ms.unwrap_or(timestamp_ms).min(now_ms);
+        let age_ms = sent_ms.saturating_sub(count.window_end_ms);
+        if count.count > 0 && sent_ms >= since_ms && age_ms > now_ms - since_ms {
+            self.head.backdated = Some(BackdatedCount {
+                topic: topic.to_string(),
+                window_start_ms: count.window_start_ms,
+                sent_ms,
+            });
+        }
     }
 
     fn ignore(&mut self, source: &PartitionLog<'_>, offset: i64, fault: &str) {

@@ -325,7 +325,7 @@ impl Finding {
             Cause::Late => format!("{records} reached {tier} late"),
             Cause::Skew => format!("a server's clock is {detail}"),
             Cause::Undated => {
-                format!("{records} came without a time, or with one before `audit.keep` or more than a day ahead")
+                format!("{records} came without a time, or with one older than `audit.keep` or more than a day ahead")
             }
         }
     }

@@ -57,9 +57,9 @@ fn clocks_that_are_an_hour_off_lose_nothing_and_are_named() {
 }
 
 #[test]
-fn a_first_audit_warns_of_counted_records_that_are_older_than_its_windows() {
+fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
     let broker = broker_with(&[]);
-    let (mut job, old_ms) = (job(&broker, ""), *PAST_MS - 120 * HOUR_MS);
+    let (job, old_ms) = (job(&broker, ""), *PAST_MS - 120 * HOUR_MS);
     let line = json!({"n": 1, "ts": old_ms}).to_string();
     let mut backfill = producer(&broker, "backfill", "10m");
     backfill
@@ -69,15 +69,16 @@ fn a_first_audit_warns_of_counted_records_that_are_older_than_its_windows() {
     writeln!(child.stdin.as_mut().unwrap(), "{line}").unwrap();
     assert_success(&child.wait_with_output().unwrap());
     job.load().expect(0);
-    let report = audit(&job, &[]).json;
-    assert_eq!(report["produced"], 0);
-    assert_has(
-        &report["warnings"].to_string(),
-        "before `audit.keep`, first in topic t",
-    );
+    for _ in 0..2 {
+        let report = audit(&job, &[]).json;
+        assert_eq!(report["produced"], 0);
+        assert_has(
+            &report["warnings"].to_string(),
+            "in topic t; raise it with --keep and give --from",
+        );
+    }
 
-    job.set("LOGFERRY__JOB__AUDIT__KEEP", "7d");
-    let report = audit(&job, &["--from=-6d"]).json;
+    let report = audit(&job, &["--keep=7d", "--from=-6d"]).json;
     assert_eq!(
         (&report["produced"], &report["warnings"]),
         (&json!(1), &json!([]))
