@@ -57,6 +57,10 @@ impl Policies {
                     "\n# `max_past` and `max_future` admit this many hours, and each may have a directory.\nmax_groups = {hours}"
                 );
                 needs_limits = true;
+                policies.warnings.push(format!(
+                    "the job raises `limits.max_groups` to {hours}, and writes files for each hour; \
+                     if hours have few records, choose other `grouping.keys` before the first load"
+                ));
             }
         }
         let off = if needs_limits { "" } else { "# " };
