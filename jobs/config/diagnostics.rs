@@ -95,7 +95,7 @@ pub(super) fn extract<T: DeserializeOwned>(
     })
 }
 
-/// Returns the source to blame. A mistake without a `path` names its keys in its message, between backticks.
+/// Returns the origin of a mistake. One without a `path` names its keys in its message, between backticks.
 fn origin_of_mistake<'a>(layers: &'a Layers, path: &[String], what: &str) -> &'a Origin {
     let quoted = what.split('`').skip(1).step_by(2);
     let mut keys = quoted.filter(|key| path.is_empty() && key.contains('.'));

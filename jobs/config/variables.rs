@@ -29,7 +29,7 @@ pub(super) fn warn_of_strange(example: &str, used: &[&str]) {
         for variable in strange_variables(names().filter(|name| !used.contains(&name.as_str()))) {
             warn!(
                 variable,
-                "logferry does not read this variable; the names of settings have the form of {example}"
+                "logferry does not read this variable; settings have names like {example}, with double underscores"
             );
         }
     });

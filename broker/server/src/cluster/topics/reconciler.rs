@@ -113,7 +113,7 @@ impl Topics {
         self.unassigned.lock()
     }
 
-    /// Returns a partition whose log has failed since the start.
+    /// Returns a partition whose log is offline or poisoned.
     pub(crate) fn first_broken(&self) -> Option<TopicPartition> {
         let topics = self.all();
         let mut open = topics
