@@ -63,7 +63,7 @@ pub(crate) struct GlobalState {
     /// The last pass that left each topic's ledger unwritten.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) repeated_observations: BTreeMap<String, RepeatedObservation>,
-    /// The last one that was read.
+    /// The backdated count that was read last.
     #[serde(deserialize_with = "crate::state::appended")]
     backdated: Option<BackdatedCount>,
 }
