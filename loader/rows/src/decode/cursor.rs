@@ -102,8 +102,9 @@ impl<'a> JsonCursor<'a> {
         self.at
     }
 
-    /// Goes back to an earlier position.
-    pub(crate) const fn rewind_to(&mut self, at: usize) {
+    /// Moves to a position that this cursor or a copy has had.
+    #[inline]
+    pub(crate) const fn seek(&mut self, at: usize) {
         self.at = at;
     }
 
@@ -142,6 +143,21 @@ impl<'a> JsonCursor<'a> {
         found
     }
 
+    /// Consumes `separator` if it is next, and at most one space after it.
+    #[inline(always)]
+    pub(super) fn accept_separator(&mut self, separator: u8) -> bool {
+        if self.peek() != Some(separator) {
+            return false;
+        }
+        self.at += 1;
+        if self.peek() == Some(b' ') {
+            // The hint forces a branch, so that the processor need not wait for this byte to know the next position.
+            std::hint::cold_path();
+            self.at += 1;
+        }
+        true
+    }
+
     /// Consumes `token` if it is next.
     #[inline]
     pub(crate) fn accept_all(&mut self, token: &[u8]) -> bool {
@@ -156,7 +172,7 @@ impl<'a> JsonCursor<'a> {
     }
 
     /// Consumes `key` if it is next.
-    #[inline]
+    #[inline(always)]
     pub(super) fn accept_key(&mut self, key: &QuotedKey) -> bool {
         let length = key.length_in(self.bytes.get(self.at..).unwrap_or_default());
         self.at += length;
@@ -188,6 +204,15 @@ impl<'a> JsonCursor<'a> {
     #[inline]
     pub(crate) fn string(&mut self, unescaped: &mut String) -> Result<Option<&'a str>, Fault> {
         self.string_with(unescaped, None)
+    }
+
+    /// Consumes the next token if it is a string without escapes, and returns its content.
+    #[inline(always)]
+    pub(super) fn plain_string(&mut self) -> Option<&'a [u8]> {
+        let start = (self.peek()? == b'"').then_some(self.at + 1)?;
+        let end = plain_end(self.bytes, start);
+        self.at = (*self.bytes.get(end)? == b'"').then_some(end + 1)?;
+        self.bytes.get(start..end)
     }
 
     /// Like [`Self::string`], but replaces a lone surrogate, which the grammar allows and UTF-8 cannot hold. It is for
@@ -297,27 +322,45 @@ impl<'a> JsonCursor<'a> {
     /// 64 bits is a fault at the number's start.
     #[inline(always)]
     pub(crate) fn integer(&mut self, wanted: &'static str) -> Result<i64, Fault> {
+        match self.short_integer() {
+            Some(value) => Ok(value),
+            None => self.checked_integer(wanted),
+        }
+    }
+
+    /// Consumes the next token if it is an integer of up to 18 digits, which cannot overflow.
+    #[inline(always)]
+    pub(super) fn short_integer(&mut self) -> Option<i64> {
+        let rest = self.bytes.get(self.at..)?;
+        let (sign, unsigned) = rest
+            .strip_prefix(b"-")
+            .map_or((1, rest), |unsigned| (-1, unsigned));
+        let (value, digits) = leading_digits(unsigned);
+        if !(1..=18).contains(&digits)
+            || (digits > 1 && unsigned.first() == Some(&b'0'))
+            || matches!(unsigned.get(digits), Some(b'.' | b'e' | b'E'))
+        {
+            return None;
+        }
+        self.at = self.bytes.len() - unsigned.len() + digits;
+        Some(sign * value.cast_signed())
+    }
+
+    #[inline(never)]
+    fn checked_integer(&mut self, wanted: &'static str) -> Result<i64, Fault> {
         let start = self.at;
-        let negative = self.accept(b'-');
+        self.accept(b'-');
         let digits_at = self.at;
-        let (value, digits) = leading_digits(self.bytes.get(digits_at..).unwrap_or_default());
+        let (_, digits) = leading_digits(self.bytes.get(digits_at..).unwrap_or_default());
         self.at += digits;
-        let leading_zero = digits > 1 && self.bytes.get(digits_at) == Some(&b'0');
-        if leading_zero {
-            let kind = FaultKind::Expected("no zero in front of digits");
-            return Err(kind.at(digits_at));
+        if digits > 1 && self.bytes.get(digits_at) == Some(&b'0') {
+            return Err(FaultKind::Expected("no zero in front of digits").at(digits_at));
         }
         if digits == 0 || matches!(self.peek(), Some(b'.' | b'e' | b'E')) {
             return Err(self.mismatch(start, wanted));
         }
-        // Up to 18 digits cannot overflow. Longer numbers are rare and are parsed again with checks.
-        match i64::try_from(value) {
-            Ok(value) if digits <= 18 => Ok(if negative { -value } else { value }),
-            Ok(_) | Err(_) => {
-                let exact = self.since(start).parse::<i64>();
-                exact.map_err(|_| FaultKind::OutOfRange(wanted).at(start))
-            }
-        }
+        let exact = self.since(start).parse();
+        exact.map_err(|_| FaultKind::OutOfRange(wanted).at(start))
     }
 
     /// Returns the fault for the value at `start`, which is not of the `wanted` type. It distinguishes

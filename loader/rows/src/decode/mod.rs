@@ -23,6 +23,7 @@ pub mod json;
 mod leftovers;
 mod lines;
 mod object;
+mod plain_members;
 mod protobuf;
 mod rows;
 mod scanning;

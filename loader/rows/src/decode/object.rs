@@ -9,6 +9,7 @@ use jiff::tz::TimeZone;
 use super::builder::ColumnBuilder;
 use super::expansion::Expansion;
 use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
+use super::plain_members::{FilledFields, Stop};
 use super::scanning::QuotedKey;
 use super::value::decode_value;
 use super::{Fault, FaultKind, JsonCursor};
@@ -31,7 +32,7 @@ pub(crate) struct ObjectBuilder {
 #[derive(Debug)]
 pub(super) struct FieldBuilder {
     pub(super) key: Box<str>,
-    quoted: QuotedKey,
+    pub(super) quoted: QuotedKey,
     pub(super) nullable: bool,
     pub(super) column: ColumnBuilder,
 }
@@ -183,14 +184,17 @@ impl ObjectBuilder {
     ) -> Result<(), Fault> {
         cursor.enter(depth)?;
         cursor.skip_space();
-        let mut filled = 0;
+        let mut filled = FilledFields {
+            count: 0,
+            last: self.fields.len(),
+        };
         let rest_start = scratch.rest.len();
-        if !cursor.accept(b'}') {
-            let mut previous = self.fields.len();
-            let mut seen: Option<SeenKeys<'_>> = None;
-            loop {
+        let mut seen: Option<SeenKeys<'_>> = None;
+        let mut has_more = !cursor.accept(b'}');
+        while has_more {
+            if self.read_plain_members(cursor, &mut filled) == Stop::AtKey {
                 let key_at = cursor.at();
-                let found = self.key(cursor, scratch, previous)?;
+                let found = self.key(cursor, scratch, filled.last)?;
                 let key_text = cursor.since(key_at);
                 cursor.skip_space();
                 cursor.expect(b':', "`:`")?;
@@ -199,8 +203,7 @@ impl ObjectBuilder {
                 match found {
                     KeyTarget::Column(index) => {
                         self.member(index, cursor, scratch, depth, key_at)?;
-                        previous = index;
-                        filled += 1;
+                        (filled.count, filled.last) = (filled.count + 1, index);
                     }
                     KeyTarget::Unknown(counter) => {
                         unknown_member(counter, cursor, scratch, depth)?;
@@ -213,17 +216,21 @@ impl ObjectBuilder {
                 if scratch.rest.len() > leftover {
                     scratch.rest.make_member(rest_start, leftover, key_text);
                 }
-                if !cursor.more(b'}', "`,` or `}`")? {
-                    break;
-                }
             }
+            has_more = cursor.more(b'}', "`,` or `}`")?;
         }
         scratch.rest.close(rest_start, '}');
-        if filled < self.fields.len() {
+        if filled.count < self.fields.len() {
             self.fill_missing(cursor, scratch)?;
         }
         self.len += 1;
         Ok(())
+    }
+
+    /// Predicts the field whose key follows that of the field `previous`.
+    #[inline]
+    pub(super) fn likely_after(&self, previous: usize) -> usize {
+        self.follow.get(previous).copied().unwrap_or(0)
     }
 
     /// Reads a key and finds its column, the likely one first.
@@ -234,7 +241,7 @@ impl ObjectBuilder {
         scratch: &mut Scratch,
         previous: usize,
     ) -> Result<KeyTarget, Fault> {
-        let likely = self.follow.get(previous).copied().unwrap_or(0);
+        let likely = self.likely_after(previous);
         if let Some(field) = self.fields.get(likely)
             && cursor.accept_key(&field.quoted)
         {

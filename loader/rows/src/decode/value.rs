@@ -53,7 +53,7 @@ fn keep_misfit(
     depth: usize,
 ) -> Result<(), Fault> {
     column.discard_misfit(mark, scratch);
-    cursor.rewind_to(at);
+    cursor.seek(at);
     // Malformed JSON fails here again, and makes the record bad.
     let text = cursor.value_text(depth)?;
     scratch.rest.push(text);

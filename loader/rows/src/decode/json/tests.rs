@@ -521,3 +521,36 @@ fn null_structs_keep_their_rows_around_a_bad_record() {
     let values: Vec<_> = inner.as_primitive::<Int64Type>().iter().collect();
     assert_eq!(values, [None, None, None, Some(3), None]);
 }
+
+/// A space before its colon keeps a member off the fast path, and leaves the positions of faults as they are.
+#[test]
+fn plain_members_give_the_rows_and_reasons_of_the_general_decoder() {
+    const VALUES: &str = r#"null|nul|nullx|0|-0|01|-|-7|1.0|1e2|12x|999999999999999999|9223372036854775808|-9223372036854775808|""|"é"|"a\nb"|"open|true|{"x": 1,"x": 2}|{"x": 1}| 1|"#;
+    const ENDS: &str =
+        r#"}| }|,}|, }|,||, "b": 2}|,  "b": 2}|,"b": 2,"a": null}|,"a": null}|,"c": 1,"b": 2}"#;
+    for column in [
+        ("a", "int64"),
+        ("a!", "int64"),
+        ("a", "string"),
+        ("a", "float64"),
+        ("a", "struct<x: int64>"),
+    ] {
+        let schema = schema(&[column, ("b", "int64")]);
+        // The second pass meets the key order that the first has learnt.
+        let decode_twice = |record: &str| {
+            let mut decoder = Decoder::for_json(&schema);
+            let results = [(); 2].map(|()| {
+                let result = decoder.decode_json(record.as_bytes());
+                result.map_err(|reject| reject.reason.replace(" :", ": "))
+            });
+            (results, decoder.finish().unwrap())
+        };
+        for value in VALUES.split('|') {
+            for end in ENDS.split('|') {
+                let record = format!(r#"{{"a": {value}{end}"#);
+                let general = decode_twice(&record.replace(": ", " :"));
+                assert_eq!(decode_twice(&record), general, "{record} as {column:?}");
+            }
+        }
+    }
+}
