@@ -15,6 +15,7 @@ mod error;
 mod groups;
 mod ordered;
 mod policy;
+mod prefetch;
 mod reader;
 mod regrouping;
 mod rejects;
@@ -451,6 +452,7 @@ impl RecordTransform {
                 left_from = Some(record.offset);
                 break;
             }
+            prefetch::prefetch_after(record.value.unwrap_or_default());
             self.take(&record, partition, &mut counts)?;
             if self.needed.is_some() || self.needs_memory {
                 left_from = Some(record.offset);
