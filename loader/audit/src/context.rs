@@ -10,6 +10,7 @@ use loader_dataset::manifest::PublishedFile;
 use loader_pipeline::job::placeholders::{ORIGINAL, placeholder};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::location;
+use loader_store::batch_reads;
 use tokio::sync::OnceCell;
 
 use crate::clusters::Cluster;
@@ -139,11 +140,11 @@ impl AuditContext {
         let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
         let place = session.locate(location).await.map_err(failed)?;
         let mut digest: DatasetDigest = self.state.read(file)?;
-        if digest
-            .update(&place, &self.settings)
-            .await
-            .map_err(|error| failed(error.into()))?
-        {
+        let (dataset, settings) = (place.clone(), self.settings.clone());
+        let update = Box::pin(async move { (digest.update(&dataset, &settings).await, digest) });
+        let updated = batch_reads(&*place.store, place.layout.root(), update).await;
+        let (has_changed, digest) = updated.map_err(|error| failed(error.into()))?;
+        if has_changed.map_err(|error| failed(error.into()))? {
             self.state.overwrite(file, &digest)?;
         }
         Ok(digest)

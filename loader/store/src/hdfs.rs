@@ -14,7 +14,7 @@ use futures::StreamExt;
 use hdfs_native::client::FileStatus;
 use hdfs_native::{Client, HdfsError};
 
-use crate::local::blocking;
+use crate::blocking::blocking;
 use crate::{
     Entry, EntryKind, Error, FileWriter, Operation, RenameSemantics, Result, Store, StoreConfig,
     StorePath,

@@ -25,6 +25,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 
+mod blocking;
 mod error;
 mod hdfs;
 mod local;
@@ -38,6 +39,8 @@ pub mod conformance;
 #[cfg(any(test, feature = "faulty"))]
 pub mod faulty;
 
+#[doc(hidden)]
+pub use blocking::batch_reads;
 pub use broker_kerberos::Login;
 pub use error::{Cause, Error, ErrorKind, Operation, Result, chain};
 pub use hdfs::{HdfsStore, Quota, Usage};
@@ -108,6 +111,12 @@ pub struct RenameSemantics {
 pub trait Store: Send + Sync + std::fmt::Debug {
     /// Returns the store's name for messages: `hdfs://nn:8020`, `file://`.
     fn describe(&self) -> String;
+
+    /// Returns true for a [`LocalStore`] that no other store wraps. Internal to logferry.
+    #[doc(hidden)]
+    fn is_local(&self) -> bool {
+        false
+    }
 
     /// Returns `path` as a URI for other programs: `hdfs://nn:8020/a/b`, `file:///a/b`. Nothing is escaped.
     fn uri(&self, path: &StorePath) -> String;

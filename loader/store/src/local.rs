@@ -15,6 +15,7 @@ use bytes::Bytes;
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
+use crate::blocking::blocking;
 use crate::{
     Entry, EntryKind, Error, FileWriter, Operation, RenameSemantics, Result, Store, StorePath,
 };
@@ -41,26 +42,6 @@ impl LocalStore {
 impl Default for LocalStore {
     fn default() -> Self {
         Self::new()
-    }
-}
-
-/// Runs system calls on tokio's blocking pool. They run to completion even if the future is dropped.
-pub(crate) async fn blocking<T: Send + 'static>(
-    operation: Operation,
-    path: &StorePath,
-    call: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    match tokio::task::spawn_blocking(call).await {
-        Ok(result) => result,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down, and the call was never begun.
-            Err(error) => Err(Error::Io {
-                operation,
-                path: path.clone(),
-                source: error.into(),
-            }),
-        },
     }
 }
 
@@ -448,6 +429,10 @@ fn delete(path: &StorePath) -> Result<bool> {
 impl Store for LocalStore {
     fn describe(&self) -> String {
         "file://".to_owned()
+    }
+
+    fn is_local(&self) -> bool {
+        true
     }
 
     fn uri(&self, path: &StorePath) -> String {

@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::local::blocking;
+use crate::blocking::blocking;
 use crate::{Error, Operation, Result, Store, StorePath};
 
 /// A parsed location.
@@ -144,7 +144,8 @@ fn clean(location: &str, path: &str) -> Result<StorePath> {
 /// Makes a local path absolute. Links are resolved before each `..`.
 pub(crate) async fn absolute(location: &str, path: PathBuf) -> Result<StorePath> {
     let location = location.to_owned();
-    blocking(Operation::Open, &StorePath::root(), move || {
+    let reads_links = path.components().any(|part| part == Component::ParentDir);
+    let make_absolute = move || {
         let refuse_io = |e: std::io::Error| refuse(&location, e.to_string());
         let absolute =
             resolve(&std::path::absolute(path).map_err(refuse_io)?).map_err(refuse_io)?;
@@ -152,8 +153,11 @@ pub(crate) async fn absolute(location: &str, path: PathBuf) -> Result<StorePath>
             .to_str()
             .ok_or_else(|| refuse(&location, "the path is not UTF-8"))?;
         StorePath::new(text).map_err(|e| refuse(&location, e.to_string()))
-    })
-    .await
+    };
+    match reads_links {
+        true => blocking(Operation::Open, &StorePath::root(), make_absolute).await,
+        false => make_absolute(),
+    }
 }
 
 fn resolve(absolute: &Path) -> std::io::Result<PathBuf> {
