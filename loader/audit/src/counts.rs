@@ -128,10 +128,10 @@ impl GlobalState {
             });
         invalid.chain(self.backdated.iter().map(|count| {
             format!(
-                "producers have counted records older than `audit.keep`, such as those of {} in topic {}; raise it \
-                 with --keep and give --from. No audit covers more than 90 days",
-                time(count.window_start_ms),
-                count.topic
+                "topic {} has counts for records from {}, which is older than `audit.keep`; to audit them, give \
+                 --keep (at most 90d) and --from",
+                count.topic,
+                time(count.window_start_ms)
             )
         }))
     }

@@ -74,7 +74,7 @@ fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
         assert_eq!(report["produced"], 0);
         assert_has(
             &report["warnings"].to_string(),
-            "in topic t; raise it with --keep and give --from",
+            "to audit them, give --keep (at most 90d) and --from",
         );
     }
 
