@@ -55,7 +55,8 @@ pub fn cpu(pid: u32) -> Result<Duration> {
     for field in fields.split_whitespace().skip(11).take(2) {
         ticks += field.parse::<u64>()?;
     }
-    let ticks_per_second = rustix::param::clock_ticks_per_second();
+    // Linux's `USER_HZ` on x86-64 and Arm. Asking `rustix` takes a feature for which `cargo bench` would rebuild the product.
+    let ticks_per_second = 100;
     Ok(Duration::from_millis(ticks * 1000 / ticks_per_second))
 }
 
