@@ -87,7 +87,7 @@ enum Part {
         /// Records in each topic.
         #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
         records: u64,
-        /// An earlier build of logferry, to compare loads of JSON and Avro with.
+        /// Compare loads of JSON and Avro with this earlier build of logferry instead.
         #[arg(long, value_name = "FILE")]
         earlier: Option<PathBuf>,
     },
@@ -173,9 +173,10 @@ fn main() -> Result<()> {
         Part::Audit(options) => audit::report(options, rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
         Part::Loads { records } => loads::run(records, rounds),
-        Part::Formats { records, earlier } => {
-            loads::formats::run(records, rounds, earlier.as_deref())
-        }
+        Part::Formats { records, earlier } => match earlier {
+            Some(earlier) => loads::formats::compare_builds(records, rounds, &earlier),
+            None => loads::formats::run(records, rounds),
+        },
         Part::File(options) => loads::files::run(&options, rounds),
         Part::Threads { records } => loads::threads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),

@@ -15,8 +15,7 @@ use crate::rounds::Rounds;
 
 const ACCESS_LOG: &str = "access log";
 
-/// `earlier` is another build of logferry, which then loads JSON and Avro in turns with this one.
-pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result<()> {
+pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
     let (_pages, workload) = (fill_page_cache()?, Workload::new(records)?);
     let python = |name, arguments: &[&str]| {
         let mut command = script(&workload.python, name, workload.scratch.path());
@@ -48,12 +47,15 @@ pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result
         (ACCESS_LOG, workload.access_log_command()?),
         ("JSON", ours("json")?),
     ];
-    workload.compare_formats("load, access log", &lines, rounds)?;
-    for (format, program) in ["json", "avro"]
-        .into_iter()
-        .filter_map(|format| Some((format, earlier?)))
-    {
-        let (today, mut before) = (ours(format)?, Command::new(program));
+    workload.compare_formats("load, access log", &lines, rounds)
+}
+
+/// Loads JSON and Avro with this build and an `earlier` one in turns.
+pub(crate) fn compare_builds(records: u64, rounds: usize, earlier: &Path) -> Result<()> {
+    let (_pages, workload) = (fill_page_cache()?, Workload::new(records)?);
+    for format in ["json", "avro"] {
+        workload.produce(format)?;
+        let (today, mut before) = (workload.load_command(format, false)?, Command::new(earlier));
         before.args(today.get_args());
         workload.compare_formats(
             &format!("load, {format}"),
