@@ -74,7 +74,7 @@ async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Erro
                 &broker.security,
             );
             let hosted = broker.topics.reconcile(&this, &view, me, &doomed);
-            // The tasks for checkpoints and broken logs miss a partition that signals before it is listed.
+            // A new partition may have signalled before it was listed, so signal again.
             this.replication.request_checkpoint();
             this.replication.log_broke.notify_one();
             for name in &hosted.gone {
