@@ -1,11 +1,11 @@
 //! Reads the producers' counts, and sorts them by topic.
 
+mod backdated;
 mod parse;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use broker_client::audit::Count;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordFingerprint, TimestampType};
 use broker_client::{BatchKind, FetchedBatch};
@@ -13,11 +13,11 @@ use broker_common::causes::in_full;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::backdated::BackdatedWindows;
 use self::parse::{AffectedRecords, InvalidCount, parse};
 use crate::archive::HourArchive;
 use crate::clusters::Cluster;
 use crate::error::Error;
-use crate::finding::time;
 use crate::ledger::{Ledger, ReceivedCount, RepeatedObservation, StoredLedger, UnreadSpan};
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, last_record};
 use crate::scope::{ClusterScope, Scope};
@@ -63,17 +63,8 @@ pub(crate) struct GlobalState {
     /// The last pass that left each topic's ledger unwritten.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) repeated_observations: BTreeMap<String, RepeatedObservation>,
-    /// The backdated count that was read last.
     #[serde(deserialize_with = "crate::state::appended")]
-    backdated: Option<BackdatedCount>,
-}
-
-/// A count whose window was already older than `keep` when it was sent.
-#[derive(Debug, Serialize, Deserialize)]
-struct BackdatedCount {
-    topic: String,
-    window_start_ms: i64,
-    sent_ms: i64,
+    backdated: BackdatedWindows,
 }
 
 /// The audit's position in one cluster's counts topic.
@@ -115,25 +106,18 @@ impl GlobalState {
         self.generations
             .values_mut()
             .for_each(|generation| *generation = 0);
-        (self.ignored, self.backdated) = (None, None);
+        (self.ignored, self.backdated) = Default::default();
     }
 
     /// Returns the warnings about invalid and backdated counts.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn warnings(&self, now_ms: i64) -> impl Iterator<Item = String> {
         let invalid = self
             .ignored
             .iter()
             .map(|InvalidCounts { records, last, .. }| {
                 format!("invalid counts were ignored ({records}); the last is {last}")
             });
-        invalid.chain(self.backdated.iter().map(|count| {
-            format!(
-                "topic {} has counts for records from {}, which is older than `audit.keep`; to audit them, give \
-                 --keep (at most 90d) and --from",
-                count.topic,
-                time(count.window_start_ms)
-            )
-        }))
+        invalid.chain(self.backdated.warnings(now_ms))
     }
 }
 
@@ -198,8 +182,7 @@ impl<'a> NewCounts<'a> {
         }
         head.ignored
             .take_if(|ignored| ignored.read_ms < settings.since_ms);
-        head.backdated
-            .take_if(|count| count.sent_ms < settings.since_ms);
+        head.backdated.expire(settings.since_ms);
         head.unread.retain(|(_, unread)| {
             (settings.since_ms..=settings.now_ms + HOUR_MS).contains(&unread.to_ms)
         });
@@ -430,7 +413,9 @@ impl<'a> NewCounts<'a> {
         ) {
             Ok(None) => return,
             Ok(Some((topic, count))) => {
-                self.note_if_backdated(&topic, &count, record.timestamp);
+                self.head
+                    .backdated
+                    .note(&topic, &count, record.timestamp, self.settings);
                 let arrival = ReceivedCount {
                     count,
                     timestamp_ms: record.timestamp,
@@ -454,21 +439,6 @@ impl<'a> NewCounts<'a> {
         };
         self.size += 1;
         self.held.entry(topic).or_default().push(held);
-    }
-
-    fn note_if_backdated(&mut self, topic: &TopicName, count: &Count, timestamp_ms: i64) {
-        let AuditSettings {
-            now_ms, since_ms, ..
-        } = *self.settings;
-        let sent_ms = count.sent_ms.unwrap_or(timestamp_ms).min(now_ms);
-        let age_ms = sent_ms.saturating_sub(count.window_end_ms);
-        if count.count > 0 && sent_ms >= since_ms && age_ms > now_ms - since_ms {
-            self.head.backdated = Some(BackdatedCount {
-                topic: topic.to_string(),
-                window_start_ms: count.window_start_ms,
-                sent_ms,
-            });
-        }
     }
 
     fn ignore(&mut self, source: &PartitionLog<'_>, offset: i64, fault: &str) {

@@ -77,7 +77,9 @@ pub fn audit<'a>(
         {
             summary.warnings.push(OTHER_WINDOWS.to_owned());
         }
-        summary.warnings.extend(inbox.head.warnings());
+        summary
+            .warnings
+            .extend(inbox.head.warnings(settings.now_ms));
         summary.warnings.extend(upstream_warnings(&context));
         state.write(StateFile::Head, &inbox.head)?;
         for cluster in context.clusters.iter().flatten() {

@@ -59,30 +59,29 @@ fn clocks_that_are_an_hour_off_lose_nothing_and_are_named() {
 #[test]
 fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
     let broker = broker_with(&[]);
-    let (job, old_ms) = (job(&broker, ""), *PAST_MS - 120 * HOUR_MS);
-    let line = json!({"n": 1, "ts": old_ms}).to_string();
+    let job = job(&broker, "");
     let mut backfill = producer(&broker, "backfill", "10m");
     backfill
         .args(["--format=json", "--timestamp=ts"])
         .stdin(Stdio::piped());
     let mut child = spawn(backfill);
-    writeln!(child.stdin.as_mut().unwrap(), "{line}").unwrap();
-    assert_success(&child.wait_with_output().unwrap());
-    job.load().expect(0);
-    for _ in 0..2 {
-        let report = audit(&job, &[]).json;
-        assert_eq!(report["produced"], 0);
-        assert_has(
-            &report["warnings"].to_string(),
-            "to audit them, give --keep (at most 90d) and --from",
-        );
+    for days_ago in [5, 7, 100, 6] {
+        let line = json!({"n": 1, "ts": *PAST_MS - days_ago * 24 * HOUR_MS});
+        writeln!(child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
+    assert_success(&child.wait_with_output().unwrap());
+    let [first, second] = [(); 2].map(|()| audit(&job, &[]).json);
+    assert_eq!(first["produced"], 0);
+    assert_eq!(first["warnings"], second["warnings"]);
 
-    let report = audit(&job, &["--keep=7d", "--from=-6d"]).json;
-    assert_eq!(
-        (&report["produced"], &report["warnings"]),
-        (&json!(1), &json!([]))
-    );
+    let mut warnings = first["warnings"].as_array().unwrap().iter();
+    let (_, advice) = warnings
+        .find_map(|warning| warning.as_str()?.split_once(" and with "))
+        .unwrap();
+    let advised = audit(&job, &advice.split(' ').collect::<Vec<_>>()).json;
+    assert_eq!(advised["produced"], 3);
+    assert_eq!(advised["warnings"].as_array().unwrap().len(), 1);
+    assert_has(&advised["warnings"].to_string(), "too old for any audit");
 }
 
 #[test]
