@@ -13,7 +13,7 @@ use broker_common::causes::in_full;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::backdated::BackdatedWindows;
+use self::backdated::BackdatedHours;
 use self::parse::{AffectedRecords, InvalidCount, parse};
 use crate::archive::HourArchive;
 use crate::clusters::Cluster;
@@ -64,7 +64,7 @@ pub(crate) struct GlobalState {
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) repeated_observations: BTreeMap<String, RepeatedObservation>,
     #[serde(deserialize_with = "crate::state::appended")]
-    backdated: BackdatedWindows,
+    backdated: BackdatedHours,
 }
 
 /// The audit's position in one cluster's counts topic.

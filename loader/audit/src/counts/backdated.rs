@@ -1,29 +1,30 @@
 //! Warns of counts whose windows were already older than `keep` when they were sent, as in a backfill.
 
+use std::collections::BTreeMap;
+
 use broker_client::audit::Count;
 use broker_client::protocol::ids::TopicName;
 use serde::{Deserialize, Serialize};
 
 use crate::finding::time;
 use crate::settings::AuditSettings;
-use crate::{DAY_MS, ceil};
+use crate::{DAY_MS, HOUR_MS, ceil, floor};
 
 /// The highest value of `audit.keep`.
 const MAX_KEEP_DAYS: i64 = 90;
 
-/// The oldest backdated window that a larger `keep` covers, and the oldest that none does.
+/// The hours with backdated counts, by their start. Counts that no audit can cover share the hour before that limit.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct BackdatedWindows(Vec<BackdatedWindow>);
+pub(super) struct BackdatedHours(BTreeMap<i64, BackdatedCount>);
 
+/// The count of an hour that was read last.
 #[derive(Debug, Serialize, Deserialize)]
-struct BackdatedWindow {
+struct BackdatedCount {
     topic: String,
-    start_ms: i64,
-    /// The time of the newest count that its warning covers.
     sent_ms: i64,
 }
 
-impl BackdatedWindows {
+impl BackdatedHours {
     /// Notes a count if it is backdated. `timestamp_ms` is that of its record.
     pub(super) fn note(
         &mut self,
@@ -34,52 +35,66 @@ impl BackdatedWindows {
     ) {
         let (now_ms, since_ms) = (settings.now_ms, settings.since_ms);
         let sent_ms = count.sent_ms.unwrap_or(timestamp_ms).min(now_ms);
-        let age_ms = sent_ms.saturating_sub(count.window_end_ms);
-        if count.count == 0 || sent_ms < since_ms || age_ms <= now_ms - since_ms {
-            return;
-        }
-        let (topic, start_ms) = (topic.to_string(), count.window_start_ms);
-        let is_auditable = |start_ms| days_to_keep(start_ms, now_ms).is_some();
-        let mut windows = self.0.iter_mut();
-        match windows.find(|known| is_auditable(known.start_ms) == is_auditable(start_ms)) {
-            Some(known) => {
-                known.sent_ms = known.sent_ms.max(sent_ms);
-                if start_ms < known.start_ms {
-                    (known.topic, known.start_ms) = (topic, start_ms);
-                }
-            }
-            None => self.0.push(BackdatedWindow {
-                topic,
-                start_ms,
-                sent_ms,
-            }),
+        let (age_ms, keep_ms) = (
+            sent_ms.saturating_sub(count.window_end_ms),
+            now_ms - since_ms,
+        );
+        if count.count > 0 && sent_ms >= since_ms && age_ms > keep_ms {
+            let hour_ms =
+                floor(count.window_start_ms, HOUR_MS).max(oldest_auditable_ms(now_ms) - HOUR_MS);
+            let topic = topic.to_string();
+            self.0.insert(hour_ms, BackdatedCount { topic, sent_ms });
         }
     }
 
     /// Forgets the counts that were sent before `since_ms`.
     pub(super) fn expire(&mut self, since_ms: i64) {
-        self.0.retain(|window| window.sent_ms >= since_ms);
+        self.0.retain(|_, count| count.sent_ms >= since_ms);
     }
 
+    /// Returns a warning for the hours that a larger `keep` covers, and one for those that none does.
     pub(super) fn warnings(&self, now_ms: i64) -> impl Iterator<Item = String> {
-        self.0.iter().map(move |window| {
-            let (topic, start) = (&window.topic, time(window.start_ms));
-            match days_to_keep(window.start_ms, now_ms) {
-                Some(days) => format!(
-                    "producers have counted records that are older than `audit.keep`, back to {start} in topic {topic}; \
-                     to check them, run `logferry audit` without --hour and with --keep {days}d --from {start}"
-                ),
-                None => format!(
-                    "producers have counted records that are too old for any audit, back to {start} in topic {topic}; \
-                     `logferry verify` checks that the loads have left out none of those that reached the broker"
-                ),
-            }
-        })
+        let limit_ms = oldest_auditable_ms(now_ms);
+        let auditable = self.0.range(limit_ms..).next().map(|(hour_ms, count)| {
+            // A day to spare keeps the advice valid for a while.
+            let days = MAX_KEEP_DAYS.min(ceil(now_ms - hour_ms, DAY_MS) / DAY_MS + 1);
+            format!(
+                "producers have counted records that are older than `audit.keep`, such as in topic {}; to check all of \
+                 them, run `logferry audit` without --hour and with --keep {days}d --from {}",
+                count.topic,
+                time(*hour_ms)
+            )
+        });
+        let too_old = self.0.range(..limit_ms).next().map(|(_, count)| {
+            format!(
+                "producers have counted records that are too old for any audit ({MAX_KEEP_DAYS} days), such as in topic \
+                 {}; `logferry verify JOB` checks that the loads have left out no offset",
+                count.topic
+            )
+        });
+        auditable.into_iter().chain(too_old)
     }
 }
 
-/// Returns a `keep` that covers a time, if there is one. It has a day to spare where the limit allows that.
-fn days_to_keep(time_ms: i64, now_ms: i64) -> Option<i64> {
-    let days = ceil(now_ms.saturating_sub(time_ms), DAY_MS) / DAY_MS;
-    (days <= MAX_KEEP_DAYS).then_some(MAX_KEEP_DAYS.min(days + 1))
+const fn oldest_auditable_ms(now_ms: i64) -> i64 {
+    floor(now_ms - MAX_KEEP_DAYS * DAY_MS, HOUR_MS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_names_the_next_hour_once_the_oldest_is_beyond_the_limit() {
+        let hours = [0, 85 * DAY_MS].map(|hour_ms| {
+            let (topic, sent_ms) = ("t".to_owned(), 90 * DAY_MS);
+            (hour_ms, BackdatedCount { topic, sent_ms })
+        });
+        let hours = BackdatedHours(hours.into());
+        let [before, after] =
+            [HOUR_MS - 1, HOUR_MS].map(|ms| hours.warnings(90 * DAY_MS + ms).collect::<Vec<_>>());
+        assert_eq!((before.len(), after.len()), (1, 2));
+        assert!(before[0].ends_with("--keep 90d --from 1970-01-01T00:00:00Z"));
+        assert!(after[0].ends_with("--keep 7d --from 1970-03-27T00:00:00Z"));
+    }
 }
