@@ -322,28 +322,30 @@ impl<'a> JsonCursor<'a> {
     /// 64 bits is a fault at the number's start.
     #[inline(always)]
     pub(crate) fn integer(&mut self, wanted: &'static str) -> Result<i64, Fault> {
-        match self.short_integer() {
+        match self.plain_integer() {
             Some(value) => Ok(value),
             None => self.checked_integer(wanted),
         }
     }
 
-    /// Consumes the next token if it is an integer of up to 18 digits, which cannot overflow.
+    /// Consumes the next token if it is an integer whose magnitude fits an `i64`.
     #[inline(always)]
-    pub(super) fn short_integer(&mut self) -> Option<i64> {
+    pub(super) fn plain_integer(&mut self) -> Option<i64> {
         let rest = self.bytes.get(self.at..)?;
         let (sign, unsigned) = rest
             .strip_prefix(b"-")
             .map_or((1, rest), |unsigned| (-1, unsigned));
         let (value, digits) = leading_digits(unsigned);
-        if !(1..=18).contains(&digits)
+        let magnitude = i64::try_from(value).ok()?;
+        // With more digits, the value may have wrapped around.
+        if !(1..=19).contains(&digits)
             || (digits > 1 && unsigned.first() == Some(&b'0'))
             || matches!(unsigned.get(digits), Some(b'.' | b'e' | b'E'))
         {
             return None;
         }
         self.at = self.bytes.len() - unsigned.len() + digits;
-        Some(sign * value.cast_signed())
+        Some(sign * magnitude)
     }
 
     #[inline(never)]
@@ -543,6 +545,7 @@ mod tests {
         assert_eq!(read("-0"), Ok(0));
         for text in [
             "9223372036854775808",
+            "18446744073709551617",
             "-9223372036854775809",
             "100000000000000000000000",
         ] {

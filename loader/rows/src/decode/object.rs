@@ -192,9 +192,12 @@ impl ObjectBuilder {
         let mut seen: Option<SeenKeys<'_>> = None;
         let mut has_more = !cursor.accept(b'}');
         while has_more {
-            if self.read_plain_members(cursor, &mut filled) == Stop::AtKey {
-                let key_at = cursor.at();
-                let found = self.key(cursor, scratch, filled.last)?;
+            let key = match self.read_plain_members(cursor, &mut filled) {
+                Stop::AtKey => Some((cursor.at(), self.key(cursor, scratch, filled.last)?)),
+                Stop::AfterKey(at) => Some((at, KeyTarget::Column(self.likely_after(filled.last)))),
+                Stop::AfterValue => None,
+            };
+            if let Some((key_at, found)) = key {
                 let key_text = cursor.since(key_at);
                 cursor.skip_space();
                 cursor.expect(b':', "`:`")?;
@@ -203,7 +206,7 @@ impl ObjectBuilder {
                 match found {
                     KeyTarget::Column(index) => {
                         self.member(index, cursor, scratch, depth, key_at)?;
-                        (filled.count, filled.last) = (filled.count + 1, index);
+                        filled.add(index);
                     }
                     KeyTarget::Unknown(counter) => {
                         unknown_member(counter, cursor, scratch, depth)?;

@@ -1,7 +1,7 @@
 //! The fast path of the JSON decoder, for the members that most records consist of.
 //!
 //! A member is *plain* if its key is the predicted one, at most one space follows its colon, and its value is a null, a
-//! string without escapes or a short integer that its column takes. The general decoder reads all other members, and
+//! string without escapes or an integer that its column takes. The general decoder reads all other members, and
 //! reports all faults.
 
 use super::JsonCursor;
@@ -15,10 +15,18 @@ pub(super) struct FilledFields {
     pub(super) last: usize,
 }
 
+impl FilledFields {
+    #[inline(always)]
+    pub(super) const fn add(&mut self, index: usize) {
+        (self.count, self.last) = (self.count + 1, index);
+    }
+}
+
 /// The place at which the general decoder continues.
-#[derive(PartialEq, Eq)]
 pub(super) enum Stop {
     AtKey,
+    /// After the predicted key, which begins at this position.
+    AfterKey(usize),
     AfterValue,
 }
 
@@ -34,19 +42,18 @@ impl ObjectBuilder {
         let (mut ahead, row) = (cursor.clone(), self.len());
         loop {
             let (index, key_at) = (self.likely_after(filled.last), ahead.at());
-            let unfilled = self
-                .fields
-                .get_mut(index)
-                .filter(|field| field.column.len() == row);
-            if unfilled
-                .and_then(|field| plain_member(field, &mut ahead))
-                .is_none()
-            {
+            let likely = self.fields.get_mut(index);
+            let Some(field) = likely.filter(|field| ahead.accept_key(&field.quoted)) else {
                 cursor.seek(key_at);
                 cursor.skip_space();
                 return Stop::AtKey;
+            };
+            let key_end = ahead.at();
+            if field.column.len() != row || read_plain_value(field, &mut ahead).is_none() {
+                cursor.seek(key_end);
+                return Stop::AfterKey(key_at);
             }
-            (filled.count, filled.last) = (filled.count + 1, index);
+            filled.add(index);
             if !ahead.accept_separator(b',') {
                 cursor.seek(ahead.at());
                 return Stop::AfterValue;
@@ -55,10 +62,10 @@ impl ObjectBuilder {
     }
 }
 
-/// Appends the next member's value to `field`. Returns `None`, with the cursor anywhere, if the member is not plain.
+/// Appends the value after a key to `field`. Returns `None`, with the cursor anywhere, if the member is not plain.
 #[inline(always)]
-fn plain_member(field: &mut FieldBuilder, cursor: &mut JsonCursor<'_>) -> Option<()> {
-    if !(cursor.accept_key(&field.quoted) && cursor.accept_separator(b':')) {
+fn read_plain_value(field: &mut FieldBuilder, cursor: &mut JsonCursor<'_>) -> Option<()> {
+    if !cursor.accept_separator(b':') {
         return None;
     }
     match (cursor.peek()?, &mut field.column.values) {
@@ -67,7 +74,7 @@ fn plain_member(field: &mut FieldBuilder, cursor: &mut JsonCursor<'_>) -> Option
         (b'n', _) if field.nullable => {
             return cursor.accept_all(b"null").then(|| field.column.push_null());
         }
-        (_, Values::Int64(values)) => values.push(cursor.short_integer()?),
+        (_, Values::Int64(values)) => values.push(cursor.plain_integer()?),
         _ => return None,
     }
     field.column.mark_valid();
