@@ -201,7 +201,8 @@ impl Partitioner {
             .collect();
         let rows = record_timestamps.len();
         let mut groups = AssignmentBuilder::new(rows);
-        for row in 0..rows {
+        while groups.rows() < rows {
+            let row = groups.rows();
             let (source, time) = match self.event_time(&times, row, &mut groups.found.unreadable) {
                 Ok(found) => found,
                 Err(reason) => {
@@ -217,7 +218,18 @@ impl Partitioner {
             } else {
                 groups.of_path(|path| self.path(path, number, &keys, row))
             };
+            let time_group = group
+                .as_ref()
+                .ok()
+                .copied()
+                .filter(|_| self.only_time && number.is_some());
             groups.push(row, group, time, source);
+            // Most rows have the same directory as the one before them.
+            if let Some((group, first_source)) = time_group.zip(times.first()) {
+                let span = self.segments.last_span();
+                let span = span.start.max(self.earliest_ms)..span.end.min(self.latest_ms);
+                groups.push_run(group, first_source.run_within(row + 1, span));
+            }
         }
         groups.found
     }
@@ -348,6 +360,10 @@ impl AssignmentBuilder {
         }
     }
 
+    const fn rows(&self) -> usize {
+        self.found.group_of_row.len()
+    }
+
     #[inline]
     fn of_time(
         &mut self,
@@ -399,6 +415,20 @@ impl AssignmentBuilder {
             }
             Err(reason) => self.reject(row, reason),
         }
+    }
+
+    /// Adds rows of one group, whose times come from the first source.
+    #[inline]
+    fn push_run(&mut self, group: u32, times: &[i64]) {
+        if times.is_empty() {
+            return;
+        }
+        let rows = self.rows() + times.len();
+        self.found.group_of_row.resize(rows, group);
+        self.found
+            .event_time_ms
+            .extend(times.iter().copied().map(Some));
+        self.found.source_of_row.resize(rows, 0);
     }
 
     #[cold]

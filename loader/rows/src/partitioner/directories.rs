@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -80,6 +81,11 @@ impl TimeSegments {
             return Some(index);
         }
         self.look_up(time_ms)
+    }
+
+    /// The span of the time that was found last.
+    pub(super) const fn last_span(&self) -> Range<i64> {
+        self.last.0..self.last.1
     }
 
     /// The segments, one per format, in order.

@@ -1,5 +1,7 @@
 //! The values of a column as event times, in milliseconds rounded down.
 
+use std::ops::Range;
+
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
     Date32Type, Decimal128Type, Float64Type, Int32Type, Int64Type, TimestampMicrosecondType,
@@ -86,6 +88,23 @@ impl<'a> TimeValues<'a> {
             nulls: column.nulls(),
             is_local: matches!(column.data_type(), DataType::Timestamp(_, None)),
         }
+    }
+
+    /// Returns the times from `row` on for as long as they are within `span`; none if the values need a conversion.
+    #[inline]
+    pub(super) fn run_within(&self, row: usize, span: Range<i64>) -> &'a [i64] {
+        let (TimeArray::Int64(all, TimeUnit::Milliseconds), None, false) =
+            (&self.values, self.nulls, self.is_local)
+        else {
+            return &[];
+        };
+        // The values 0 and -1 mean that there is no time.
+        let span = span.start.max(1)..span.end;
+        let mut runs = all
+            .get(row..)
+            .unwrap_or_default()
+            .split(|time| !span.contains(time));
+        runs.next().unwrap_or_default()
     }
 
     /// Returns the time of a row; text without an offset is read in `zone`.

@@ -497,3 +497,33 @@ fn every_problem_of_a_grouping_is_reported() {
     }
     assert!(Partitioner::new(&grouping, &schema, NOW, false).is_err());
 }
+
+#[test]
+fn a_row_has_the_same_place_whatever_rows_come_before_it() {
+    let schema = schema(&[("ts", "int64")]);
+    let next_hour = (NOW / HOUR + 1) * HOUR;
+    let edges = [0, NOW - 30 * DAY, next_hour, NOW + DAY];
+    let rows = edges
+        .map(|edge| [-2, -1, 0, 1, 2, 1, 0, -1, -2].map(|ms| format!(r#"{{"ts":{}}}"#, edge + ms)));
+    let rows: Vec<_> = rows
+        .iter()
+        .flatten()
+        .map(|row| (row.as_str(), NOW))
+        .collect();
+    for (max_past, unit) in [
+        ("30d", TimeUnit::Milliseconds),
+        ("36500d", TimeUnit::Milliseconds),
+        ("36500d", TimeUnit::Seconds),
+    ] {
+        let grouping = Grouping {
+            event_time: vec![by("ts", unit), EventTimeSource::RecordTimestamp],
+            max_past: max_past.parse().unwrap(),
+            ..Grouping::default()
+        };
+        let alone: Vec<_> = rows
+            .chunks(1)
+            .flat_map(|row| place(&schema, &grouping, row))
+            .collect();
+        assert_eq!(place(&schema, &grouping, &rows), alone, "{max_past}");
+    }
+}
