@@ -274,6 +274,15 @@ struct Cursor<'a>(&'a [u8]);
 
 // `always`, because the loop of `logferry cat` is in a crate that is optimised for size.
 impl<'a> Cursor<'a> {
+    /// Gives a copy to a function that is not inlined, so that this cursor can stay in registers.
+    #[inline(always)]
+    fn on_copy<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        let mut copy = *self;
+        let result = read(&mut copy);
+        *self = copy;
+        result
+    }
+
     #[inline(always)]
     fn take(&mut self, length: usize, what: &'static str) -> Result<&'a [u8], RecordFault> {
         let (taken, rest) = self
@@ -297,7 +306,7 @@ impl<'a> Cursor<'a> {
                 u32::from(low & 0x7f) | u32::from(high) << 7
             }
             _ => {
-                let long = self.long_varint(5, what)?;
+                let long = self.on_copy(|copy| copy.long_varint(5, what))?;
                 u32::try_from(long).map_err(|_| RecordFault::Varint(what))?
             }
         };
@@ -311,7 +320,7 @@ impl<'a> Cursor<'a> {
                 self.0 = rest;
                 u64::from(byte)
             }
-            _ => self.long_varint(10, what)?,
+            _ => self.on_copy(|copy| copy.long_varint(10, what))?,
         };
         Ok((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
     }
@@ -370,7 +379,7 @@ impl<'a> Cursor<'a> {
             count,
         };
         if count != 0 {
-            self.skip_headers(count)?;
+            self.on_copy(|copy| copy.skip_headers(count))?;
         }
         if self.0.is_empty() {
             Ok(headers)
