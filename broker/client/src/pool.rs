@@ -14,7 +14,7 @@ use crate::single_flight::SingleFlight;
 use crate::tasks::TaskSpawner;
 
 /// Idle leased connections kept per address.
-const IDLE_KEPT: usize = 8;
+const IDLE_KEPT: usize = 16;
 
 /// Shared produce connections per broker; partitions are spread over them.
 const PRODUCE_SHARDS: usize = 4;
