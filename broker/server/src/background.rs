@@ -20,15 +20,6 @@ async fn pause_unless(stop: &CancellationToken, pause: Duration) -> bool {
     }
 }
 
-/// Iterates over the online partitions until the broker stops.
-fn partitions(shared: &Shared, stop: &CancellationToken) -> impl Iterator<Item = Arc<Partition>> {
-    let topics = shared.topics.all();
-    let partitions = topics
-        .into_iter()
-        .flat_map(|topic| topic.online().cloned().collect::<Vec<_>>());
-    partitions.take_while(|_| !stop.is_cancelled())
-}
-
 async fn flush(shared: &Shared, partition: Arc<Partition>) {
     let monotonic = shared.clock.monotonic();
     let end_offset = partition.reader().offsets().log_end;

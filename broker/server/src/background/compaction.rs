@@ -15,7 +15,7 @@ use broker_log::{CompactionLimits, Dirtiness, TopicPartition};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::{flush, partitions, pause_unless};
+use super::{flush, pause_unless};
 use crate::{
     pool::JobFailed,
     rate_limited::warn_rate_limited,
@@ -87,13 +87,17 @@ async fn pause(shared: &Shared, stop: &CancellationToken) -> bool {
     true
 }
 
-/// Closes the aged segments of compacted topics, and flushes their closed segments.
-async fn close_and_flush(shared: &Shared, stop: &CancellationToken) {
+fn compacted_partitions(shared: &Shared) -> Vec<Arc<Partition>> {
     let topics = shared.topics.all();
     let compacted = topics.iter().filter(|topic| topic.config.log.compacted);
-    let mut partitions: Vec<_> = compacted
+    compacted
         .flat_map(|topic| topic.online().cloned())
-        .collect();
+        .collect()
+}
+
+/// Closes the aged segments of compacted topics, and flushes their closed segments.
+async fn close_and_flush(shared: &Shared, stop: &CancellationToken) {
+    let mut partitions = compacted_partitions(shared);
     let now_ms = shared.clock.now_ms();
     let close = move || {
         partitions.retain(|partition| {
@@ -118,7 +122,9 @@ fn compact_dirtiest(
     stop: &CancellationToken,
 ) -> Option<(TopicPartition, CompactionOutcome)> {
     let now_ms = shared.steady_now_ms();
-    let due = partitions(shared, stop)
+    let due = compacted_partitions(shared)
+        .into_iter()
+        .take_while(|_| !stop.is_cancelled())
         .filter(|partition| !left_alone.contains(partition.id()))
         .filter_map(|partition| Some((dirtiness(&partition, now_ms)?, partition)));
     let (_, partition) = due.max_by_key(|(dirty, _)| dirty.millionths)?;

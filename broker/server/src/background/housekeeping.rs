@@ -19,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 
-use super::{compaction, flush, partitions};
+use super::{compaction, flush};
 use crate::{
     background::pause_unless,
     coordinator::transactions,
@@ -100,6 +100,15 @@ async fn run(
     if shared.pool.run(move || work(&this, &token)).await == Err(JobFailed) {
         warn!("internal error during housekeeping");
     }
+}
+
+/// Iterates over the online partitions until the broker stops.
+fn partitions(shared: &Shared, stop: &CancellationToken) -> impl Iterator<Item = Arc<Partition>> {
+    let topics = shared.topics.all();
+    let partitions = topics
+        .into_iter()
+        .flat_map(|topic| topic.online().cloned().collect::<Vec<_>>());
+    partitions.take_while(|_| !stop.is_cancelled())
 }
 
 fn upkeep(shared: &Shared, stop: &CancellationToken) {

@@ -220,6 +220,7 @@ impl Topics {
             leader_epochs: record.leader_epochs,
             mirror: record.mirror,
             view: None,
+            leader_replicas: Vec::new(),
             node_id: self.config.node_id,
         }
     }
@@ -395,6 +396,7 @@ impl Topics {
             partitions,
             mirror,
             view: None,
+            leader_replicas: Vec::new(),
             node_id: self.config.node_id,
         };
         if let Err(error) = self.store()?.create_topic(name, &topic.record()) {

@@ -42,9 +42,11 @@ const MAX_BYTES: i32 = 8 << 20;
 pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 /// The usual wait of a fetch at the leader. It must stay well below the silence after which an isolated leader stops (R12).
 const SHORT_WAIT: Duration = Duration::from_millis(500);
-/// The partitions of the first connection to a leader. Its fetches show that this broker still follows, so they wait at
-/// most [`SHORT_WAIT`].
-const FIRST_LANE_PARTITIONS: usize = 100;
+/// The most partitions for which one connection to a leader suffices.
+const SINGLE_LANE_PARTITIONS: usize = 100;
+/// The partitions of the first of several connections. They are few, because its fetches show that this broker still
+/// follows, and so wait at most [`SHORT_WAIT`].
+const FIRST_LANE_PARTITIONS: usize = 10;
 /// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 /// The time that a fetch gets to finish once the partitions have changed, and the pause after a failed connection.
@@ -176,7 +178,10 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
         let Some(address) = member.address_of(&view, leader) else {
             continue;
         };
-        let (first, others) = followed.split_at(followed.len().min(FIRST_LANE_PARTITIONS));
+        let (first, others) = followed.split_at(match followed.len() {
+            all @ ..=SINGLE_LANE_PARTITIONS => all,
+            _ => FIRST_LANE_PARTITIONS,
+        });
         for (number, some) in [first]
             .into_iter()
             .chain(others.chunks(SMALL_LANE))

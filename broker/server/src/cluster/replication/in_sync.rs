@@ -58,7 +58,7 @@ async fn commit(node: &Node, member: &Member) {
     loop {
         wait_for_check(node, member).await;
         for topic in node.topics.all() {
-            for partition in topic.online() {
+            for partition in topic.online_leaders() {
                 partition.commit().await;
             }
         }
@@ -71,7 +71,7 @@ async fn store_proposals(node: &Node, member: &Member) {
         wait_for_check(node, member).await;
         let (full_disks, mut proposals) = (full_disks(&member.view()), Vec::new());
         for topic in node.topics.all() {
-            for partition in topic.online() {
+            for partition in topic.online_leaders() {
                 let old = topic.stored(partition.id().partition);
                 if let (Some((state, version)), Some(old)) = (partition.proposal(&full_disks), old)
                 {

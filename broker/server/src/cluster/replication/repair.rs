@@ -40,7 +40,7 @@ pub(crate) async fn run(node: &Node, member: &Member) {
         sleep(in_sync::interval(node, member).max(MIN_INTERVAL)).await;
         let (before, mut damaged) = (std::mem::take(&mut stood), BTreeMap::new());
         for topic in node.topics.all() {
-            for partition in topic.online() {
+            for partition in topic.online_leaders() {
                 for end in partition.lagging_ends() {
                     let key = (topic.topic_id, partition.id().partition, end);
                     let is_intact = match before.get(&key) {

@@ -256,7 +256,12 @@ impl Reconciler<'_> {
                 self.unassigned.unsettled.insert(name.clone());
             }
         }
+        let leaders = partitions
+            .iter()
+            .flatten()
+            .filter(|partition| partition.has_leader_role());
         self.topics.publish(Topic {
+            leader_replicas: leaders.cloned().collect(),
             name: name.clone(),
             topic_id: view.topic_id,
             overrides: view.overrides.clone(),

@@ -28,6 +28,8 @@ pub(crate) struct Topic {
     /// Partitions by index; `None` if the log could not be opened, or lies on other brokers. A log can also fail
     /// later: see [`Self::indexed`] for the usable ones.
     pub(crate) partitions: Vec<Option<Arc<Partition>>>,
+    /// The partitions in which this broker has the leader's role in a cluster.
+    pub(super) leader_replicas: Vec<Arc<Partition>>,
     /// A single broker's leader epochs by index, including offline partitions.
     pub(crate) leader_epochs: Vec<i32>,
     /// The source, if the topic is a copy.
@@ -106,6 +108,13 @@ impl Topic {
     pub(crate) fn online(&self) -> impl Iterator<Item = &Arc<Partition>> {
         let open = self.partitions.iter().flatten();
         open.filter(|partition| !partition.is_offline())
+    }
+
+    /// The part of [`Self::online`] that this broker leads in a cluster, even if it is suspended. Periodic tasks use it,
+    /// because a visit to an idle partition misses the CPU's cache.
+    pub(crate) fn online_leaders(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        let leaders = self.leader_replicas.iter();
+        leaders.filter(|partition| !partition.is_offline())
     }
 
     /// See [`is_internal`].

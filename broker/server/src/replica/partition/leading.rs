@@ -296,6 +296,11 @@ impl Partition {
         self.role.lock().leadership.as_deref().map(look)
     }
 
+    /// Returns true if [`Self::take_role`] has made this broker the leader.
+    pub(crate) fn has_leader_role(&self) -> bool {
+        self.role.lock().leadership.is_some()
+    }
+
     /// Returns the time since a follower last fetched, if this broker leads and a follower could succeed it.
     pub(crate) fn followers_silent_for(
         &self,
