@@ -511,8 +511,8 @@ impl Store for LocalStore {
     /// Passing a call to another thread costs more than reading a small file, so all share one call.
     async fn read_each(&self, files: &[StorePath]) -> Vec<Result<Bytes>> {
         let own = files.to_vec();
-        let all = move || own.iter().map(|file| read(file, 0..u64::MAX)).collect();
-        match tokio::task::spawn_blocking(all).await {
+        let all = move || Ok(own.iter().map(|file| read(file, 0..u64::MAX)).collect());
+        match blocking(Operation::Read, &StorePath::root(), all).await {
             Ok(contents) => contents,
             Err(_) => futures::future::join_all(files.iter().map(|file| self.read(file))).await,
         }
