@@ -209,6 +209,31 @@ fn counted_records_are_awaited_then_missing_then_late() {
 }
 
 #[test]
+fn a_finding_names_only_its_own_offsets_unless_they_are_too_scattered() {
+    let offsets_of_late = |records: u64| {
+        let mut world = World::new();
+        world.at(16).records("a", 1, [1]).report(10);
+        for sequence in 1..=records {
+            world
+                .at(30)
+                .records("b", 29, [sequence])
+                .records("a", 2, [sequence + 1]);
+        }
+        let mut findings = world.report(10).findings.into_iter();
+        let late = findings
+            .find(|finding| finding.cause == Cause::Late)
+            .unwrap();
+        late.offsets
+            .iter()
+            .map(|at| (at.start, at.end))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(offsets_of_late(2), [(2, 3), (4, 5)]);
+    assert_eq!(offsets_of_late(100).len(), 100);
+    assert_eq!(offsets_of_late(101), [(1, 203)]);
+}
+
+#[test]
 fn a_count_may_come_late_twice_or_never() {
     let mut world = World::new();
     world.at(16).records("a", 9, 1..=3);

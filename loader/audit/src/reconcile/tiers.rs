@@ -1,6 +1,7 @@
 //! Checks the hops from the first tier to the last, by offsets.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::TopicFacts;
 use super::findings::Findings;
@@ -93,7 +94,7 @@ fn count(
 fn new_faults(
     holding: &TierOffsets,
     before: Option<&TierOffsets>,
-    late: std::ops::Range<u64>,
+    late: Range<u64>,
 ) -> [(Cause, RangeSet); 5] {
     let (offered, awaited) = match before {
         Some(before) => (
@@ -123,6 +124,7 @@ fn describe(
     findings: &mut Findings<'_>,
 ) -> Finding {
     let is_named = finding.cause != Cause::Behind;
+    let mut hits = Vec::new();
     for part in &window.parts {
         let Some(ranges) = offsets.get(&part.partition) else {
             continue;
@@ -133,10 +135,10 @@ fn describe(
             let hit = ranges
                 .iter()
                 .filter(|range| part.firsts.count(range.clone()) > 0);
-            finding.offsets.extend(hit.map(|range| at(part, range)));
+            hits.extend(hit.map(|range| (part, range)));
         }
     }
-    finding.offsets.truncate(MAX_NAMED);
+    finding.offsets = offsets_of_records(&hits);
     for share in window.shares.iter().filter(|_| is_named) {
         let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
         let server = facts.ledger.servers.get(&share.server);
@@ -151,7 +153,23 @@ fn describe(
     finding
 }
 
-const fn at(part: &PartitionWindow, offsets: std::ops::Range<u64>) -> Offsets {
+/// Lists the offsets of the window's own records within these ranges or, if that list is too long, the ranges themselves.
+fn offsets_of_records(ranges: &[(&PartitionWindow, Range<u64>)]) -> Vec<Offsets> {
+    let exact = ranges.iter().flat_map(|(part, range)| {
+        let runs = part.firsts.runs(range.clone(), true, MAX_NAMED + 1);
+        runs.into_iter().map(|run| at(part, run))
+    });
+    let exact: Vec<_> = exact.take(MAX_NAMED + 1).collect();
+    if exact.len() <= MAX_NAMED {
+        return exact;
+    }
+    let listed = ranges.iter().take(MAX_NAMED);
+    listed
+        .map(|(part, range)| at(part, range.clone()))
+        .collect()
+}
+
+const fn at(part: &PartitionWindow, offsets: Range<u64>) -> Offsets {
     Offsets {
         partition: part.partition,
         start: offsets.start,
