@@ -11,8 +11,7 @@ use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
 use crate::error::Error;
 use crate::headers::MarkSources;
 use crate::hour::hour_of;
-use crate::settings::{AuditSettings, Question};
-use crate::{HOUR_MS, floor};
+use crate::settings::{AuditSettings, Question, oldest_kept_ms};
 
 pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
 pub(crate) const SOURCE: &str = OWN_TIERS[1];
@@ -211,7 +210,7 @@ impl Scope {
             grace_ms: config.grace.as_ms(),
             silence_ms: config.silence.as_ms(),
             allow_unmarked: config.allow_unmarked,
-            since_ms: floor(now_ms - config.keep.as_ms(), HOUR_MS),
+            since_ms: oldest_kept_ms(now_ms, config.keep.as_ms()),
             now_ms,
             fields: MarkSources::of(config, self.job.as_ref()),
             directory_asked_ms: self.directory_asked_ms,

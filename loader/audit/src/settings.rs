@@ -92,3 +92,8 @@ impl Question {
         from..ceil(to, settings.window_ms).max(from + settings.window_ms)
     }
 }
+
+/// Returns the start of the oldest hour that an audit keeps.
+pub(crate) const fn oldest_kept_ms(now_ms: i64, keep_ms: i64) -> i64 {
+    floor(now_ms - keep_ms, HOUR_MS)
+}

@@ -59,7 +59,7 @@ fn clocks_that_are_an_hour_off_lose_nothing_and_are_named() {
 #[test]
 fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
     let broker = broker_with(&[]);
-    let job = job(&broker, "");
+    let job = job(&broker, "max_past = '200d'");
     let mut backfill = producer(&broker, "backfill", "10m");
     backfill
         .args(["--format=json", "--timestamp=ts"])
@@ -70,7 +70,9 @@ fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
         writeln!(child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
     assert_success(&child.wait_with_output().unwrap());
+    job.load().expect(0);
     let [first, second] = [(); 2].map(|()| audit(&job, &[]).json);
+    assert_has(&first["warnings"][0].to_string(), "in topic t;");
     assert_eq!(first["produced"], 0);
     assert_eq!(first["warnings"], second["warnings"]);
 
@@ -80,6 +82,7 @@ fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
         .unwrap();
     let advised = audit(&job, &advice.split(' ').collect::<Vec<_>>()).json;
     assert_eq!(advised["produced"], 3);
+    assert_eq!(numbers(&advised["topics"][0]), [[3, 0, 0, 0, 0, 0]; 2]);
     assert_eq!(advised["warnings"].as_array().unwrap().len(), 1);
     assert_has(&advised["warnings"].to_string(), "too old for any audit");
 }

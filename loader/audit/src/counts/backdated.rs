@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 
 use broker_client::audit::Count;
 use broker_client::protocol::ids::TopicName;
+use loader_pipeline::job::AuditConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::finding::time;
-use crate::settings::AuditSettings;
+use crate::settings::{AuditSettings, oldest_kept_ms};
 use crate::{DAY_MS, HOUR_MS, ceil, floor};
 
-/// The highest value of `audit.keep`.
-const MAX_KEEP_DAYS: i64 = 90;
+const MAX_KEEP_MS: i64 = AuditConfig::MAX_KEEP.as_ms();
+const MAX_KEEP_DAYS: i64 = MAX_KEEP_MS / DAY_MS;
 
 /// The hours with backdated counts, by their start. Counts that no audit can cover share the hour before that limit.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct BackdatedHours(BTreeMap<i64, BackdatedCount>);
 
-/// The count of an hour that was read last.
+/// The count of an hour that was sent last.
 #[derive(Debug, Serialize, Deserialize)]
 struct BackdatedCount {
     topic: String,
@@ -40,10 +41,16 @@ impl BackdatedHours {
             now_ms - since_ms,
         );
         if count.count > 0 && sent_ms >= since_ms && age_ms > keep_ms {
-            let hour_ms =
-                floor(count.window_start_ms, HOUR_MS).max(oldest_auditable_ms(now_ms) - HOUR_MS);
-            let topic = topic.to_string();
-            self.0.insert(hour_ms, BackdatedCount { topic, sent_ms });
+            let hour_ms = floor(count.window_start_ms, HOUR_MS)
+                .max(oldest_kept_ms(now_ms, MAX_KEEP_MS) - HOUR_MS);
+            if self
+                .0
+                .get(&hour_ms)
+                .is_none_or(|known| known.sent_ms < sent_ms)
+            {
+                let topic = topic.to_string();
+                self.0.insert(hour_ms, BackdatedCount { topic, sent_ms });
+            }
         }
     }
 
@@ -54,7 +61,7 @@ impl BackdatedHours {
 
     /// Returns a warning for the hours that a larger `keep` covers, and one for those that none does.
     pub(super) fn warnings(&self, now_ms: i64) -> impl Iterator<Item = String> {
-        let limit_ms = oldest_auditable_ms(now_ms);
+        let limit_ms = oldest_kept_ms(now_ms, MAX_KEEP_MS);
         let auditable = self.0.range(limit_ms..).next().map(|(hour_ms, count)| {
             // A day to spare keeps the advice valid for a while.
             let days = MAX_KEEP_DAYS.min(ceil(now_ms - hour_ms, DAY_MS) / DAY_MS + 1);
@@ -76,13 +83,39 @@ impl BackdatedHours {
     }
 }
 
-const fn oldest_auditable_ms(now_ms: i64) -> i64 {
-    floor(now_ms - MAX_KEEP_DAYS * DAY_MS, HOUR_MS)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::headers::MarkSources;
+
+    #[test]
+    fn a_warning_lasts_as_long_as_the_newest_count_of_its_hour() {
+        let settings = AuditSettings {
+            directory_asked_ms: None,
+            max_delay_ms: None,
+            window_ms: HOUR_MS,
+            grace_ms: 0,
+            silence_ms: 0,
+            allow_unmarked: false,
+            since_ms: 7 * DAY_MS,
+            now_ms: 10 * DAY_MS,
+            fields: MarkSources::default(),
+        };
+        let count = serde_json::json!({
+            "topic": "t", "server": "a", "window_start_ms": 0, "window_end_ms": HOUR_MS,
+            "count": 1, "first_sequence": 1, "last_sequence": 1,
+        });
+        let (count, topic) = (serde_json::from_value(count).unwrap(), "t".parse().unwrap());
+        let mut hours = BackdatedHours::default();
+        for sent_day in [8, 9, 7] {
+            hours.note(&topic, &count, sent_day * DAY_MS, &settings);
+        }
+        let warnings = [0, 1].map(|ms| {
+            hours.expire(9 * DAY_MS + ms);
+            hours.warnings(settings.now_ms).count()
+        });
+        assert_eq!(warnings, [1, 0]);
+    }
 
     #[test]
     fn the_advice_names_the_next_hour_once_the_oldest_is_beyond_the_limit() {

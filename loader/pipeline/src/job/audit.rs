@@ -108,6 +108,9 @@ impl UpstreamConfig {
 }
 
 impl AuditConfig {
+    /// The highest value of [`Self::keep`].
+    pub const MAX_KEEP: Period = Period::days(90);
+
     /// Returns true if it names a field of the records.
     pub(super) const fn has_fields(&self) -> bool {
         self.server_field.is_some() || self.sequence_field.is_some() || self.time_field.is_some()
@@ -124,7 +127,7 @@ impl AuditConfig {
             "`audit.window` must be whole seconds that divide an hour, such as 10m",
         );
         check(
-            (Period::from_ms(3_600_000)..=Period::days(90)).contains(&self.keep),
+            (Period::from_ms(3_600_000)..=Self::MAX_KEEP).contains(&self.keep),
             "`audit.keep` must be between 1h and 90d",
         );
         check(
