@@ -90,7 +90,8 @@ impl<'a> TimeValues<'a> {
         }
     }
 
-    /// Returns the times from `row` on for as long as they are within `span`; none if the values need a conversion.
+    /// Returns the times from `row` on for as long as they are within `span`. Returns none if the column has nulls or
+    /// needs a conversion.
     #[inline]
     pub(super) fn run_within(&self, row: usize, span: Range<i64>) -> &'a [i64] {
         let (TimeArray::Int64(all, TimeUnit::Milliseconds), None, false) =

@@ -1,4 +1,6 @@
-use arrow_array::ArrayRef;
+use std::sync::Arc;
+
+use arrow_array::{ArrayRef, Int64Array, TimestampMillisecondArray};
 use jiff::Timestamp;
 
 use super::directories::{TimeSegments, segment, step_ms};
@@ -499,31 +501,48 @@ fn every_problem_of_a_grouping_is_reported() {
 }
 
 #[test]
-fn a_row_has_the_same_place_whatever_rows_come_before_it() {
-    let schema = schema(&[("ts", "int64")]);
+fn a_row_has_the_same_place_and_time_whatever_rows_come_before_it() {
+    let schema = schema(&[("ts", "int64"), ("local", "local_timestamp_ms")]);
     let next_hour = (NOW / HOUR + 1) * HOUR;
-    let edges = [0, NOW - 30 * DAY, next_hour, NOW + DAY];
-    let rows = edges
-        .map(|edge| [-2, -1, 0, 1, 2, 1, 0, -1, -2].map(|ms| format!(r#"{{"ts":{}}}"#, edge + ms)));
-    let rows: Vec<_> = rows
-        .iter()
-        .flatten()
-        .map(|row| (row.as_str(), NOW))
-        .collect();
-    for (max_past, unit) in [
-        ("30d", TimeUnit::Milliseconds),
-        ("36500d", TimeUnit::Milliseconds),
-        ("36500d", TimeUnit::Seconds),
+    let edges = [0, NOW - 30 * DAY, next_hour, next_hour - HOUR, NOW + DAY];
+    let times = edges.map(|edge| [-2, -1, 0, 1, 2, 1, 0, -1, -2, 1].map(|ms| edge + ms));
+    let assign = |grouping: &Grouping, times: &[i64]| {
+        let columns: [ArrayRef; 2] = [
+            Arc::new(Int64Array::from(times.to_vec())),
+            Arc::new(TimestampMillisecondArray::from(times.to_vec())),
+        ];
+        let mut partitioner = Partitioner::new(grouping, &schema, NOW, false).unwrap();
+        let found = partitioner.assign(&columns, &vec![NOW; times.len()]);
+        let outcome = |row: usize| {
+            let directory = found.directories.get(found.group_of_row[row] as usize);
+            (
+                directory.cloned(),
+                found.event_time_ms[row],
+                found.source_of_row[row],
+            )
+        };
+        (0..times.len()).map(outcome).collect::<Vec<_>>()
+    };
+    for (column, unit, settings) in [
+        ("ts", TimeUnit::Milliseconds, ""),
+        ("ts", TimeUnit::Milliseconds, "max_past = '36500d'"),
+        ("ts", TimeUnit::Seconds, "max_past = '36500d'"),
+        (
+            "ts",
+            TimeUnit::Milliseconds,
+            "keys = [{ name = 'key', column = 'ts' }]",
+        ),
+        ("local", TimeUnit::Milliseconds, "zone = 'Europe/Berlin'"),
     ] {
         let grouping = Grouping {
-            event_time: vec![by("ts", unit), EventTimeSource::RecordTimestamp],
-            max_past: max_past.parse().unwrap(),
-            ..Grouping::default()
+            event_time: vec![by(column, unit), EventTimeSource::RecordTimestamp],
+            ..toml::from_str(settings).unwrap()
         };
-        let alone: Vec<_> = rows
+        let times = times.as_flattened();
+        let alone: Vec<_> = times
             .chunks(1)
-            .flat_map(|row| place(&schema, &grouping, row))
+            .flat_map(|time| assign(&grouping, time))
             .collect();
-        assert_eq!(place(&schema, &grouping, &rows), alone, "{max_past}");
+        assert_eq!(assign(&grouping, times), alone, "{settings}");
     }
 }
