@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::single_flight::SingleFlight;
 use crate::tasks::TaskSpawner;
 
-/// Idle leased connections kept per address.
+/// Idle leased connections kept per address. An audit reads this many topics at a time.
 const IDLE_KEPT: usize = 16;
 
 /// Shared produce connections per broker; partitions are spread over them.

@@ -514,6 +514,7 @@ impl Store for LocalStore {
         let all = move || Ok(own.iter().map(|file| read(file, 0..u64::MAX)).collect());
         match blocking(Operation::Read, &StorePath::root(), all).await {
             Ok(contents) => contents,
+            // The runtime is shutting down, and each file needs its own error.
             Err(_) => futures::future::join_all(files.iter().map(|file| self.read(file))).await,
         }
     }

@@ -124,7 +124,7 @@ fn describe(
     findings: &mut Findings<'_>,
 ) -> Finding {
     let is_named = finding.cause != Cause::Behind;
-    let mut hits = Vec::new();
+    let mut affected = Vec::new();
     for part in &window.parts {
         let Some(ranges) = offsets.get(&part.partition) else {
             continue;
@@ -135,10 +135,10 @@ fn describe(
             let hit = ranges
                 .iter()
                 .filter(|range| part.firsts.count(range.clone()) > 0);
-            hits.extend(hit.map(|range| (part, range)));
+            affected.extend(hit.map(|range| (part, range)));
         }
     }
-    finding.offsets = offsets_of_records(&hits);
+    finding.offsets = offsets_of_records(&affected);
     for share in window.shares.iter().filter(|_| is_named) {
         let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
         let server = facts.ledger.servers.get(&share.server);

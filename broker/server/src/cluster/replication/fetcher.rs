@@ -44,8 +44,8 @@ pub(super) const PARTITION_MAX_BYTES: i32 = 2 << 20;
 const SHORT_WAIT: Duration = Duration::from_millis(500);
 /// The most partitions for which one connection to a leader suffices.
 const SINGLE_LANE_PARTITIONS: usize = 100;
-/// The partitions of the first of several connections. They are few, because its fetches show that this broker still
-/// follows, and so wait at most [`SHORT_WAIT`].
+/// The partitions of the first of several connections. They are few, because it fetches them all at least every
+/// [`SHORT_WAIT`], to show that this broker still follows.
 const FIRST_LANE_PARTITIONS: usize = 10;
 /// The initial and the maximum backoff of a partition after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));

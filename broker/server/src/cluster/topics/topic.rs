@@ -28,7 +28,8 @@ pub(crate) struct Topic {
     /// Partitions by index; `None` if the log could not be opened, or lies on other brokers. A log can also fail
     /// later: see [`Self::indexed`] for the usable ones.
     pub(crate) partitions: Vec<Option<Arc<Partition>>>,
-    /// The partitions in which this broker has the leader's role in a cluster.
+    /// The partitions in which this broker has the leader's role in a cluster. Only the reconciler changes roles, and it
+    /// publishes the topic afterwards.
     pub(super) leader_replicas: Vec<Arc<Partition>>,
     /// A single broker's leader epochs by index, including offline partitions.
     pub(crate) leader_epochs: Vec<i32>,
