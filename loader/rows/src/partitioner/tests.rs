@@ -524,19 +524,23 @@ fn a_row_has_the_same_place_and_time_whatever_rows_come_before_it() {
         (0..times.len()).map(outcome).collect::<Vec<_>>()
     };
     for (column, unit, settings) in [
-        ("ts", TimeUnit::Milliseconds, ""),
-        ("ts", TimeUnit::Milliseconds, "max_past = '36500d'"),
-        ("ts", TimeUnit::Seconds, "max_past = '36500d'"),
+        ("ts", TimeUnit::Milliseconds, "{}"),
+        ("ts", TimeUnit::Milliseconds, r#"{"max_past":"36500d"}"#),
+        ("ts", TimeUnit::Seconds, r#"{"max_past":"36500d"}"#),
         (
             "ts",
             TimeUnit::Milliseconds,
-            "keys = [{ name = 'key', column = 'ts' }]",
+            r#"{"keys":[{"name":"key","column":"ts"}]}"#,
         ),
-        ("local", TimeUnit::Milliseconds, "zone = 'Europe/Berlin'"),
+        (
+            "local",
+            TimeUnit::Milliseconds,
+            r#"{"zone":"Europe/Berlin"}"#,
+        ),
     ] {
         let grouping = Grouping {
             event_time: vec![by(column, unit), EventTimeSource::RecordTimestamp],
-            ..toml::from_str(settings).unwrap()
+            ..serde_json::from_str(settings).unwrap()
         };
         let times = times.as_flattened();
         let alone: Vec<_> = times
