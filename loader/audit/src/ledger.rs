@@ -260,10 +260,39 @@ impl Ledger {
         (id, *sequence, server.seen.insert(*sequence))
     }
 
+    /// Returns true if a producer instance has used sequences after its first seen one that were not seen.
+    pub(crate) fn has_sequence_gaps(&self) -> bool {
+        self.servers.values().any(|server| {
+            let used = server.used_sequences();
+            used.end - used.start > server.seen.len()
+        })
+    }
+
+    /// Notes the sequence of a record that is in no window. Returns true if it was in such a gap.
+    pub(crate) fn fill_sequence_gap(&mut self, name: &str, sequence: u64) -> bool {
+        let id = self.known_server_id(name);
+        let server = id.and_then(|id| self.servers.get_mut(&id));
+        let is_new = server.is_some_and(|server| {
+            server.used_sequences().contains(&sequence) && server.seen.insert(sequence)
+        });
+        self.growth += usize::from(is_new) * ENTRY_BYTES;
+        is_new
+    }
+
     /// Estimates the arrival of something that the previous pass did not see.
     fn arrival_ms(&self, timestamp_ms: i64, settings: &AuditSettings) -> i64 {
         let previous = self.observed_ms.unwrap_or(0);
         timestamp_ms.max(previous).min(settings.now_ms)
+    }
+
+    fn known_server_id(&mut self, name: &str) -> Option<ProducerKey> {
+        if self.ids.is_empty() {
+            let known = self.servers.iter();
+            self.ids = known
+                .map(|(id, server)| (server.name.clone(), *id))
+                .collect();
+        }
+        self.ids.get(name).copied()
     }
 
     fn server_id(&mut self, name: &str, time_ms: i64) -> ProducerKey {
@@ -272,13 +301,7 @@ impl Ledger {
         if let Some(id) = self.recent.filter(is_named) {
             return id;
         }
-        if self.ids.is_empty() {
-            let known = self.servers.iter();
-            self.ids = known
-                .map(|(id, server)| (server.name.clone(), *id))
-                .collect();
-        }
-        let id = self.ids.get(name).copied().unwrap_or_else(|| {
+        let id = self.known_server_id(name).unwrap_or_else(|| {
             let id = self.servers.last_key_value().map_or(0, |(id, _)| id + 1);
             let server = ProducerInstance {
                 name: name.to_owned(),
@@ -455,6 +478,14 @@ impl ProducerInstance {
         self.first_ms = self.first_ms.min(own_ms);
         self.last_ms = self.last_ms.max(own_ms);
         self.heard_ms = self.heard_ms.max(heard_ms);
+    }
+
+    /// The sequences from the first that was seen to the last that was seen or counted.
+    fn used_sequences(&self) -> Range<u64> {
+        match self.seen.hull() {
+            seen if seen.is_empty() => seen,
+            seen => seen.start..seen.end.max(self.counted_to),
+        }
     }
 
     /// The part of its name that stays the same across restarts.

@@ -27,6 +27,7 @@ mod headers;
 mod hour;
 mod ledger;
 mod number_set;
+mod older_records;
 mod partition;
 mod pass;
 mod ranges;

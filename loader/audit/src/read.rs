@@ -11,6 +11,7 @@ use crate::archive::HourArchive;
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
+use crate::older_records::fill_sequence_gaps;
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
 use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
@@ -47,13 +48,17 @@ impl<'a> TopicReader<'a> {
     async fn read_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let partitions = self.tiers.iter().flat_map(|(_, logs)| logs.keys());
         let mut waiting: BTreeSet<i32> = partitions.copied().collect();
-        let mut is_first_turn = true;
+        let (mut is_first_turn, mut first_offsets) = (true, Vec::new());
         while !waiting.is_empty() {
             for partition in std::mem::take(&mut waiting) {
                 let known = ledger.cursors.remove(&partition);
                 let mut cursor = match known {
                     Some(cursor) => cursor,
-                    None => self.begin(partition, ledger).await?,
+                    None => {
+                        let cursor = self.begin(partition, ledger).await?;
+                        first_offsets.push((partition, cursor.next));
+                        cursor
+                    }
                 };
                 let turn = self
                     .read_next_part(partition, is_first_turn, &mut cursor, ledger)
@@ -62,6 +67,14 @@ impl<'a> TopicReader<'a> {
                 waiting.extend(turn?.then_some(partition));
             }
             is_first_turn = false;
+        }
+        if !first_offsets.is_empty() && ledger.has_sequence_gaps() {
+            for (partition, first) in first_offsets {
+                if let Some((source, log)) = self.oldest_copy(partition) {
+                    let older = log.start..first.min(log.end);
+                    Box::pin(fill_sequence_gaps(&source, older, ledger, self.settings)).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -80,11 +93,16 @@ impl<'a> TopicReader<'a> {
         copies.collect()
     }
 
+    /// The copy of a partition that reaches back furthest.
+    fn oldest_copy(&self, partition: i32) -> Option<(PartitionLog<'a>, Range<u64>)> {
+        let copies = self.copies(partition).into_iter();
+        copies.min_by_key(|(_, log)| (log.is_empty(), log.start))
+    }
+
     /// Returns the cursor of a new partition, at the first record that may be in a window.
     async fn begin(&self, partition: i32, ledger: &mut Ledger) -> Result<PartitionCursor, Error> {
         let mut cursor = PartitionCursor::default();
-        let copies = self.copies(partition).into_iter();
-        if let Some((source, log)) = copies.min_by_key(|(_, log)| (log.is_empty(), log.start)) {
+        if let Some((source, log)) = self.oldest_copy(partition) {
             let (next, unread) = source
                 .begin(self.settings.since_ms, &log, self.settings)
                 .await?;

@@ -45,9 +45,13 @@ static PAST_MS: LazyLock<i64> = LazyLock::new(|| (now_ms() / HOUR_MS - 5) * HOUR
 
 /// Starts a broker with the topic `t` of one partition, and a topic for counts that keeps the producers' timestamps.
 fn broker_with(settings: &[(&str, &str)]) -> OurBroker {
+    broker_with_partitions(1, settings)
+}
+
+fn broker_with_partitions(partitions: i32, settings: &[(&str, &str)]) -> OurBroker {
     let broker = OurBroker::start_with(settings);
-    for topic in ["t", COUNTS_TOPIC] {
-        broker.create_topic(topic, 1, &["retention.ms=-1"]);
+    for (topic, partitions) in [("t", partitions), (COUNTS_TOPIC, 1)] {
+        broker.create_topic(topic, partitions, &["retention.ms=-1"]);
     }
     broker
 }
