@@ -339,7 +339,13 @@ impl Finding {
         if !self.offsets.is_empty() {
             let one =
                 |at: &Offsets| format!("{}..{} of partition {}", at.start, at.end, at.partition);
-            let _infallible = write!(text, " (offsets {})", list(&self.offsets, ", ", one));
+            let lengths = self.offsets.iter().map(|at| at.end - at.start);
+            let among = if lengths.fold(0, u64::saturating_add) > self.records {
+                "among "
+            } else {
+                ""
+            };
+            let _infallible = write!(text, " ({among}offsets {})", list(&self.offsets, ", ", one));
         }
         self.text = text;
     }

@@ -94,7 +94,7 @@ fn rejects_and_doubles_are_named_in_text_and_counted_in_metrics() {
     assert_has(&text, "duplicated 2 records: web/1, sequences 2-3\n");
     assert_has(
         &text,
-        "): web/1, sequence 3 (offsets 4..6 of partition 0)\n",
+        "): web/1, sequence 3 (among offsets 4..6 of partition 0)\n",
     );
     assert_has(
         &metrics,
@@ -222,5 +222,21 @@ fn filtered_records_are_present_in_the_dataset() {
     assert_eq!(
         numbers(&report.json["topics"][0]).last(),
         Some(&[300, 0, 0, 0, 0, 0])
+    );
+}
+
+#[test]
+fn a_record_is_late_also_in_a_partition_that_earlier_runs_found_empty() {
+    let broker = broker_with_partitions(2, &[]);
+    let (job, server) = (job(&broker, ""), Server::new(&broker, "web/1"));
+    server.send(*PAST_MS, [1]);
+    job.load().expect(0);
+    let late = server.record(*PAST_MS, 2, r#"{"n":2}"#.to_owned());
+    send(&broker.address, vec![late.with_partition(1)]);
+    server.count(*PAST_MS, 1..=2);
+    job.load().expect(0);
+    assert_eq!(
+        findings(&audit(&job, &[]).expect(0)),
+        ["late dataset 1 web:[[2,2]]"]
     );
 }

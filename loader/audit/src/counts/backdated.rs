@@ -75,7 +75,8 @@ impl BackdatedHours {
         let too_old = self.0.range(..limit_ms).next().map(|(_, count)| {
             format!(
                 "producers have counted records that are too old for any audit ({MAX_KEEP_DAYS} days), such as in topic \
-                 {}; `logferry verify JOB` checks that the loads have left out no offset",
+                 {}; `logferry status JOB` shows whether all are loaded, and `logferry verify JOB` whether a load \
+                 left any out",
                 count.topic
             )
         });

@@ -143,6 +143,7 @@ impl<'a> DatasetTopic<'a> {
     /// Replays the runs. `pending` stays empty.
     fn holdings(&self, settings: &AuditSettings) -> BTreeMap<i32, TierOffsets> {
         let (mut holdings, mut ends) = (BTreeMap::<i32, TierOffsets>::new(), BTreeMap::new());
+        let mut previous_ms = None;
         for (run, loaded) in &self.runs {
             for (partition, from) in &loaded.reused {
                 let holding = holdings.entry(*partition).or_default();
@@ -165,8 +166,15 @@ impl<'a> DatasetTopic<'a> {
                 if taken.has_holes {
                     holding.compacted.add(taken.offsets.clone());
                 }
-                ends.insert(taken.partition, taken.offsets.end);
+                let is_first = ends.insert(taken.partition, taken.offsets.end).is_none();
+                // The earlier runs have found nothing new in this partition.
+                if let Some(previous_ms) = previous_ms.filter(|_| is_first) {
+                    holding
+                        .observations
+                        .add(previous_ms, taken.offsets.start, settings);
+                }
             }
+            previous_ms = Some(run.planned_ms);
             for (partition, end) in &ends {
                 holdings.entry(*partition).or_default().observations.add(
                     run.planned_ms,
