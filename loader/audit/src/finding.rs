@@ -138,6 +138,9 @@ pub struct Finding {
     /// A part of the sentence that only some causes have.
     #[serde(skip)]
     pub(crate) detail: String,
+    /// True if `offsets` also hold other records.
+    #[serde(skip)]
+    pub(crate) has_other_offsets: bool,
 }
 
 /// A producer instance and some of its sequences.
@@ -258,6 +261,7 @@ impl Finding {
             offsets: Vec::new(),
             text: String::new(),
             detail: String::new(),
+            has_other_offsets: false,
         }
     }
 
@@ -339,12 +343,7 @@ impl Finding {
         if !self.offsets.is_empty() {
             let one =
                 |at: &Offsets| format!("{}..{} of partition {}", at.start, at.end, at.partition);
-            let lengths = self.offsets.iter().map(|at| at.end - at.start);
-            let among = if lengths.fold(0, u64::saturating_add) > self.records {
-                "among "
-            } else {
-                ""
-            };
+            let among = if self.has_other_offsets { "among " } else { "" };
             let _infallible = write!(text, " ({among}offsets {})", list(&self.offsets, ", ", one));
         }
         self.text = text;

@@ -26,6 +26,22 @@ pub(crate) struct AuditSettings {
 }
 
 impl AuditSettings {
+    /// Returns the default settings for a pass at `now_ms`.
+    #[cfg(test)]
+    pub(crate) fn for_test(since_ms: i64, now_ms: i64) -> Self {
+        Self {
+            window_ms: 600_000,
+            grace_ms: 300_000,
+            silence_ms: HOUR_MS,
+            allow_unmarked: false,
+            since_ms,
+            now_ms,
+            fields: MarkSources::default(),
+            directory_asked_ms: None,
+            max_delay_ms: None,
+        }
+    }
+
     /// The end of the newest window that is kept.
     pub(crate) const fn until_ms(&self) -> i64 {
         floor(self.now_ms + DAY_MS, HOUR_MS)

@@ -94,7 +94,7 @@ fn rejects_and_doubles_are_named_in_text_and_counted_in_metrics() {
     assert_has(&text, "duplicated 2 records: web/1, sequences 2-3\n");
     assert_has(
         &text,
-        "): web/1, sequence 3 (among offsets 4..6 of partition 0)\n",
+        "): web/1, sequence 3 (offsets 4..6 of partition 0)\n",
     );
     assert_has(
         &metrics,

@@ -87,21 +87,10 @@ impl BackdatedHours {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::headers::MarkSources;
 
     #[test]
     fn a_warning_lasts_as_long_as_the_newest_count_of_its_hour() {
-        let settings = AuditSettings {
-            directory_asked_ms: None,
-            max_delay_ms: None,
-            window_ms: HOUR_MS,
-            grace_ms: 0,
-            silence_ms: 0,
-            allow_unmarked: false,
-            since_ms: 7 * DAY_MS,
-            now_ms: 10 * DAY_MS,
-            fields: MarkSources::default(),
-        };
+        let settings = AuditSettings::for_test(7 * DAY_MS, 10 * DAY_MS);
         let count = serde_json::json!({
             "topic": "t", "server": "a", "window_start_ms": 0, "window_end_ms": HOUR_MS,
             "count": 1, "first_sequence": 1, "last_sequence": 1,

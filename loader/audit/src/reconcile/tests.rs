@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::*;
 use crate::finding::Verdict;
-use crate::headers::{AuditMarks, MarkSources};
+use crate::headers::AuditMarks;
 use crate::ledger::{PartitionCursor, ReceivedCount, Tier};
 
 const ZERO_MS: i64 = 500_000 * HOUR_MS;
@@ -32,17 +32,7 @@ impl World {
     fn new() -> Self {
         let mut ledger = Ledger::default();
         ledger.tiers = vec![Tier::new("live"), Tier::new("copy")];
-        let settings = AuditSettings {
-            directory_asked_ms: None,
-            max_delay_ms: None,
-            window_ms: 600_000,
-            grace_ms: 300_000,
-            silence_ms: HOUR_MS,
-            allow_unmarked: false,
-            since_ms: ms(-120),
-            now_ms: ms(0),
-            fields: MarkSources::default(),
-        };
+        let settings = AuditSettings::for_test(ms(-120), ms(0));
         let (live, copy) = Default::default();
         Self {
             ledger,
@@ -223,6 +213,7 @@ fn a_finding_names_only_its_own_offsets_unless_they_are_too_scattered() {
         let late = findings
             .find(|finding| finding.cause == Cause::Late)
             .unwrap();
+        assert_eq!(late.text.contains("among offsets"), records > 100);
         late.offsets
             .iter()
             .map(|at| (at.start, at.end))
@@ -231,6 +222,20 @@ fn a_finding_names_only_its_own_offsets_unless_they_are_too_scattered() {
     assert_eq!(offsets_of_late(2), [(2, 3), (4, 5)]);
     assert_eq!(offsets_of_late(100).len(), 100);
     assert_eq!(offsets_of_late(101), [(1, 203)]);
+}
+
+#[test]
+fn unmarked_records_are_named_by_their_own_offsets() {
+    let mut world = World::new();
+    for origin in [None, Some(("a", 1)), None] {
+        world.at(30).record(0, 1, origin);
+    }
+    let report = world.close("a", 0, 1..=1).report(10);
+    let text = &report.findings[0].text;
+    assert!(
+        text.ends_with("(offsets 0..1 of partition 0, 2..3 of partition 0)"),
+        "{text}"
+    );
 }
 
 #[test]

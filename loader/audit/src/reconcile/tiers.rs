@@ -135,10 +135,10 @@ fn describe(
             let hit = ranges
                 .iter()
                 .filter(|range| part.firsts.count(range.clone()) > 0);
-            affected.extend(hit.map(|range| (part, range)));
+            affected.extend(hit.map(|range| (part.partition, &part.firsts, range)));
         }
     }
-    finding.offsets = offsets_of_records(&affected);
+    list_offsets(&mut finding, &affected);
     for share in window.shares.iter().filter(|_| is_named) {
         let (sequences, is_exact) = share.sequences_at(|partition| offsets.get(&partition));
         let server = facts.ledger.servers.get(&share.server);
@@ -153,27 +153,24 @@ fn describe(
     finding
 }
 
-/// Lists the offsets of the window's own records within these ranges or, if that list is too long, the ranges themselves.
-fn offsets_of_records(ranges: &[(&PartitionWindow, Range<u64>)]) -> Vec<Offsets> {
-    let exact = ranges.iter().flat_map(|(part, range)| {
-        let runs = part.firsts.runs(range.clone(), true, MAX_NAMED + 1);
-        runs.into_iter().map(|run| at(part, run))
+/// Lists the offsets that each partition's set has within a range or, if that list is too long, the ranges themselves.
+fn list_offsets(finding: &mut Finding, ranges: &[(i32, &NumberSet, Range<u64>)]) {
+    let at = |partition, Range { start, end }| Offsets {
+        partition,
+        start,
+        end,
+    };
+    let exact = ranges.iter().flat_map(|(partition, set, range)| {
+        let runs = set.runs(range.clone(), true, MAX_NAMED + 1);
+        runs.into_iter().map(move |run| at(*partition, run))
     });
-    let exact: Vec<_> = exact.take(MAX_NAMED + 1).collect();
-    if exact.len() <= MAX_NAMED {
-        return exact;
-    }
-    let listed = ranges.iter().take(MAX_NAMED);
-    listed
-        .map(|(part, range)| at(part, range.clone()))
-        .collect()
-}
-
-const fn at(part: &PartitionWindow, offsets: Range<u64>) -> Offsets {
-    Offsets {
-        partition: part.partition,
-        start: offsets.start,
-        end: offsets.end,
+    finding.offsets = exact.take(MAX_NAMED + 1).collect();
+    if finding.offsets.len() > MAX_NAMED {
+        finding.offsets.clear();
+        for (partition, set, range) in ranges.iter().take(MAX_NAMED) {
+            finding.has_other_offsets |= set.count(range.clone()) < range.end - range.start;
+            finding.offsets.push(at(*partition, range.clone()));
+        }
     }
 }
 
@@ -195,14 +192,13 @@ fn check_unmarked(
         sum.produced = sum.produced.saturating_add(records);
     } else if records > 0 {
         let parts = window.parts.iter().filter(|part| part.unmarked.len() > 0);
-        findings.add(Finding {
-            records,
-            offsets: parts
-                .take(MAX_NAMED)
-                .map(|part| at(part, part.unmarked.hull()))
-                .collect(),
-            ..Finding::new(Cause::Unmarked, sum.time.clone(), findings.first_hop)
-        });
+        let unmarked: Vec<_> = parts
+            .map(|part| (part.partition, &part.unmarked, part.unmarked.hull()))
+            .collect();
+        let mut finding = Finding::new(Cause::Unmarked, sum.time.clone(), findings.first_hop);
+        finding.records = records;
+        list_offsets(&mut finding, &unmarked);
+        findings.add(finding);
     }
 }
 
@@ -221,6 +217,7 @@ fn check_rejects(
     };
     let mut finding = Finding::new(Cause::Rejected, sum.time.clone(), hop);
     let (mut servers, mut are_all_named) = (BTreeMap::<&str, NumberSet>::new(), true);
+    let mut rejected = Vec::new();
     for part in &window.parts {
         let found = holdings.rejects.get(&(sum.time.start, part.partition));
         for Rejects {
@@ -234,10 +231,10 @@ fn check_rejects(
             numbers.doubled = numbers
                 .doubled
                 .saturating_sub(part.doubles.count_common(offsets));
-            if finding.offsets.is_empty() {
+            if rejected.is_empty() {
                 finding.detail.clone_from(reason);
             }
-            finding.offsets.push(at(part, offsets.hull()));
+            rejected.push((part.partition, offsets, offsets.hull()));
             for (server, sequences) in sequences {
                 servers.entry(server).or_default().extend(sequences.clone());
             }
@@ -246,7 +243,7 @@ fn check_rejects(
     if finding.records > 0 {
         numbers.rejected = finding.records.min(numbers.present);
         numbers.present -= numbers.rejected;
-        finding.offsets.truncate(MAX_NAMED);
+        list_offsets(&mut finding, &rejected);
         let servers = servers.iter().filter(|_| are_all_named).take(MAX_NAMED);
         finding.servers = servers
             .map(|(server, set)| findings.name(server, set, true))
