@@ -2,6 +2,7 @@
 
 mod delays;
 mod event_times;
+mod older_sequences;
 mod settled;
 mod tier;
 mod window;
@@ -18,6 +19,8 @@ use uuid::Uuid;
 
 pub(crate) use self::delays::{Delays, Histogram};
 use self::event_times::EventTimes;
+pub(crate) use self::older_sequences::KeptSequences;
+use self::older_sequences::OlderSequences;
 pub(crate) use self::settled::{HourWindows, SettledHours};
 pub(crate) use self::tier::{EndOffsetHistory, Tier};
 pub(crate) use self::window::{PartitionWindow, ProducerWindow, Window, WindowCount};
@@ -88,6 +91,8 @@ pub(crate) struct Ledger {
     /// Since version 2.
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) settled: SettledHours,
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) older: OlderSequences,
 }
 
 /// The file from which a ledger was read.
@@ -168,7 +173,7 @@ impl ReceivedCount {
 }
 
 impl Ledger {
-    /// Adds a count, unless it is known or its window is not kept.
+    /// Adds a count, unless it is known. Of a window that is too old, only the sequences are kept.
     pub(crate) fn add_count(&mut self, arrival: &ReceivedCount, settings: &AuditSettings) {
         let count = &arrival.count;
         let sent_ms = count.sent_ms.unwrap_or(count.window_end_ms);
@@ -187,6 +192,8 @@ impl Ledger {
             if is_new && count.sent_ms.is_some() && arrival.is_stamped_by_broker {
                 share.skew_ms = sent_ms.saturating_sub(arrival.timestamp_ms);
             }
+        } else if count.window_start_ms < settings.since_ms {
+            self.older.add_count(id, &counted);
         }
         self.growth += ENTRY_BYTES;
         let server = self.servers.entry(id).or_default();
@@ -260,25 +267,6 @@ impl Ledger {
         (id, *sequence, server.seen.insert(*sequence))
     }
 
-    /// Returns true if a producer instance has used sequences after its first seen one that were not seen.
-    pub(crate) fn has_sequence_gaps(&self) -> bool {
-        self.servers.values().any(|server| {
-            let used = server.used_sequences();
-            used.end - used.start > server.seen.len()
-        })
-    }
-
-    /// Notes the sequence of a record that is in no window. Returns true if it was in such a gap.
-    pub(crate) fn fill_sequence_gap(&mut self, name: &str, sequence: u64) -> bool {
-        let id = self.known_server_id(name);
-        let server = id.and_then(|id| self.servers.get_mut(&id));
-        let is_new = server.is_some_and(|server| {
-            server.used_sequences().contains(&sequence) && server.seen.insert(sequence)
-        });
-        self.growth += usize::from(is_new) * ENTRY_BYTES;
-        is_new
-    }
-
     /// Estimates the arrival of something that the previous pass did not see.
     fn arrival_ms(&self, timestamp_ms: i64, settings: &AuditSettings) -> i64 {
         let previous = self.observed_ms.unwrap_or(0);
@@ -327,6 +315,7 @@ impl Ledger {
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.settled.are_outdated = true;
+        self.older.forget_records();
         self.cursors.clear();
         self.last_records.clear();
         self.event_times.clear();
@@ -371,9 +360,14 @@ impl Ledger {
         }
     }
 
-    /// Forgets everything from before `since_ms`.
+    /// Forgets everything from before `since_ms`, except the sequences that a remaining producer instance's counts span.
     pub(crate) fn expire(&mut self, since_ms: i64) {
-        self.windows = self.windows.split_off(&since_ms);
+        let expired = self.windows.extract_if(..since_ms, |_, _| true);
+        for share in expired.flat_map(|(_, window)| window.shares) {
+            for count in &share.counts {
+                self.older.add_count(share.server, count);
+            }
+        }
         self.settled.hours = self.settled.hours.split_off(&since_ms);
         self.unread.retain(|unread| unread.to_ms >= since_ms);
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
@@ -386,6 +380,7 @@ impl Ledger {
             let used: BTreeSet<_> = shares.map(|share| share.server).collect();
             self.servers
                 .retain(|id, server| !is_old(server) || used.contains(id));
+            self.older.retain(|id| self.servers.contains_key(id));
             (self.ids, self.recent) = (HashMap::new(), None);
         }
     }
@@ -409,7 +404,7 @@ impl Ledger {
         let mut bytes: usize = servers
             .map(|server| 2 * ENTRY_BYTES + server.seen.compact())
             .sum();
-        bytes += self.settled.bytes();
+        bytes += self.settled.bytes() + self.older.compact();
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {
             if detail > DETAIL_BYTES {
@@ -480,12 +475,9 @@ impl ProducerInstance {
         self.heard_ms = self.heard_ms.max(heard_ms);
     }
 
-    /// The sequences from the first that was seen to the last that was seen or counted.
-    fn used_sequences(&self) -> Range<u64> {
-        match self.seen.hull() {
-            seen if seen.is_empty() => seen,
-            seen => seen.start..seen.end.max(self.counted_to),
-        }
+    /// Counts the sequences in a range that no log has.
+    pub(crate) fn unseen(&self, range: &Range<u64>) -> u64 {
+        range.end.saturating_sub(range.start) - self.seen.count(range.clone())
     }
 
     /// The part of its name that stays the same across restarts.

@@ -68,6 +68,11 @@ impl RangeSet {
     }
 }
 
+/// Returns the shortest range that contains both.
+pub(crate) fn around(one: Range<u64>, other: Range<u64>) -> Range<u64> {
+    one.start.min(other.start)..one.end.max(other.end)
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use crate::archive::HourArchive;
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
-use crate::older_records::fill_sequence_gaps;
+use crate::older_records::search_skipped_records;
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
 use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
@@ -48,17 +48,13 @@ impl<'a> TopicReader<'a> {
     async fn read_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let partitions = self.tiers.iter().flat_map(|(_, logs)| logs.keys());
         let mut waiting: BTreeSet<i32> = partitions.copied().collect();
-        let (mut is_first_turn, mut first_offsets) = (true, Vec::new());
+        let mut is_first_turn = true;
         while !waiting.is_empty() {
             for partition in std::mem::take(&mut waiting) {
                 let known = ledger.cursors.remove(&partition);
                 let mut cursor = match known {
                     Some(cursor) => cursor,
-                    None => {
-                        let cursor = self.begin(partition, ledger).await?;
-                        first_offsets.push((partition, cursor.next));
-                        cursor
-                    }
+                    None => self.begin(partition, ledger).await?,
                 };
                 let turn = self
                     .read_next_part(partition, is_first_turn, &mut cursor, ledger)
@@ -68,15 +64,12 @@ impl<'a> TopicReader<'a> {
             }
             is_first_turn = false;
         }
-        if !first_offsets.is_empty() && ledger.has_sequence_gaps() {
-            for (partition, first) in first_offsets {
-                if let Some((source, log)) = self.oldest_copy(partition) {
-                    let older = log.start..first.min(log.end);
-                    Box::pin(fill_sequence_gaps(&source, older, ledger, self.settings)).await?;
-                }
-            }
-        }
-        Ok(())
+        search_skipped_records(
+            |partition| self.oldest_copy(partition),
+            ledger,
+            self.settings,
+        )
+        .await
     }
 
     /// The copies of a partition, the nearest first.
@@ -107,6 +100,7 @@ impl<'a> TopicReader<'a> {
                 .begin(self.settings.since_ms, &log, self.settings)
                 .await?;
             cursor.next = next;
+            ledger.older.unsearched.insert(partition, next);
             if let Some(UnreadSpan { from_ms, to_ms }) = unread {
                 ledger.note_unread(from_ms, to_ms);
             }

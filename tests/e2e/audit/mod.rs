@@ -17,6 +17,7 @@ mod datasets;
 mod evidence;
 mod examples;
 mod faults;
+mod older_records;
 mod page;
 mod producers;
 mod property;

@@ -88,30 +88,6 @@ fn an_audit_warns_of_counted_records_that_are_older_than_its_windows() {
 }
 
 #[test]
-fn a_first_audit_tells_records_that_are_older_than_its_windows_from_lost_ones() {
-    const LAST: u64 = 25_000;
-    let broker = broker_with_partitions(2, &[]);
-    for (name, lost) in [("whole/1", None), ("lossy/1", Some(7))] {
-        let server = Server::new(&broker, name);
-        let old = |n| {
-            server
-                .record(*PAST_MS - 240 * HOUR_MS, n, "{}".to_owned())
-                .with_partition(1)
-        };
-        server.send_and_count(*PAST_MS, 1..=1);
-        send(
-            &broker.address,
-            (2..LAST).filter(|n| Some(*n) != lost).map(old).collect(),
-        );
-        server.send_and_count(*PAST_MS, LAST..=LAST);
-    }
-    assert_eq!(
-        findings(&audit(&job(&broker, ""), &[])),
-        ["gap source 1 lossy:[[7,7]]", "behind dataset 4"]
-    );
-}
-
-#[test]
 fn a_producer_that_is_killed_in_mid_window_leaves_it_unproven() {
     let broker = OurBroker::start();
     broker.create_topic("t", 1, &[]);

@@ -8,7 +8,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::{MIN_SKEW_MS, ProducerInstance, ProducerKey};
 use crate::number_set::NumberSet;
-use crate::ranges::RangeSet;
+use crate::ranges::{RangeSet, around};
 
 /// A list that often has one item. An audit of many topics decodes millions of them.
 type SmallList<T> = SmallVec<[T; 1]>;
@@ -270,6 +270,11 @@ impl Window {
 }
 
 impl WindowCount {
+    /// The number of sequences in its span that belong to other windows.
+    pub(super) const fn foreign_sequences(&self) -> u64 {
+        (self.sequences.end - self.sequences.start).saturating_sub(self.records)
+    }
+
     /// Adds it to the only count of a sum.
     fn add_to(&self, sum: &mut SmallList<Self>) {
         let Some(sum) = sum.first_mut() else {
@@ -331,6 +336,35 @@ impl ProducerWindow {
         self.trails.iter().map(|trail| trail.end).max().unwrap_or(0)
     }
 
+    /// The sequences of each count or, without a count, the range around those of the records.
+    pub(crate) fn sequence_ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        let counted = self.counts.iter().map(|count| count.sequences.clone());
+        let uncounted = self.start().filter(|_| self.counts.is_empty());
+        counted.chain(uncounted.map(|first| first..self.end()))
+    }
+
+    /// Returns true if its counts or records show that one of these sequences belongs to this window.
+    pub(super) fn uses_any(&self, sequences: &NumberSet, seen: &NumberSet) -> bool {
+        let is_counted = self
+            .counts
+            .iter()
+            .any(|count| sequences.count(count.sequences.clone()) > count.foreign_sequences());
+        let is_in_trail = self
+            .trails
+            .iter()
+            .any(|trail| trail.sequences.count_common(sequences) > 0);
+        // A coarsened map also spans sequences that were never seen.
+        is_counted || (is_in_trail && seen.count_common(sequences) > 0)
+    }
+
+    /// Returns true if one of its records is known to have a sequence in these ranges.
+    pub(super) fn has_record_in(&self, sequences: &RangeSet) -> bool {
+        self.trails.iter().any(|trail| {
+            trail.sequences.count_in(sequences)
+                > trail.sequences.len().saturating_sub(trail.records)
+        })
+    }
+
     /// Returns the sequences at some offsets of each partition. The second result is false if the set is only a
     /// range around them.
     pub(crate) fn sequences_at<'a>(
@@ -387,8 +421,4 @@ impl OffsetToSequence {
         self.end = self.end.max(sequence + 1);
         self.records += 1;
     }
-}
-
-fn around(one: Range<u64>, other: Range<u64>) -> Range<u64> {
-    one.start.min(other.start)..one.end.max(other.end)
 }

@@ -8,6 +8,7 @@ use super::findings::Findings;
 use super::sums::WindowTotals;
 use crate::finding::{Cause, Finding, Named, time};
 use crate::ledger::{MIN_SKEW_MS, ProducerInstance, ProducerKey, ProducerWindow, Window};
+use crate::ranges::around;
 use crate::{ceil, floor};
 
 /// A producer instance's counts in one window, compared with its records.
@@ -80,7 +81,7 @@ pub(super) fn check_producer_sessions(facts: &TopicFacts<'_>, findings: &mut Fin
     }
     for (id, chain) in chains {
         if let Some(server) = ledger.servers.get(&id) {
-            check_chain(facts, server, &chain, findings);
+            check_chain(facts, (id, server), &chain, findings);
         }
     }
 }
@@ -88,23 +89,25 @@ pub(super) fn check_producer_sessions(facts: &TopicFacts<'_>, findings: &mut Fin
 /// Finds the sequences that were lost together with their count.
 fn check_chain(
     facts: &TopicFacts<'_>,
-    server: &ProducerInstance,
+    (id, server): (ProducerKey, &ProducerInstance),
     chain: &[(i64, &ProducerWindow)],
     findings: &mut Findings<'_>,
 ) {
     let window_ms = facts.settings.window_ms;
     let whole = || Named::new(&server.name, Vec::new(), true);
-    // Records without a count also contribute their range of sequences.
     let mut links: Vec<(i64, Range<u64>)> = Vec::new();
     for (start, share) in chain {
-        links.extend(
-            share
-                .counts
-                .iter()
-                .map(|count| (*start, count.sequences.clone())),
-        );
-        let uncounted = share.start().filter(|_| share.counts.is_empty());
-        links.extend(uncounted.map(|first| (*start, first..share.end())));
+        links.extend(share.sequence_ranges().map(|sequences| (*start, sequences)));
+    }
+    // Counts of older windows reveal a loss before the first kept sequence, or after the last.
+    if let Some(kept) = links
+        .iter()
+        .map(|(_, sequences)| sequences.clone())
+        .reduce(around)
+    {
+        let (before, after) = facts.ledger.older.neighbours(id, &kept);
+        links.extend(before.map(|end| (facts.settings.since_ms, end..end)));
+        links.extend(after.map(|start| (floor(server.heard_ms, window_ms), start..start)));
     }
     links.sort_by_key(|(start, sequences)| (sequences.start, sequences.end, *start));
     let Some((mut before_ms, Range { start: first, .. })) = links.first().cloned() else {
@@ -113,7 +116,7 @@ fn check_chain(
     let (mut end, mut explained) = (first, 0_u64);
     for (start, sequences) in links {
         let gap = end..sequences.start;
-        let absent = unseen(server, &gap);
+        let absent = server.unseen(&gap);
         if absent > 0 {
             let time = before_ms.min(start)..before_ms.max(start) + window_ms;
             if is_awaited(facts, server, before_ms.max(start), gap.end) {
@@ -129,7 +132,7 @@ fn check_chain(
         }
     }
     // A count that spans other windows can hide such sequences.
-    let all = unseen(server, &(first..end));
+    let all = server.unseen(&(first..end));
     if all > explained {
         let balances = chain
             .iter()
@@ -192,7 +195,7 @@ fn check_absent(
     let lacking = share
         .counts
         .iter()
-        .filter(|count| unseen(server, &count.sequences) > 0);
+        .filter(|count| server.unseen(&count.sequences) > 0);
     let counted_ms = lacking
         .clone()
         .map(|count| count.arrived_ms)
@@ -283,7 +286,7 @@ impl ProducerBalance {
         for count in share.counts.iter().filter(|count| count.records > 0) {
             let (span, unseen) = (
                 count.sequences.end - count.sequences.start,
-                unseen(server, &count.sequences),
+                server.unseen(&count.sequences),
             );
             balance.is_contradictory |= count.sequences.start < end;
             balance.counted = balance.counted.saturating_add(count.records);
@@ -305,9 +308,4 @@ impl ProducerBalance {
         }
         balance
     }
-}
-
-/// Counts the sequences in a range that no log has.
-fn unseen(server: &ProducerInstance, range: &Range<u64>) -> u64 {
-    range.end.saturating_sub(range.start) - server.seen.count(range.clone())
 }
