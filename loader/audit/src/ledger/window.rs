@@ -271,7 +271,7 @@ impl Window {
 
 impl WindowCount {
     /// The number of sequences in its span that belong to other windows.
-    pub(super) const fn foreign_sequences(&self) -> u64 {
+    pub(crate) const fn foreign_sequences(&self) -> u64 {
         (self.sequences.end - self.sequences.start).saturating_sub(self.records)
     }
 
@@ -336,7 +336,7 @@ impl ProducerWindow {
         self.trails.iter().map(|trail| trail.end).max().unwrap_or(0)
     }
 
-    /// The sequences of each count or, without a count, the range around those of the records.
+    /// Returns the sequence range of each count. If there is no count, it returns one range that covers the records.
     pub(crate) fn sequence_ranges(&self) -> impl Iterator<Item = Range<u64>> {
         let counted = self.counts.iter().map(|count| count.sequences.clone());
         let uncounted = self.start().filter(|_| self.counts.is_empty());

@@ -284,15 +284,12 @@ impl ProducerBalance {
     fn of(server: &ProducerInstance, share: &ProducerWindow) -> Self {
         let (mut balance, mut end, mut sure) = (Self::default(), 0, 0_u64);
         for count in share.counts.iter().filter(|count| count.records > 0) {
-            let (span, unseen) = (
-                count.sequences.end - count.sequences.start,
-                server.unseen(&count.sequences),
-            );
+            let unseen = server.unseen(&count.sequences);
             balance.is_contradictory |= count.sequences.start < end;
             balance.counted = balance.counted.saturating_add(count.records);
             balance.unseen = balance.unseen.saturating_add(unseen);
             // The other sequences in its span belong to other windows, and may be the unseen ones.
-            sure = sure.saturating_add(unseen.saturating_sub(span - count.records));
+            sure = sure.saturating_add(unseen.saturating_sub(count.foreign_sequences()));
             end = count.sequences.end;
         }
         let records = share.records();
