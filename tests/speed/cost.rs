@@ -70,15 +70,22 @@ sys.exit(status != 0)";
     })
 }
 
+/// Touches and frees memory for the next command. A VM's host may reclaim free memory within seconds, and the command
+/// that follows a long one would otherwise pay for getting it back.
+pub(crate) fn warm_memory() {
+    std::hint::black_box(vec![1_u8; 1 << 30]);
+}
+
 /// Runs the commands in turn, and calls `after` with the name of each. Returns one row of costs for each round.
 ///
-/// Every second round runs in reverse, because a command may inherit warm memory from the one before it.
+/// Every second round runs in reverse, because a command may inherit warm caches from the one before it.
 pub(crate) fn take_turns(
     commands: &[(&'static str, Command)],
     rounds: usize,
     after: impl Fn(&str) -> Result<()>,
 ) -> Result<Vec<Vec<Cost>>> {
     let measure = |(name, command): &(&str, Command)| {
+        warm_memory();
         let spent = cost(command)?;
         after(name).map(|()| spent)
     };

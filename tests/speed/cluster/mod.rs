@@ -18,7 +18,7 @@ use test_support::{Scratch, random_topic};
 use crate::load::{self, Load};
 use crate::peers::Spent;
 use crate::rounds::{Rounds, short};
-use crate::{SINGLE, fill_page_cache, say};
+use crate::{SINGLE, fill_page_cache, java_producer, say};
 use brokers::{NODES, wait_for_brokers};
 use clients::{Client, Writes};
 use side::Side;
@@ -61,7 +61,7 @@ enum Section {
     Cpu,
     /// The same with one and with three of Java's producers, which have their default settings.
     Java,
-    /// End-to-end latency with acks=all.
+    /// Latency with acks=all: end to end, and for Java's producers until the acknowledgement.
     Latency,
     /// The table of the article on two million writes a second, once. Its rows for three replicas are the loads
     /// of `cpu`, but longer.
@@ -186,7 +186,7 @@ impl Bench {
         })
     }
 
-    /// Measures with pre-encoded requests, which leave out the client's share, and with librdkafka.
+    /// Measures with pre-encoded requests, which leave out the client's share, with librdkafka and with Java.
     ///
     /// All rounds use one topic: a new one could be led by a JVM that has never been the leader.
     fn latency(&self) -> Result<()> {
@@ -209,6 +209,11 @@ impl Bench {
             clients::latencies(side.bootstrap(), topic, records)
                 .with_context(|| side.describe(topic))
         })?;
+        for (client, producers) in [("1 Java", 1), ("3 Java", 3)] {
+            self.percentiles(client, |side, records| {
+                java_producer::latencies((side.bootstrap(), topic), producers, records)
+            })?;
+        }
         let mut sides = self.sides.iter();
         sides.try_for_each(|side| side.delete_topic(topic))
     }

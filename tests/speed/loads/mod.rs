@@ -16,7 +16,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use test_support::{Python, Scratch};
 
-use crate::cost::{Cost, cost, output};
+use crate::cost::{Cost, cost, output, warm_memory};
 use crate::peers::{Peer, logferry};
 use crate::rounds::Rounds;
 use crate::{fill_page_cache, say};
@@ -130,9 +130,11 @@ impl Workload {
         for _ in 0..rounds {
             let mut round = Vec::new();
             for (name, command) in &loaders {
+                warm_memory();
                 round.push(cost(command)?);
                 self.verify_and_remove(name)?;
             }
+            warm_memory();
             round.push(spark.load()?);
             self.verify_and_remove("Spark")?;
             costs.push(round);

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result};
 
 use super::Workload;
-use crate::cost::output;
+use crate::cost::{output, warm_memory};
 use crate::fill_page_cache;
 use crate::rounds::Rounds;
 
@@ -20,6 +20,7 @@ pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
             file,
             format!("{}\nengine.threads = {threads}", fs::read_to_string(file)?),
         )?;
+        warm_memory();
         let spent = workload.broker.measure(|| output(&mut load).map(drop))?;
         workload.verify_and_remove("logferry")?;
         // The broker delays the load only if no core is left for it.
