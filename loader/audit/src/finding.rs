@@ -141,6 +141,9 @@ pub struct Finding {
     /// True if `offsets` also hold other records.
     #[serde(skip)]
     pub(crate) has_other_offsets: bool,
+    /// A clause at the end of the sentence.
+    #[serde(skip)]
+    pub(crate) remark: Option<String>,
 }
 
 /// A producer instance and some of its sequences.
@@ -262,6 +265,7 @@ impl Finding {
             text: String::new(),
             detail: String::new(),
             has_other_offsets: false,
+            remark: None,
         }
     }
 
@@ -345,6 +349,9 @@ impl Finding {
                 |at: &Offsets| format!("{}..{} of partition {}", at.start, at.end, at.partition);
             let among = if self.has_other_offsets { "among " } else { "" };
             let _infallible = write!(text, " ({among}offsets {})", list(&self.offsets, ", ", one));
+        }
+        if let Some(remark) = &self.remark {
+            let _infallible = write!(text, "; {remark}");
         }
         self.text = text;
     }

@@ -1,5 +1,6 @@
 //! The audit's state for one topic: counts, records and observations of the tiers. No I/O.
 
+mod coverage;
 mod delays;
 mod event_times;
 mod older_sequences;
@@ -17,9 +18,9 @@ use broker_client::protocol::record::RecordFingerprint;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::coverage::CountCoverage;
 pub(crate) use self::delays::{Delays, Histogram};
 use self::event_times::EventTimes;
-pub(crate) use self::older_sequences::KeptSequences;
 use self::older_sequences::OlderSequences;
 pub(crate) use self::settled::{HourWindows, SettledHours};
 pub(crate) use self::tier::{EndOffsetHistory, Tier};
@@ -93,6 +94,8 @@ pub(crate) struct Ledger {
     pub(crate) settled: SettledHours,
     #[serde(deserialize_with = "crate::state::appended")]
     pub(crate) older: OlderSequences,
+    #[serde(deserialize_with = "crate::state::appended")]
+    pub(crate) coverage: BTreeMap<ProducerKey, CountCoverage>,
 }
 
 /// The file from which a ledger was read.
@@ -185,15 +188,19 @@ impl Ledger {
             arrived_ms: self.arrival_ms(arrival.timestamp_ms, settings),
         };
         let (end, arrived_ms) = (counted.sequences.end, counted.arrived_ms);
+        let coverage = self.coverage.entry(id).or_default();
         let mut is_new = false;
         if let Some(start) = settings.window_of(count.window_start_ms) {
             let share = self.windows.entry(start).or_default().share(id);
-            is_new = share.add_count(counted);
+            is_new = share.add_count(counted.clone());
+            coverage.add(&counted, is_new);
             if is_new && count.sent_ms.is_some() && arrival.is_stamped_by_broker {
                 share.skew_ms = sent_ms.saturating_sub(arrival.timestamp_ms);
             }
         } else if count.window_start_ms < settings.since_ms {
-            self.older.add_count(id, &counted);
+            coverage.add(&counted, self.older.add(id, &counted.sequences));
+        } else {
+            coverage.add(&counted, false);
         }
         self.growth += ENTRY_BYTES;
         let server = self.servers.entry(id).or_default();
@@ -225,8 +232,11 @@ impl Ledger {
         let origin = marks.origin.as_ref();
         let origin = origin.map(|origin| self.add_sequence(origin, marks.time_ms, settings));
         let Some(start) = start else {
-            let now = floor(settings.now_ms, settings.window_ms);
-            self.windows.entry(now).or_default().outside += 1;
+            let margin = settings.read_from_ms()..settings.since_ms;
+            if self.observed_ms.is_some() || !margin.contains(&marks.time_ms) {
+                let now = floor(settings.now_ms, settings.window_ms);
+                self.windows.entry(now).or_default().outside += 1;
+            }
             return;
         };
         if !settings.fields.event_time.is_window_time() && origin.is_none_or(|(.., is_new)| is_new)
@@ -315,7 +325,6 @@ impl Ledger {
         }
         self.tiers.iter_mut().for_each(|tier| tier.logs.clear());
         self.settled.are_outdated = true;
-        self.older.forget_records();
         self.cursors.clear();
         self.last_records.clear();
         self.event_times.clear();
@@ -365,9 +374,12 @@ impl Ledger {
         let expired = self.windows.extract_if(..since_ms, |_, _| true);
         for share in expired.flat_map(|(_, window)| window.shares) {
             for count in &share.counts {
-                self.older.add_count(share.server, count);
+                self.older.add(share.server, &count.sequences);
             }
         }
+        self.coverage
+            .values_mut()
+            .for_each(|coverage| coverage.expire(since_ms));
         self.settled.hours = self.settled.hours.split_off(&since_ms);
         self.unread.retain(|unread| unread.to_ms >= since_ms);
         self.tiers.iter_mut().for_each(|tier| tier.expire(since_ms));
@@ -381,6 +393,7 @@ impl Ledger {
             self.servers
                 .retain(|id, server| !is_old(server) || used.contains(id));
             self.older.retain(|id| self.servers.contains_key(id));
+            self.coverage.retain(|id, _| self.servers.contains_key(id));
             (self.ids, self.recent) = (HashMap::new(), None);
         }
     }
@@ -404,7 +417,12 @@ impl Ledger {
         let mut bytes: usize = servers
             .map(|server| 2 * ENTRY_BYTES + server.seen.compact())
             .sum();
-        bytes += self.settled.bytes() + self.older.compact();
+        bytes += self.settled.bytes() + self.older.bytes();
+        bytes += self
+            .coverage
+            .values_mut()
+            .map(CountCoverage::compact)
+            .sum::<usize>();
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {
             if detail > DETAIL_BYTES {

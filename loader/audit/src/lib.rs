@@ -27,7 +27,6 @@ mod headers;
 mod hour;
 mod ledger;
 mod number_set;
-mod older_records;
 mod partition;
 mod pass;
 mod ranges;

@@ -113,18 +113,6 @@ impl NumberSet {
         }
     }
 
-    /// Removes and returns the numbers in these ranges.
-    pub(crate) fn take_in(&mut self, ranges: &RangeSet) -> Self {
-        let mut taken = std::mem::take(self).into_bits();
-        let mut rest = taken.clone();
-        for range in ranges.iter() {
-            rest.remove_range(range);
-        }
-        *taken -= &*rest;
-        *self = Self::Bits(rest);
-        Self::Bits(taken)
-    }
-
     /// Returns the first `most` runs of a range that are in the set, or else those that are not.
     pub(crate) fn runs(&self, range: Range<u64>, present: bool, most: usize) -> Vec<Range<u64>> {
         let (mut runs, mut parts) = (Vec::<Range<u64>>::new(), vec![range]);
@@ -202,9 +190,6 @@ mod tests {
             let range = base + from..base + to;
             let (present, absent): (Vec<u64>, Vec<u64>) = range.clone().partition(|n| set.contains(n));
             prop_assert_eq!(numbers.count(range.clone()), present.len() as u64);
-            let mut rest = numbers.clone();
-            prop_assert_eq!(listed(&rest.take_in(&RangeSet::of(range.clone()))), present);
-            prop_assert!(listed(&rest).iter().eq(set.iter().filter(|n| !range.contains(n))));
             let gaps = numbers.runs(range.clone(), false, usize::MAX);
             prop_assert!(gaps.iter().cloned().flatten().eq(absent));
             prop_assert_eq!(numbers.runs(range, false, 1), gaps.into_iter().take(1).collect::<Vec<_>>());

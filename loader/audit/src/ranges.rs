@@ -1,4 +1,4 @@
-//! A set of offsets as a few long ranges.
+//! A set of offsets or sequences as a few long ranges.
 
 use std::ops::Range;
 
@@ -24,6 +24,41 @@ impl RangeSet {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The size of the ranges in memory.
+    pub(crate) fn bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+
+    /// Returns the parts of a range that are in the set.
+    fn parts_of(&self, range: &Range<u64>) -> impl Iterator<Item = Range<u64>> {
+        let from = self.0.partition_point(|known| known.end <= range.start);
+        self.0
+            .iter()
+            .skip(from)
+            .map(|known| known.start.max(range.start)..known.end.min(range.end))
+            .take_while(|part| !part.is_empty())
+    }
+
+    /// Returns the parts of a range that are not in the set.
+    pub(crate) fn gaps_in(&self, range: &Range<u64>) -> Self {
+        let mut gaps = Self::of(range.clone());
+        self.parts_of(range).for_each(|part| gaps.remove(part));
+        gaps
+    }
+
+    /// Counts the numbers of a range that are in the set.
+    pub(crate) fn count(&self, range: &Range<u64>) -> u64 {
+        self.parts_of(range).map(|part| part.end - part.start).sum()
+    }
+
+    pub(crate) fn covers(&self, range: &Range<u64>) -> bool {
+        range.is_empty() || self.parts_of(range).next().as_ref() == Some(range)
+    }
+
+    pub(crate) fn contains(&self, number: u64) -> bool {
+        self.covers(&(number..number + 1))
     }
 
     pub(crate) fn add(&mut self, mut range: Range<u64>) {
@@ -86,6 +121,10 @@ mod tests {
         fn ranges_behave_like_a_set(steps in prop::collection::vec((any::<bool>(), 0..40_u64, 0..40_u64), 0..20)) {
             let (mut ranges, mut set) = (RangeSet::default(), BTreeSet::new());
             for (adds, start, end) in steps {
+                let (present, absent): (Vec<u64>, Vec<u64>) = (start..end).partition(|n| set.contains(n));
+                prop_assert_eq!(ranges.count(&(start..end)), present.len() as u64);
+                prop_assert_eq!(ranges.covers(&(start..end)), absent.is_empty());
+                prop_assert!(ranges.gaps_in(&(start..end)).iter().flatten().eq(absent));
                 if adds {
                     ranges.add(start..end);
                     set.extend(start..end);

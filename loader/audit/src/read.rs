@@ -11,7 +11,6 @@ use crate::archive::HourArchive;
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
-use crate::older_records::search_skipped_records;
 use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
 use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
@@ -64,12 +63,7 @@ impl<'a> TopicReader<'a> {
             }
             is_first_turn = false;
         }
-        search_skipped_records(
-            |partition| self.oldest_copy(partition),
-            ledger,
-            self.settings,
-        )
-        .await
+        Ok(())
     }
 
     /// The copies of a partition, the nearest first.
@@ -86,21 +80,15 @@ impl<'a> TopicReader<'a> {
         copies.collect()
     }
 
-    /// The copy of a partition that reaches back furthest.
-    fn oldest_copy(&self, partition: i32) -> Option<(PartitionLog<'a>, Range<u64>)> {
-        let copies = self.copies(partition).into_iter();
-        copies.min_by_key(|(_, log)| (log.is_empty(), log.start))
-    }
-
-    /// Returns the cursor of a new partition, at the first record that may be in a window.
+    /// Returns the cursor of a new partition, at the first record that may matter to a window.
     async fn begin(&self, partition: i32, ledger: &mut Ledger) -> Result<PartitionCursor, Error> {
         let mut cursor = PartitionCursor::default();
-        if let Some((source, log)) = self.oldest_copy(partition) {
+        let copies = self.copies(partition).into_iter();
+        if let Some((source, log)) = copies.min_by_key(|(_, log)| (log.is_empty(), log.start)) {
             let (next, unread) = source
-                .begin(self.settings.since_ms, &log, self.settings)
+                .begin(self.settings.read_from_ms(), &log, self.settings)
                 .await?;
             cursor.next = next;
-            ledger.older.unsearched.insert(partition, next);
             if let Some(UnreadSpan { from_ms, to_ms }) = unread {
                 ledger.note_unread(from_ms, to_ms);
             }

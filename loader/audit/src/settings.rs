@@ -47,6 +47,12 @@ impl AuditSettings {
         floor(self.now_ms + DAY_MS, HOUR_MS)
     }
 
+    /// The time from which a first audit reads records. Those just before the oldest window may have sequences among
+    /// that window's.
+    pub(crate) const fn read_from_ms(&self) -> i64 {
+        self.since_ms - self.window_ms
+    }
+
     /// Returns the start of a time's window, if it is kept.
     pub(crate) fn window_of(&self, ms: i64) -> Option<i64> {
         let is_kept = (self.since_ms..self.until_ms()).contains(&ms);

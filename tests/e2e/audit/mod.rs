@@ -117,8 +117,11 @@ impl<'a> Server<'a> {
 
     /// Sends that count.
     fn count(&self, time_ms: i64, sequences: RangeInclusive<u64>) {
-        let count = self.count_of(time_ms, sequences).to_string();
-        let record = ProducerRecord::new(COUNTS_TOPIC.parse().unwrap(), count);
+        self.send_count(time_ms, &self.count_of(time_ms, sequences));
+    }
+
+    fn send_count(&self, time_ms: i64, count: &Value) {
+        let record = ProducerRecord::new(COUNTS_TOPIC.parse().unwrap(), count.to_string());
         let record = record.with_key(self.name.to_owned());
         send(self.brokers, vec![record.with_timestamp_ms(time_ms)]);
     }

@@ -20,8 +20,7 @@ impl Server<'_> {
     fn count_among(&self, time_ms: i64, sequences: RangeInclusive<u64>, records: u64) {
         let mut count = self.count_of(time_ms, sequences);
         count["count"] = records.into();
-        let record = ProducerRecord::new(COUNTS_TOPIC.parse().unwrap(), count.to_string());
-        send(self.brokers, vec![record.with_timestamp_ms(*PAST_MS)]);
+        self.send_count(*PAST_MS, &count);
     }
 
     /// Sends the records and counts of two sequences in a kept window.
@@ -33,23 +32,32 @@ impl Server<'_> {
 }
 
 #[test]
-fn a_first_audit_tells_older_records_from_lost_ones() {
-    const LAST: u64 = 25_000;
+fn the_loss_of_a_counted_older_record_belongs_to_its_own_window() {
     let broker = broker_with_partitions(2, &[]);
-    for (name, lost) in [("whole/1", None), ("lossy/1", Some(7))] {
-        let server = Server::new(&broker, name);
-        server.send_newer([1, LAST]);
-        server.send_older((2..LAST).filter(|n| Some(*n) != lost));
-        server.count(Server::older_ms(), 2..=LAST - 1);
-    }
+    let (server, job) = (Server::new(&broker, "web/1"), job(&broker, ""));
+    server.send_newer([1, 5]);
+    server.send_older([2, 4]);
+    server.count_among(Server::older_ms(), 2..=4, 3);
+    let report = audit(&job, &[]);
+    assert_eq!(findings(&report), ["behind dataset 2"]);
+    assert!(report.json["warnings"].to_string().contains("--keep"),);
+}
+
+#[test]
+fn an_uncounted_older_record_hides_no_loss() {
+    let broker = broker_with_partitions(2, &[]);
+    let server = Server::new(&broker, "web/1");
+    server.send_newer([1, 5]);
+    server.send_older(2..=4);
+    server.count_among(Server::older_ms(), 2..=4, 2);
     assert_eq!(
         findings(&audit(&job(&broker, ""), &[])),
-        ["gap source 1 lossy:[[7,7]]", "behind dataset 4"]
+        ["gap source 0 web:[[2,4]]", "behind dataset 2"]
     );
 }
 
 #[test]
-fn an_older_record_fills_a_gap_only_once_it_is_counted() {
+fn older_counts_close_a_gap_as_they_arrive() {
     let broker = broker_with_partitions(2, &[]);
     let (server, job) = (Server::new(&broker, "web/1"), job(&broker, ""));
     server.send_newer([1, 5]);
@@ -66,22 +74,6 @@ fn an_older_record_fills_a_gap_only_once_it_is_counted() {
 }
 
 #[test]
-fn the_records_of_an_earlier_instance_with_the_same_name_hide_no_loss() {
-    // First its records show the reuse, and then its count.
-    for (older, last) in [(1..=3, 9), (2..=2, 3)] {
-        let broker = broker_with_partitions(2, &[]);
-        let server = Server::new(&broker, "web/1");
-        server.send_older(older);
-        server.send_newer([1, 3]);
-        server.count_among(Server::older_ms(), 1..=last, 3);
-        assert_eq!(
-            findings(&audit(&job(&broker, ""), &[])),
-            ["gap source 1 web:[[2,2]]", "behind dataset 2"]
-        );
-    }
-}
-
-#[test]
 fn counted_records_are_lost_even_if_older_ones_have_their_sequences() {
     let broker = broker_with_partitions(2, &[]);
     let server = Server::new(&broker, "web/1");
@@ -95,17 +87,20 @@ fn counted_records_are_lost_even_if_older_ones_have_their_sequences() {
 }
 
 #[test]
-fn a_later_backfill_does_not_end_the_search() {
+fn a_first_audit_reads_the_records_just_before_the_oldest_window() {
     let broker = broker_with_partitions(2, &[]);
     let server = Server::new(&broker, "web/1");
     server.send_newer([1, 3]);
-    server.send_older([2]);
-    server.count(Server::older_ms(), 2..=2);
-    Server::new(&broker, "web/2").send_older(1..=25_000);
-    assert_eq!(
-        findings(&audit(&job(&broker, ""), &[])),
-        ["behind dataset 2"]
-    );
+    let since_ms = jiff::Timestamp::now().as_millisecond() / HOUR_MS * HOUR_MS - 72 * HOUR_MS;
+    let record = server
+        .record(since_ms - 1, 2, "{}".to_owned())
+        .with_partition(1);
+    send(server.brokers, vec![record]);
+    let report = audit(&job(&broker, ""), &[]);
+    // The oldest window moves when the hour changes.
+    if report.json["audited_at_ms"].as_i64().unwrap() < since_ms + 73 * HOUR_MS {
+        assert_eq!(findings(&report), ["behind dataset 2"]);
+    }
 }
 
 #[test]

@@ -343,26 +343,13 @@ impl ProducerWindow {
         counted.chain(uncounted.map(|first| first..self.end()))
     }
 
-    /// Returns true if its counts or records show that one of these sequences belongs to this window.
-    pub(super) fn uses_any(&self, sequences: &NumberSet, seen: &NumberSet) -> bool {
-        let is_counted = self
-            .counts
-            .iter()
-            .any(|count| sequences.count(count.sequences.clone()) > count.foreign_sequences());
-        let is_in_trail = self
-            .trails
-            .iter()
-            .any(|trail| trail.sequences.count_common(sequences) > 0);
-        // A coarsened map also spans sequences that were never seen.
-        is_counted || (is_in_trail && seen.count_common(sequences) > 0)
-    }
-
-    /// Returns true if one of its records is known to have a sequence in these ranges.
-    pub(super) fn has_record_in(&self, sequences: &RangeSet) -> bool {
-        self.trails.iter().any(|trail| {
-            trail.sequences.count_in(sequences)
-                > trail.sequences.len().saturating_sub(trail.records)
-        })
+    /// Returns its highest sequence in the logs, if that lies beyond its counts.
+    pub(crate) fn last_uncounted(&self) -> Option<u64> {
+        let last = self.end().checked_sub(1)?;
+        let mut counts = self.counts.iter().filter(|count| count.records > 0);
+        counts
+            .all(|count| count.sequences.end <= last)
+            .then_some(last)
     }
 
     /// Returns the sequences at some offsets of each partition. The second result is false if the set is only a

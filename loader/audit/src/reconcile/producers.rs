@@ -8,8 +8,12 @@ use super::findings::Findings;
 use super::sums::WindowTotals;
 use crate::finding::{Cause, Finding, Named, time};
 use crate::ledger::{MIN_SKEW_MS, ProducerInstance, ProducerKey, ProducerWindow, Window};
-use crate::ranges::around;
+use crate::ranges::{RangeSet, around};
 use crate::{ceil, floor};
+
+/// Until its first count, a backfill looks like a producer that stopped at the time of its records.
+const BACKFILL_ADVICE: &str =
+    "if it has just begun a backfill, audit again once the current window has ended";
 
 /// A producer instance's counts in one window, compared with its records.
 #[derive(Default)]
@@ -67,6 +71,10 @@ pub(super) fn check_producer_sessions(facts: &TopicFacts<'_>, findings: &mut Fin
         findings.add(Finding {
             servers: vec![named],
             detail: time(server.last_ms),
+            remark: server
+                .through_ms
+                .is_none()
+                .then(|| BACKFILL_ADVICE.to_owned()),
             ..Finding::new(Cause::Silent, from_ms..to_ms, findings.first_hop)
         });
     }
@@ -99,16 +107,16 @@ fn check_chain(
     for (start, share) in chain {
         links.extend(share.sequence_ranges().map(|sequences| (*start, sequences)));
     }
+    let spans = links.iter().map(|(_, sequences)| sequences.clone());
+    let Some(kept) = spans.reduce(around) else {
+        return;
+    };
+    let counted = counted_among_older(facts, id, chain, &kept);
     // Counts of older windows reveal a loss before the first kept sequence, or after the last.
-    if let Some(kept) = links
-        .iter()
-        .map(|(_, sequences)| sequences.clone())
-        .reduce(around)
-    {
-        let (before, after) = facts.ledger.older.neighbours(id, &kept);
-        links.extend(before.map(|end| (facts.settings.since_ms, end..end)));
-        links.extend(after.map(|start| (floor(server.heard_ms, window_ms), start..start)));
-    }
+    let older = &facts.ledger.older;
+    let (before, after) = older.neighbours(id, &kept);
+    links.extend(before.map(|end| (facts.settings.since_ms, end..end)));
+    links.extend(after.map(|start| (floor(server.heard_ms, window_ms), start..start)));
     links.sort_by_key(|(start, sequences)| (sequences.start, sequences.end, *start));
     let Some((mut before_ms, Range { start: first, .. })) = links.first().cloned() else {
         return;
@@ -116,17 +124,19 @@ fn check_chain(
     let (mut end, mut explained) = (first, 0_u64);
     for (start, sequences) in links {
         let gap = end..sequences.start;
-        let absent = server.unseen(&gap);
+        let uncounted: Vec<_> = counted.gaps_in(&gap).iter().collect();
+        let absent: u64 = uncounted.iter().map(|range| server.unseen(range)).sum();
         if absent > 0 {
             let time = before_ms.min(start)..before_ms.max(start) + window_ms;
             if is_awaited(facts, server, before_ms.max(start), gap.end) {
                 findings.add_of(Cause::CountAwaited, time, 0, whole());
             } else {
-                let named = findings.name_unseen(server, &[gap], true);
-                findings.add_of(Cause::Gap, time, absent, named);
+                let is_exact = !uncounted.iter().any(|range| older.overlaps(id, range));
+                let named = findings.name_unseen(server, &uncounted, is_exact);
+                findings.add_of(Cause::Gap, time, if is_exact { absent } else { 0 }, named);
             }
-            explained += absent;
         }
+        explained += server.unseen(&gap);
         if sequences.end >= end {
             (end, before_ms) = (sequences.end, start);
         }
@@ -136,10 +146,19 @@ fn check_chain(
     if all > explained {
         let balances = chain
             .iter()
-            .map(|(start, share)| (*start, ProducerBalance::of(server, share)));
-        let absent = balances.clone().map(|(_, balance)| balance.absent);
+            .map(|(start, share)| (*start, share, ProducerBalance::of(server, share)));
+        let absent = balances.clone().map(|(.., balance)| balance.absent);
         if all > absent.fold(explained, u64::saturating_add) {
-            for (start, _) in balances.filter(|(_, balance)| balance.unseen > balance.absent) {
+            let has_gap = |span| {
+                counted
+                    .gaps_in(&span)
+                    .iter()
+                    .any(|gap| server.unseen(&gap) > 0)
+            };
+            let hiding = balances.filter(|(_, share, balance)| {
+                balance.unseen > balance.absent && share.sequence_ranges().any(has_gap)
+            });
+            for (start, ..) in hiding {
                 // They may belong to the next window.
                 let cause = match is_awaited(facts, server, start + window_ms, end) {
                     true => Cause::CountAwaited,
@@ -149,6 +168,25 @@ fn check_chain(
             }
         }
     }
+}
+
+/// Returns the sequences that are known to be in a count, if older records lie among the `kept` sequences. Otherwise, or
+/// if a record reuses a counted sequence, it returns none, so that only records can close a gap.
+fn counted_among_older(
+    facts: &TopicFacts<'_>,
+    id: ProducerKey,
+    chain: &[(i64, &ProducerWindow)],
+    kept: &Range<u64>,
+) -> RangeSet {
+    let mut uncounted = chain.iter().filter_map(|(_, share)| share.last_uncounted());
+    if facts.ledger.older.overlaps(id, kept)
+        && let Some(coverage) = facts.ledger.coverage.get(&id)
+        && let Some(counted) = coverage.counted()
+        && !uncounted.any(|sequence| counted.contains(sequence))
+    {
+        return counted.clone();
+    }
+    RangeSet::default()
 }
 
 /// Compares each producer instance's counts with its records. Records missing in the first tier are missing in all.

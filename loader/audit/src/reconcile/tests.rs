@@ -1,5 +1,6 @@
 //! Reconciliation, on ledgers that are filled by hand. Times are in minutes; a window has ten, and the grace five.
 
+mod older_windows;
 mod settled;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,6 +157,17 @@ fn brief(finding: &Finding) -> String {
 }
 
 const NONE: [&str; 0] = [];
+
+#[test]
+fn a_finding_says_that_it_leaves_offsets_out() {
+    let mut world = World::new();
+    (0..105).for_each(|partition| world.at(60).record(partition, 0, None));
+    let text = &world.report(10).findings[0].text;
+    assert!(
+        text.ends_with("only 100 of 105 offset ranges are listed"),
+        "{text}"
+    );
+}
 
 #[test]
 fn a_window_is_complete_only_after_its_deadline() {

@@ -167,6 +167,12 @@ fn list_offsets(finding: &mut Finding, ranges: &[(i32, &NumberSet, Range<u64>)])
     finding.offsets = exact.take(MAX_NAMED + 1).collect();
     if finding.offsets.len() > MAX_NAMED {
         finding.offsets.clear();
+        finding.remark = (ranges.len() > MAX_NAMED).then(|| {
+            format!(
+                "only {MAX_NAMED} of {} offset ranges are listed",
+                ranges.len()
+            )
+        });
         for (partition, set, range) in ranges.iter().take(MAX_NAMED) {
             finding.has_other_offsets |= set.count(range.clone()) < range.end - range.start;
             finding.offsets.push(at(*partition, range.clone()));
