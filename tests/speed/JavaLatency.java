@@ -34,17 +34,17 @@ public final class JavaLatency {
 
     private static CompletableFuture<Long> sendBurst(KafkaProducer<byte[], byte[]> producer, String topic) {
         var latency = new CompletableFuture<Long>();
-        byte[] value = new byte[100];
         long began = System.nanoTime();
-        producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> {
-            if (error == null) {
-                latency.complete(System.nanoTime() - began);
-            } else {
-                latency.completeExceptionally(error);
-            }
-        });
-        for (int record = 1; record < BURST_RECORDS; record++) {
-            producer.send(new ProducerRecord<>(topic, value));
+        for (int record = 0; record < BURST_RECORDS; record++) {
+            boolean isTimed = record == 0;
+            producer.send(new ProducerRecord<>(topic, new byte[100]), (metadata, error) -> {
+                if (error != null) {
+                    error.printStackTrace();
+                    System.exit(1);
+                } else if (isTimed) {
+                    latency.complete(System.nanoTime() - began);
+                }
+            });
         }
         return latency;
     }

@@ -73,7 +73,8 @@ sys.exit(status != 0)";
 /// Touches and frees memory for the next command. A VM's host may reclaim free memory within seconds, and the command
 /// that follows a long one would otherwise pay for getting it back.
 pub(crate) fn warm_memory() {
-    std::hint::black_box(vec![1_u8; 1 << 30]);
+    const BYTES: usize = 1 << 30;
+    std::hint::black_box(vec![1_u8; BYTES]);
 }
 
 /// Runs the commands in turn, and calls `after` with the name of each. Returns one row of costs for each round.

@@ -209,9 +209,10 @@ impl Bench {
             clients::latencies(side.bootstrap(), topic, records)
                 .with_context(|| side.describe(topic))
         })?;
-        for (client, producers) in [("1 Java", 1), ("3 Java", 3)] {
+        for (client, producers) in [("1 Java, ack", 1), ("3 Java, ack", 3)] {
             self.percentiles(client, |side, records| {
                 java_producer::latencies((side.bootstrap(), topic), producers, records)
+                    .with_context(|| side.describe(topic))
             })?;
         }
         let mut sides = self.sides.iter();
