@@ -162,6 +162,7 @@ impl CountBatch {
                 PendingCount::Invalid(time) => ledger.add_invalid(time, settings),
             }
         }
+        ledger.close_count_groups();
         Ok(ledger)
     }
 }

@@ -143,7 +143,7 @@ pub struct Finding {
     pub(crate) has_other_offsets: bool,
     /// A clause at the end of the sentence.
     #[serde(skip)]
-    pub(crate) remark: Option<String>,
+    pub(crate) note: Option<String>,
 }
 
 /// A producer instance and some of its sequences.
@@ -265,7 +265,7 @@ impl Finding {
             text: String::new(),
             detail: String::new(),
             has_other_offsets: false,
-            remark: None,
+            note: None,
         }
     }
 
@@ -350,8 +350,8 @@ impl Finding {
             let among = if self.has_other_offsets { "among " } else { "" };
             let _infallible = write!(text, " ({among}offsets {})", list(&self.offsets, ", ", one));
         }
-        if let Some(remark) = &self.remark {
-            let _infallible = write!(text, "; {remark}");
+        if let Some(note) = &self.note {
+            let _infallible = write!(text, "; {note}");
         }
         self.text = text;
     }

@@ -213,6 +213,13 @@ impl Ledger {
         server.counted_to = server.counted_to.max(end);
     }
 
+    /// Brings the coverage up to date. Call it after adding counts.
+    pub(crate) fn close_count_groups(&mut self) {
+        self.coverage
+            .values_mut()
+            .for_each(CountCoverage::close_groups);
+    }
+
     /// Notes the time that an invalid count may be about.
     pub(crate) fn add_invalid(&mut self, time: Range<i64>, settings: &AuditSettings) {
         let from = floor(time.start.max(settings.since_ms), settings.window_ms);
@@ -228,15 +235,22 @@ impl Ledger {
         settings: &AuditSettings,
     ) {
         self.growth += 8;
+        let margin = settings.read_from_ms()..settings.since_ms;
+        if self.observed_ms.is_none() && margin.contains(&marks.time_ms) {
+            // Only its sequence matters. A producer instance that has expired would come back without its closing count.
+            if let Some(origin) = &marks.origin
+                && self.known_server_id(&origin.0).is_some()
+            {
+                self.add_sequence(origin, marks.time_ms, settings);
+            }
+            return;
+        }
         let start = settings.window_of(marks.time_ms);
         let origin = marks.origin.as_ref();
         let origin = origin.map(|origin| self.add_sequence(origin, marks.time_ms, settings));
         let Some(start) = start else {
-            let margin = settings.read_from_ms()..settings.since_ms;
-            if self.observed_ms.is_some() || !margin.contains(&marks.time_ms) {
-                let now = floor(settings.now_ms, settings.window_ms);
-                self.windows.entry(now).or_default().outside += 1;
-            }
+            let now = floor(settings.now_ms, settings.window_ms);
+            self.windows.entry(now).or_default().outside += 1;
             return;
         };
         if !settings.fields.event_time.is_window_time() && origin.is_none_or(|(.., is_new)| is_new)
@@ -418,10 +432,11 @@ impl Ledger {
             .map(|server| 2 * ENTRY_BYTES + server.seen.compact())
             .sum();
         bytes += self.settled.bytes() + self.older.bytes();
+        self.close_count_groups();
         bytes += self
             .coverage
-            .values_mut()
-            .map(CountCoverage::compact)
+            .values()
+            .map(CountCoverage::bytes)
             .sum::<usize>();
         let mut detail = 0;
         for window in self.windows.values_mut().rev() {

@@ -40,7 +40,7 @@ fn the_loss_of_a_counted_older_record_belongs_to_its_own_window() {
     server.count_among(Server::older_ms(), 2..=4, 3);
     let report = audit(&job, &[]);
     assert_eq!(findings(&report), ["behind dataset 2"]);
-    assert!(report.json["warnings"].to_string().contains("--keep"),);
+    assert!(report.json["warnings"].to_string().contains("--keep"));
 }
 
 #[test]
@@ -98,9 +98,10 @@ fn a_first_audit_reads_the_records_just_before_the_oldest_window() {
     send(server.brokers, vec![record]);
     let report = audit(&job(&broker, ""), &[]);
     // The oldest window moves when the hour changes.
-    if report.json["audited_at_ms"].as_i64().unwrap() < since_ms + 73 * HOUR_MS {
-        assert_eq!(findings(&report), ["behind dataset 2"]);
+    if report.json["audited_at_ms"].as_i64().unwrap() >= since_ms + 73 * HOUR_MS {
+        return a_first_audit_reads_the_records_just_before_the_oldest_window();
     }
+    assert_eq!(findings(&report), ["behind dataset 2"]);
 }
 
 #[test]

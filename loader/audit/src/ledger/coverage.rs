@@ -23,7 +23,7 @@ pub(crate) struct CountCoverage {
     has_reuse: bool,
 }
 
-/// A count whose `records` lie in `start..end`, one of them at either end.
+/// A count whose `records` lie in `start..end`, with one at each end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct CountSpan {
     start: u64,
@@ -32,7 +32,7 @@ struct CountSpan {
 }
 
 impl CountCoverage {
-    /// The sequences that were known to be in a count at the last [`Self::compact`].
+    /// The sequences that were known to be in a count at the last [`Self::close_groups`].
     pub(crate) fn counted(&self) -> Option<&RangeSet> {
         (!self.has_reuse).then_some(&self.counted)
     }
@@ -67,8 +67,8 @@ impl CountCoverage {
         self.pending.retain(|_, arrived_ms| *arrived_ms >= since_ms);
     }
 
-    /// Replaces each complete group by its sequences, and returns the approximate size in bytes.
-    pub(super) fn compact(&mut self) -> usize {
+    /// Replaces each complete group by its sequences.
+    pub(super) fn close_groups(&mut self) {
         let (mut counts, mut ends) = (self.pending.keys().peekable(), BTreeSet::new());
         while let Some(first) = counts.peek() {
             let (mut group, mut records) = (first.start..first.end, 0_u64);
@@ -87,6 +87,9 @@ impl CountCoverage {
         }
         self.pending
             .retain(|count, _| !self.has_reuse && !self.counted.contains(count.start));
+    }
+
+    pub(super) fn bytes(&self) -> usize {
         self.counted.bytes() + self.pending.len() * size_of::<(CountSpan, i64)>()
     }
 }

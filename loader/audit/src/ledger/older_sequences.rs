@@ -9,6 +9,7 @@ use super::ProducerKey;
 use crate::number_set::NumberSet;
 use crate::ranges::RangeSet;
 
+/// The unused fields preserve the layout of stored ledgers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct OlderSequences {
     #[serde(deserialize_with = "crate::state::unused")]

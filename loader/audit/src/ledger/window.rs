@@ -343,6 +343,13 @@ impl ProducerWindow {
         counted.chain(uncounted.map(|first| first..self.end()))
     }
 
+    /// The range from its lowest sequence, counted or not, to the end of its counts.
+    pub(crate) fn span_through_counts(&self) -> Range<u64> {
+        let span = self.sequence_ranges().reduce(around).unwrap_or_default();
+        self.start()
+            .map_or(span.start, |start| start.min(span.start))..span.end
+    }
+
     /// Returns its highest sequence in the logs, if that lies beyond its counts.
     pub(crate) fn last_uncounted(&self) -> Option<u64> {
         let last = self.end().checked_sub(1)?;

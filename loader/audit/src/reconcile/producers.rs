@@ -71,7 +71,7 @@ pub(super) fn check_producer_sessions(facts: &TopicFacts<'_>, findings: &mut Fin
         findings.add(Finding {
             servers: vec![named],
             detail: time(server.last_ms),
-            remark: server
+            note: server
                 .through_ms
                 .is_none()
                 .then(|| BACKFILL_ADVICE.to_owned()),
@@ -149,14 +149,9 @@ fn check_chain(
             .map(|(start, share)| (*start, share, ProducerBalance::of(server, share)));
         let absent = balances.clone().map(|(.., balance)| balance.absent);
         if all > absent.fold(explained, u64::saturating_add) {
-            let has_gap = |span| {
-                counted
-                    .gaps_in(&span)
-                    .iter()
-                    .any(|gap| server.unseen(&gap) > 0)
-            };
+            // Only with all counts of a window can no uncounted record make up for a lost one.
             let hiding = balances.filter(|(_, share, balance)| {
-                balance.unseen > balance.absent && share.sequence_ranges().any(has_gap)
+                balance.unseen > balance.absent && !counted.covers(&share.span_through_counts())
             });
             for (start, ..) in hiding {
                 // They may belong to the next window.

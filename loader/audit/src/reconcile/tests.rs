@@ -163,10 +163,7 @@ fn a_finding_says_that_it_leaves_offsets_out() {
     let mut world = World::new();
     (0..105).for_each(|partition| world.at(60).record(partition, 0, None));
     let text = &world.report(10).findings[0].text;
-    assert!(
-        text.ends_with("only 100 of 105 offset ranges are listed"),
-        "{text}"
-    );
+    assert!(text.ends_with("only 100 of 105 offset ranges"), "{text}");
 }
 
 #[test]

@@ -167,9 +167,9 @@ fn list_offsets(finding: &mut Finding, ranges: &[(i32, &NumberSet, Range<u64>)])
     finding.offsets = exact.take(MAX_NAMED + 1).collect();
     if finding.offsets.len() > MAX_NAMED {
         finding.offsets.clear();
-        finding.remark = (ranges.len() > MAX_NAMED).then(|| {
+        finding.note = (ranges.len() > MAX_NAMED).then(|| {
             format!(
-                "only {MAX_NAMED} of {} offset ranges are listed",
+                "--json lists only {MAX_NAMED} of {} offset ranges",
                 ranges.len()
             )
         });

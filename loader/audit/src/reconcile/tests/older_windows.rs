@@ -57,7 +57,11 @@ fn older_counts_explain_no_gap_between_records_that_reuse_their_sequences() {
         .close("a", OLDER, 1..=3)
         .records("a", 0, [1])
         .records("a", 20, [3]);
-    assert_eq!(world.report(30).windows[1].verdict, Verdict::Unproven);
+    assert!(
+        world
+            .findings(30)
+            .contains(&"0-30 Gap 0 a:~[[2, 2]]".to_owned())
+    );
 }
 
 #[test]
@@ -80,6 +84,28 @@ fn the_first_counts_of_a_backfill_end_its_silence() {
             .any(|finding| finding.text.contains("backfill"))
     );
     assert_eq!(world.at(70).count("a", 0, 1..=2).findings(10), NONE);
+}
+
+#[test]
+fn a_record_just_before_the_oldest_window_revives_no_producer_instance() {
+    let mut world = World::new();
+    world.settings.since_ms = ms(0);
+    assert_eq!(world.at(60).records("a", -1, [1]).findings(10), NONE);
+}
+
+#[test]
+fn a_record_whose_count_is_lost_does_not_make_up_for_a_lost_record() {
+    for (counted, uncounted) in [(1, 6), (6, 1)] {
+        let mut world = world_with([counted, 7]);
+        world
+            .records("a", 0, [2, 5, uncounted])
+            .records("a", OLDER, [4])
+            .count_with("a", 0, 2..=5, 3, true);
+        assert_eq!(
+            world.close("a", OLDER, 4..=4).findings(10),
+            ["0-10 Gap 0 a:[]"]
+        );
+    }
 }
 
 proptest! {
