@@ -237,7 +237,8 @@ impl Ledger {
         self.growth += 8;
         let margin = settings.read_from_ms()..settings.since_ms;
         if self.observed_ms.is_none() && margin.contains(&marks.time_ms) {
-            // Only its sequence matters. A producer instance that has expired would come back without its closing count.
+            // A first audit needs only its sequence. Counts are read first, so an unknown producer instance has none
+            // in a kept window, and would look silent.
             if let Some(origin) = &marks.origin
                 && self.known_server_id(&origin.0).is_some()
             {

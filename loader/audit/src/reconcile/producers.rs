@@ -149,7 +149,7 @@ fn check_chain(
             .map(|(start, share)| (*start, share, ProducerBalance::of(server, share)));
         let absent = balances.clone().map(|(.., balance)| balance.absent);
         if all > absent.fold(explained, u64::saturating_add) {
-            // Only with all counts of a window can no uncounted record make up for a lost one.
+            // If any count of a window is lost, one of its records can make up for a lost record.
             let hiding = balances.filter(|(_, share, balance)| {
                 balance.unseen > balance.absent && !counted.covers(&share.span_through_counts())
             });
