@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::WindowCount;
 use crate::ranges::RangeSet;
 
-/// What one producer instance's counts prove about its sequences.
+/// Tracks which sequences of one producer instance are known to be in its counts.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct CountCoverage {
     /// The sequences that are known to be in a count.
