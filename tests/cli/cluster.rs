@@ -1,4 +1,4 @@
-//! `logferry cluster`, and a load from a cluster, by the steps of `docs/broker/cluster.md`.
+//! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
 use std::path::Path;
 use std::process::Output;

@@ -89,10 +89,10 @@ fn errors_point_at_pages_that_the_binary_holds() {
             "{listed}"
         );
     }
-    for name in ["tools", "docs/tools.md", "tools.md#produce"] {
+    for name in ["tools", "docs/reference/tools.md", "tools.md#produce"] {
         assert_eq!(
             run(&["docs", name]).stdout,
-            include_bytes!("../../docs/tools.md")
+            include_bytes!("../../docs/reference/tools.md")
         );
     }
     ends(&run(&["docs", "job"]), 2, &["no page `job`", "job-file"]);
@@ -118,7 +118,7 @@ fn every_released_page_name_still_prints_a_page() {
 fn pages_that_moved_keep_their_names() {
     for (name, page) in [
         ("changelog", "docs/compatibility.md"),
-        ("undo", "docs/load/maintenance.md"),
+        ("undo", "docs/reference/maintenance.md"),
         ("cases", "tests/cases.md"),
         (
             "logferry-broker.service",

@@ -1,4 +1,4 @@
-//! The table of clients and capabilities. Both the `smoke` tests and `docs/broker/clients.md` must match it.
+//! The table of clients and capabilities. Both the `smoke` tests and `docs/reference/clients.md` must match it.
 //!
 //! A cell is *ok* unless [`LACKS`] or [`KNOWN_GAPS`] lists it. A known gap that works fails its test, so the
 //! change that closes a gap must also remove its row and update the document.
@@ -128,7 +128,7 @@ pub(crate) fn cell(client: Client, capability: &str, ours: bool) -> Cell {
     }
 }
 
-/// The part of `docs/broker/clients.md` between its markers.
+/// The part of `docs/reference/clients.md` between its markers.
 fn document() -> String {
     let mut text = String::from("| |");
     for client in CLIENTS {
@@ -174,7 +174,7 @@ fn document() -> String {
 
 #[test]
 fn the_document_shows_what_the_tests_expect() {
-    let text = include_str!("../../docs/broker/clients.md");
+    let text = include_str!("../../docs/reference/clients.md");
     let (_, rest) = text
         .split_once("<!-- begin: tests/compat/expected.rs -->\n")
         .unwrap();
@@ -182,7 +182,7 @@ fn the_document_shows_what_the_tests_expect() {
     let wanted = document();
     assert!(
         shown == wanted,
-        "docs/broker/clients.md must have between its marks:\n{wanted}"
+        "docs/reference/clients.md must have between its marks:\n{wanted}"
     );
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | module | what it shows |
 //! |---|---|
-//! | `smoke` | eight clients, each capability of each: the table of `docs/broker/clients.md`, cell by cell |
+//! | `smoke` | eight clients, each capability of each: the table of `docs/reference/clients.md`, cell by cell |
 //! | `expected` | that table, in one place, with the gaps of the clients and of our broker |
 //! | `kgo` | franz-go's test suite, except for the failures that `kgo_allowed.txt` allows |
 //! | `streams` | Kafka Streams counts words exactly once while it and the broker are killed (`tests/long streams`) |

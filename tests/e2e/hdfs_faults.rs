@@ -7,7 +7,7 @@
 //!                                    └ lifted while the load waits, or after it has ended
 //! ```
 //! Faults of one kind of node share an HDFS; the three kinds run side by side. `tests/long hdfs_faults` runs all
-//! and prints the results for docs/load/hdfs.md; a seed is a step.
+//! and prints the results for docs/reference/hdfs.md; a seed is a step.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Stdio};

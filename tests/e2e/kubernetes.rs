@@ -1,4 +1,4 @@
-//! The script of `docs/load/distributed.md` and its Job template, with a stand-in for `kubectl` instead of a cluster.
+//! The script of `docs/reference/distributed.md` and its Job template, with a stand-in for `kubectl` instead of a cluster.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +11,7 @@ use test_support::Python;
 
 use crate::harness::{Job, Loaded, OurBroker, assert_has, events, logferry, spawn, wait};
 
-const PAGE: &str = include_str!("../../docs/load/distributed.md");
+const PAGE: &str = include_str!("../../docs/reference/distributed.md");
 const TEMPLATE: &str = include_str!("../../jobs/package/examples/kubernetes-job.yaml");
 
 /// Functions take precedence over the `PATH`, so the script cannot reach a real `kubectl`.

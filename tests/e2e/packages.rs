@@ -165,7 +165,7 @@ fn check_contents(root: &Root, prefix: &str) {
     let doc = format!("{prefix}/share/doc/logferry");
     run(
         root,
-        &format!("logferry docs install | cmp - {doc}/docs/install.md"),
+        &format!("logferry docs install | cmp - {doc}/docs/guides/install.md"),
     );
     for library in ["zstd-sys", "datafusion"] {
         run(root, &format!("grep '^{library} ' {doc}/copyright"));

@@ -1,4 +1,4 @@
-//! The blocks of `docs/walkthrough.md`, pasted into one shell.
+//! The blocks of `docs/guides/walkthrough.md`, pasted into one shell.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

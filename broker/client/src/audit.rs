@@ -1,6 +1,6 @@
 //! The producers' side of the audit: the marks on a record, and the counts that producers publish.
 //!
-//! A producer numbers its records per topic, and publishes how many it sent in each window. `docs/load/audit.md`
+//! A producer numbers its records per topic, and publishes how many it sent in each window. `docs/reference/audit.md`
 //! is the contract, which [`Client::audited_producer`](crate::Client::audited_producer) implements.
 
 use std::time::Duration;

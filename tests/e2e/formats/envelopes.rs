@@ -44,7 +44,7 @@ const COMPARED: &str = "id, name, stock, price::text, exact::text, weight, sold,
 
 /// Returns the manual's query for the current state.
 fn manuals_query() -> &'static str {
-    let page = include_str!("../../../docs/load/change-events.md");
+    let page = include_str!("../../../docs/guides/change-events.md");
     page.split_once("```sql\n")
         .unwrap()
         .1

@@ -1,4 +1,4 @@
-"""A stand-in for the two kubectl commands in docs/load/distributed.md. It contacts no cluster.
+"""A stand-in for the two kubectl commands in docs/reference/distributed.md. It contacts no cluster.
 
 `create` validates a Job and runs its command once for each index. It writes the exit codes, and the actions that the
 failure policy gives them, to $CLUSTER/pods.json. `get` prints the Job's conditions. $LOGFERRY is the image's binary.

@@ -37,7 +37,7 @@ fn shell(script: &str, broker: &OurBroker, dir: &TempDir) -> String {
 #[test]
 fn the_ten_questions_have_their_answers() {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
-    let page = include_str!("../../../docs/query/questions.md");
+    let page = include_str!("../../../docs/guides/questions.md");
     let (scripts, answers) = (blocks(page, "sh"), blocks(page, "text"));
     assert_eq!((scripts.len(), answers.len()), (11, 10));
     shell(scripts[0], &broker, &dir);
@@ -53,7 +53,7 @@ fn the_ten_questions_have_their_answers() {
 fn long_sql_frames_read_the_arrow_stream() {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
     shell(
-        blocks(include_str!("../../../docs/query/questions.md"), "sh")[0],
+        blocks(include_str!("../../../docs/guides/questions.md"), "sh")[0],
         &broker,
         &dir,
     );
@@ -66,7 +66,7 @@ fn long_sql_frames_read_the_arrow_stream() {
     let mut python = Python::with_packages("python-frames", &packages)
         .unwrap()
         .command();
-    let lines = blocks(include_str!("../../../docs/query/sql.md"), "python").concat();
+    let lines = blocks(include_str!("../../../docs/reference/sql.md"), "python").concat();
     let sums =
         "print(in_pandas.ms.sum(), in_polars['ms'].sum(), in_duckdb.sum('ms').fetchall()[0][0])";
     python.args(["-c", &format!("{lines}{sums}")]);

@@ -1,6 +1,6 @@
 //! The broker's metrics.
 //!
-//! A test compares the `definitions` with `docs/broker/broker-metrics.md`. Values of labels are bounded: `api` is one
+//! A test compares the `definitions` with `docs/reference/broker-metrics.md`. Values of labels are bounded: `api` is one
 //! of the served APIs, and `error` one of Kafka's names of errors; `partition` appears only with `metrics_per_partition`.
 //!
 //! The request path updates atomics in an array indexed by API, and looks up labels only for errors. Sizes,
@@ -112,7 +112,7 @@ mod tests {
     fn rows(start: &str) -> Vec<Vec<String>> {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../docs/broker/broker-metrics.md"
+            "/../../docs/reference/broker-metrics.md"
         );
         let text = std::fs::read_to_string(path).unwrap();
         let lines = text.lines().filter(|line| line.starts_with(start));
