@@ -4,14 +4,26 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+/// These parts of the manual come first, in the list of pages and in a search.
+const ORDER: [&str; 5] = [
+    "docs/concepts.md",
+    "docs/guides",
+    "docs/reference",
+    "docs/compatibility.md",
+    "docs/performance.md",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let mut files = vec![PathBuf::from("tests/cases.md")];
     for dir in ["docs", "jobs/package/systemd"] {
         println!("cargo::rerun-if-changed={dir}");
         collect_files(Path::new(dir), &mut files)?;
     }
-    let mut pages: Vec<String> = files.iter().filter_map(|path| page(path)).collect();
-    pages.sort();
+    files.sort_by_key(|path| {
+        let part = ORDER.iter().position(|part| path.starts_with(part));
+        (part.unwrap_or(ORDER.len()), path.with_extension(""))
+    });
+    let pages: Vec<String> = files.iter().filter_map(|path| page(path)).collect();
     let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
     Ok(fs::write(list, format!("&[{}]", pages.join(",\n")))?)
 }

@@ -1,9 +1,14 @@
 //! `logferry docs`
 
+#[cfg(test)]
+mod reference;
+mod sections;
+
 use std::path::{Path, PathBuf};
 
-use clap::{Args, CommandFactory as _};
+use clap::{Args, Command, CommandFactory as _};
 
+use self::sections::Section;
 use super::{Cli, out};
 use crate::failure::{Failure, Outcome};
 
@@ -34,22 +39,26 @@ const RENAMED: &[(&str, &str)] = &[
     ("zookeeper-consumers", "consumer-groups"),
 ];
 
-/// Print a page of the manual, or list the pages.
+/// The most places or names that a search suggests.
+const MAX_SUGGESTIONS: usize = 8;
+
+/// Look up a page, a command or a heading in the manual, or list the pages.
 #[derive(Debug, Args)]
 pub(super) struct Docs {
-    /// Page, such as `job-file`. A link from another page works too.
-    page: Option<String>,
+    /// Page (`job-file`), link to a page, command (`topics create`) or words of a heading (`iceberg`).
+    #[arg(value_name = "WORD")]
+    words: Vec<String>,
     /// Write a man page for each command into this directory.
-    #[arg(long, value_name = "DIR", conflicts_with = "page")]
+    #[arg(long, value_name = "DIR", conflicts_with = "words")]
     man: Option<PathBuf>,
 }
 
 impl Docs {
     pub(super) fn run(self) -> Outcome {
-        match (self.page, self.man) {
-            (Some(page), _) => out::verbatim(find(&page)?.trim_end())?,
-            (None, Some(dir)) => write_man_pages(&dir)?,
-            (None, None) => list()?,
+        match self.man {
+            Some(dir) => write_man_pages(&dir)?,
+            None if self.words.is_empty() => list()?,
+            None => out::verbatim(find(&self.words.join(" "))?.trim_end())?,
         }
         Ok(None)
     }
@@ -62,17 +71,82 @@ fn list() -> std::io::Result<()> {
     })
 }
 
+/// Returns a page, or else a command's help or the best section, followed by the other places.
+fn find(query: &str) -> Result<String, Failure> {
+    if let Some(text) = page(query) {
+        return Ok(text.to_owned());
+    }
+    let mut sections = sections::about(query, PAGES).into_iter();
+    let text = if let Some(help) = help(query) {
+        help
+    } else {
+        let Section { page, text, .. } = sections.next().ok_or_else(|| not_found(query))?;
+        format!("{}\n\nFrom `logferry docs {page}`.\n", text.trim_end())
+    };
+    let others: String = sections
+        .take(MAX_SUGGESTIONS)
+        .map(|Section { page, heading, .. }| format!("\n  logferry docs {page:<20} # {heading}"))
+        .collect();
+    if others.is_empty() {
+        return Ok(text);
+    }
+    Ok(format!("{text}\nSee also:{others}"))
+}
+
 /// Returns the text of the page that a name or link refers to.
-fn find(link: &str) -> Result<&'static str, Failure> {
-    let path = link.split('#').next().unwrap_or_default();
-    let file = path.rsplit('/').next().unwrap_or_default();
-    let name = file.trim_end_matches(".md");
-    let name = look_up(RENAMED, name).unwrap_or(name);
-    look_up(PAGES, name).ok_or_else(|| {
-        let names: Vec<&str> = PAGES.iter().map(|(name, _)| *name).collect();
-        Failure::usage(format!("the manual has no page `{link}`"))
-            .try_this(format!("name one of {}", names.join(", ")))
-    })
+fn page(link: &str) -> Option<&'static str> {
+    let path = link.split('#').next()?;
+    let name = path.rsplit('/').next()?.trim_end_matches(".md");
+    look_up(PAGES, name).or_else(|| look_up(PAGES, look_up(RENAMED, name)?))
+}
+
+/// Returns the help of a command, such as `topics create`.
+fn help(query: &str) -> Option<String> {
+    let mut cli = Cli::command();
+    cli.build();
+    let mut command = &mut cli;
+    for name in query.split(' ') {
+        command = command.find_subcommand_mut(name.to_lowercase())?;
+    }
+    Some(command.render_long_help().to_string())
+}
+
+/// Lists the commands below `parent`, each with its whole name, which begins with `prefix`.
+fn commands<'a>(prefix: &str, parent: &'a Command) -> Vec<(String, &'a Command)> {
+    let mut found = Vec::new();
+    for command in parent.get_subcommands().filter(|one| !one.is_hide_set()) {
+        let name = format!("{prefix}{}", command.get_name());
+        found.push((name.clone(), command));
+        found.extend(commands(&format!("{name} "), command));
+    }
+    found
+}
+
+/// Suggests the pages, commands and words of headings that are spelt most like the query.
+fn not_found(query: &str) -> Failure {
+    let pages = PAGES.iter().chain(RENAMED);
+    let mut names: Vec<String> = pages.map(|(name, _)| (*name).to_owned()).collect();
+    names.extend(
+        commands("", &Cli::command())
+            .into_iter()
+            .map(|(name, _)| name),
+    );
+    names.extend(sections::all(PAGES).flat_map(|section| sections::words(section.heading)));
+    let wanted = query.to_lowercase();
+    let distance = |name: &str| strsim::osa_distance(&wanted, name);
+    names.retain(|name| distance(name) <= (wanted.len() / 3).min(2));
+    names.sort_by_cached_key(|name| (distance(name), name.clone()));
+    names.dedup();
+    names.truncate(MAX_SUGGESTIONS);
+    let remedy = if names.is_empty() {
+        "`logferry docs` lists the pages, and `logferry --help` the commands".to_owned()
+    } else {
+        format!("look up `{}`", names.join("` or `"))
+    };
+    Failure::usage(format!(
+        "the manual has no page, command or heading `{query}`"
+    ))
+    .try_this(remedy)
 }
 
 fn look_up(table: &[(&str, &'static str)], key: &str) -> Option<&'static str> {

@@ -95,7 +95,63 @@ fn errors_point_at_pages_that_the_binary_holds() {
             include_bytes!("../../docs/reference/tools.md")
         );
     }
-    ends(&run(&["docs", "job"]), 2, &["no page `job`", "job-file"]);
+}
+
+/// Returns what `logferry docs` prints for these words.
+fn docs(words: &[&str]) -> String {
+    let printed = logferry().arg("docs").args(words).output().unwrap();
+    ends(&printed, 0, &[]);
+    String::from_utf8(printed.stdout).unwrap()
+}
+
+#[test]
+fn docs_finds_pages_then_commands_then_headings() {
+    assert_eq!(
+        docs(&["mirror"]),
+        include_str!("../../docs/reference/mirror.md")
+    );
+    assert_eq!(docs(&["docs/load/tables.md"]), docs(&["tables"]));
+    for command in [&["rewind"][..], &["verify"], &["topics", "create"]] {
+        let usage = format!("Usage: logferry {} ", command.join(" "));
+        assert!(docs(command).contains(&usage), "{usage}");
+    }
+    let section = docs(&["ICEBERG"]);
+    let heading = section.lines().next().unwrap().to_lowercase();
+    assert!(
+        heading.starts_with('#') && heading.contains("iceberg"),
+        "{section}"
+    );
+    assert!(
+        section.contains("\nSee also:\n  logferry docs "),
+        "{section}"
+    );
+}
+
+#[test]
+fn docs_suggests_near_names() {
+    for (word, remedy) in [
+        ("job-fiel", "`job-file`"),
+        ("topics craete", "`topics create`"),
+        ("icebreg", "`iceberg`"),
+        ("zzzzzz", "lists the pages"),
+        ("", "lists the pages"),
+    ] {
+        let printed = logferry().args(["docs", word]).output().unwrap();
+        ends(&printed, 2, &["no page, command or heading", remedy]);
+    }
+}
+
+#[test]
+fn docs_lists_concepts_and_guides_first() {
+    let listed = docs(&[]);
+    let mut names = listed.lines().map(|line| line.split(' ').next().unwrap());
+    assert_eq!(names.next(), Some("concepts"));
+    for name in names.take(std::fs::read_dir("docs/guides").unwrap().count()) {
+        assert!(
+            std::fs::exists(format!("docs/guides/{name}.md")).unwrap(),
+            "{name}"
+        );
+    }
 }
 
 #[test]
@@ -106,11 +162,14 @@ fn every_released_page_name_still_prints_a_page() {
         groups hdfs hive install job-file kerberos kubernetes loading memory \
         mirror-failover mirror-kafka mirror-monitoring mirror monitoring operating reading \
         registry replication takeover tools topics transactions undo yarn \
-        zookeeper-consumers";
+        zookeeper-consumers cases change-events changelog configuration consumer-groups \
+        distributed erasure filters formats load-monitoring maintenance performance questions \
+        security sql streams table-protocol tables walkthrough";
     for name in names.split_whitespace() {
-        let printed = logferry().args(["docs", name]).output().unwrap();
-        ends(&printed, 0, &[]);
-        assert!(printed.stdout.starts_with(b"# "), "{name}");
+        let page = docs(&[name]);
+        assert!(page.starts_with("# "), "{name}");
+        // Only a page answers to a link, so a heading cannot stand in for it.
+        assert_eq!(docs(&[&format!("docs/load/{name}.md")]), page);
     }
 }
 
