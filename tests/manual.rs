@@ -1,29 +1,61 @@
-//! The manual as a test: pages are short and listed in the README, and their links lead somewhere.
+//! The manual as a test: pages are short and listed in the README, all that they name exists, and they
+//! name every key.
 
 #![expect(
     clippy::unwrap_used,
     reason = "a test fails by panicking, in its helpers too"
 )]
 
+#[path = "manual/keys.rs"]
+mod keys;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
+use jobs::config::{BrokerFile, ClientFile, MirrorFile};
+use loader_pipeline::job::JobConfig;
+
+/// A longer guide has two tasks.
+const MAX_GUIDE_WORDS: usize = 900;
 /// A longer page has two topics.
-const MAX_LINES: usize = 300;
+const MAX_PAGE_WORDS: usize = 4000;
+/// These lists grow with the code, so they have no limit.
+const LISTS: [&str; 2] = ["docs/reference/commands.md", "tests/cases.md"];
+/// The folders of the repository.
+const FOLDERS: [&str; 7] = [".ci", "broker", "docs", "jobs", "loader", "mirror", "tests"];
 
 #[test]
-fn pages_are_short_and_listed_in_the_readme() {
-    let readme = fs::read_to_string("README.md").unwrap();
-    for page in pages() {
-        let lines = fs::read_to_string(&page).unwrap().lines().count();
-        let name = page.display();
-        assert!(lines <= MAX_LINES, "{name} has {lines} lines");
-        assert!(
-            readme.contains(&format!("]({name})")),
-            "the README does not list {name}"
-        );
+fn pages_are_short() {
+    let mut long = Vec::new();
+    for page in pages().filter(|page| !is_list(page)) {
+        let words = read(&page)
+            .split_whitespace()
+            .filter(|word| *word != "|")
+            .count();
+        let is_guide = page.starts_with("docs/guides");
+        let limit = if is_guide {
+            MAX_GUIDE_WORDS
+        } else {
+            MAX_PAGE_WORDS
+        };
+        if words > limit {
+            long.push(format!(
+                "{} has {words} words, more than {limit}",
+                page.display()
+            ));
+        }
     }
+    assert!(long.is_empty(), "{long:#?}");
+}
+
+#[test]
+fn pages_are_listed_in_the_readme() {
+    let readme = read(Path::new("README.md"));
+    let is_listed = |page: &PathBuf| readme.contains(&format!("]({})", page.display()));
+    let missing: Vec<_> = pages().filter(|page| !is_listed(page)).collect();
+    assert!(missing.is_empty(), "the README does not list {missing:#?}");
 }
 
 /// `logferry docs` finds a page by its name alone.
@@ -52,6 +84,136 @@ fn links_lead_to_existing_files_and_headings() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+#[test]
+fn paths_in_backticks_exist() {
+    let files = repository_files();
+    let mut missing = Vec::new();
+    for page in pages().chain([PathBuf::from("README.md")]) {
+        let spans = code_spans(&read(&page));
+        let words = spans.iter().flat_map(|span| span.split_whitespace());
+        for path in words.filter_map(repository_path) {
+            // A page may leave out the folders above a file, and name a module as `CRATE/MODULE`.
+            let module = path.replacen('/', "/src/", 1) + ".rs";
+            let mut known = files.iter().flat_map(|file| file.ancestors());
+            if !known.any(|known| known.ends_with(path) || known.ends_with(&module)) {
+                missing.push(format!("{}: {path}", page.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// Returns the path in a word that names a Rust file, or anything in one of the [`FOLDERS`].
+fn repository_path(word: &str) -> Option<&str> {
+    let path = word.split(':').next()?;
+    let is_in_folder = path
+        .split_once('/')
+        .is_some_and(|(first, _)| FOLDERS.contains(&first));
+    let is_pattern = path.contains(['*', '{', '<', '…']);
+    // A failing fuzzer creates this folder.
+    let is_output = path == "tests/fuzz/artifacts";
+    ((is_in_folder || path.ends_with(".rs")) && !is_pattern && !is_output).then_some(path)
+}
+
+#[test]
+fn every_mention_of_logferry_docs_finds_something() {
+    let mut queries = BTreeSet::new();
+    for file in repository_files() {
+        for rest in read(&file).split("logferry docs ").skip(1) {
+            let is_in_query =
+                |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || " -_./@".contains(c);
+            let query = rest.split(|c| !is_in_query(c)).next().unwrap();
+            // Flags and placeholders are not queries.
+            if query.starts_with(char::is_alphabetic) {
+                queries.insert(query.trim_end_matches([' ', '.']).to_owned());
+            }
+        }
+    }
+    assert!(queries.contains("job-file"), "{queries:?}");
+    queries.retain(|query| {
+        let mut logferry = Command::new(env!("CARGO_BIN_EXE_logferry"));
+        !logferry
+            .args(["docs", query])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    });
+    assert!(
+        queries.is_empty(),
+        "`logferry docs` does not find {queries:#?}"
+    );
+}
+
+#[test]
+fn the_page_of_the_job_file_names_every_key() {
+    // `[schema]` shares its type with the manifest, in which a load sets these fields.
+    let derived = [
+        "aliases",
+        "file_order",
+        "inferred_despite_table",
+        "paths",
+        "privacy",
+        "record_types",
+    ];
+    let mut keys = keys::of::<JobConfig>();
+    keys.retain(|key| {
+        !derived
+            .iter()
+            .any(|field| key.starts_with(&["schema", field]))
+    });
+    assert!(keys.contains(&vec!["records", "filter", "record_time", "from"]));
+    assert_named(&keys, &read(Path::new("docs/reference/job-file.md")));
+}
+
+#[test]
+fn the_reference_names_every_key_of_brokers_mirrors_and_clients() {
+    let keys = [
+        keys::of::<BrokerFile>(),
+        keys::of::<MirrorFile>(),
+        keys::of::<ClientFile>(),
+    ];
+    let reference = pages().filter(|page| page.starts_with("docs/reference") && !is_list(page));
+    let text: String = reference.map(|page| read(&page)).collect();
+    assert_named(&keys.concat(), &text);
+}
+
+/// Asserts that the last part of each key stands in backticks.
+#[track_caller]
+fn assert_named(keys: &[keys::Key], text: &str) {
+    let code = code_spans(text).join(" ");
+    let named: BTreeSet<_> = code
+        .split(|c: char| !c.is_alphanumeric() && !"_-".contains(c))
+        .collect();
+    let missing = keys
+        .iter()
+        .filter(|key| !named.contains(key.last().unwrap()));
+    let missing: BTreeSet<_> = missing.map(|key| key.join(".")).collect();
+    assert!(missing.is_empty(), "the manual lacks the keys {missing:#?}");
+}
+
+/// Returns the texts in backticks outside code blocks.
+fn code_spans(text: &str) -> Vec<String> {
+    let prose = text.split("```").step_by(2);
+    let spans = prose.flat_map(|part| part.split('`').skip(1).step_by(2));
+    spans.map(str::to_owned).collect()
+}
+
+fn read(file: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned()
+}
+
+fn is_list(page: &Path) -> bool {
+    LISTS.map(Path::new).contains(&page)
+}
+
+fn repository_files() -> Vec<PathBuf> {
+    let roots = FOLDERS.into_iter().chain(["README.md"]);
+    roots
+        .flat_map(|root| files_below(Path::new(root)))
+        .collect()
+}
+
 /// Lists the pages relative to the project's root, where cargo runs this test.
 fn pages() -> impl Iterator<Item = PathBuf> {
     let files = files_below(Path::new("docs")).into_iter();
@@ -65,7 +227,9 @@ fn files_below(path: &Path) -> Vec<PathBuf> {
     }
     let entries = fs::read_dir(path).unwrap();
     entries
-        .flat_map(|entry| files_below(&entry.unwrap().path()))
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| !path.ends_with("target"))
+        .flat_map(|path| files_below(&path))
         .collect()
 }
 

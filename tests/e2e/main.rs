@@ -6,6 +6,7 @@
 //! | `kills` | `kill -9` at every step of the commit protocol and at random times (I1, I2, I3) |
 //! | `contention` | loads at once, one stopped at each step, two clusters into one dataset (I4) |
 //! | `packages` | the packages are installed, used and removed; the commands of the README work |
+//! | `guides` | the commands of each guide print what the guide shows |
 //! | `walkthrough` | the manual's secured hourly load and mirror, pasted into a shell |
 //! | `prune` | old data deleted concurrently with loads, readers and other prunes, and killed at every step |
 //! | `rewind` | rewinds: killed and paused at every step, refused where the source lacks records; offsets skipped |
@@ -92,6 +93,7 @@ mod flights;
 mod foreign_clients;
 mod formats;
 mod full_disk;
+mod guides;
 mod harness;
 mod hdfs_faults;
 mod hive;
