@@ -1,4 +1,4 @@
-"""Prints items.rs from the rustdoc JSON (format 57) of a release. Run by `tests/released/run generate`."""
+"""Prints items-VERSION.rs from the rustdoc JSON (format 57) of a release. Run by `tests/released/run generate`."""
 
 import json
 import re
@@ -26,6 +26,7 @@ FOREIGN_MODULES = {
     "jiff::tz": "jiff::tz",
     "parquet::column::page_store": "parquet::column::page_store",
     "parquet::errors": "parquet::errors",
+    "rustix::backend::io": "rustix::io",
     "serde::de": "serde::de",
     "serde::ser": "serde::ser",
     "serde_json::value": "serde_json::value",
@@ -40,9 +41,19 @@ FOREIGN_CRATES = {
     "serde_core": "serde",
     "futures_core": "futures",
     "rustls": "tokio_rustls::rustls",
+    "rustls_pki_types": "tokio_rustls::rustls::pki_types",
+    "datafusion_common": "datafusion::common",
 }
 # Programs cannot name these traits, or do not rely on them.
 IGNORED_TRAITS = {"StructuralPartialEq", "TrivialClone", "Freeze", "UnsafeUnpin", "UnwindSafe", "RefUnwindSafe", "Drop"}
+# This trait of ours is hidden.
+IGNORED_TRAITS.add("Released")
+# Release 0.8.0 declares these internal in comments only. Their items count where another path exports them.
+INTERNAL = re.compile(
+    r"broker_common|broker_schema|loader_iceberg"
+    r"|loader_dataset::(cached_file|commit|data_file|envelope|failpoint|removals|report|store_ops)"
+    r"|loader_pipeline::(tail|followers::iceberg|maintenance::(convert|erase|maintain|missing_runs|prune_days|steps))"
+)
 
 
 class UnnameableError(Exception):
@@ -78,6 +89,8 @@ class Release:
         queue = deque((name, crate, crate["root"]) for name, crate in self.crates.items())
         while queue:
             path, crate, number = queue.popleft()
+            if INTERNAL.fullmatch(path):
+                continue
             key = self.key(crate, number)
             self.paths.append(path)
             self.names.setdefault(key, []).append(path)
@@ -91,7 +104,9 @@ class Release:
 
     @staticmethod
     def key(crate: Json, number: int | str) -> Key:
-        summary = crate["paths"][str(number)]
+        summary = crate["paths"].get(str(number))
+        if summary is None:
+            raise UnnameableError("a hidden type")
         return summary["kind"], "::".join(summary["path"])
 
     def children(self, crate: Json, module: Json) -> list[tuple[str, int]]:
@@ -229,7 +244,7 @@ def named_parameters(generics: Json) -> list[Json]:
 
 
 class Uses:
-    """Collects the lines of items.rs."""
+    """Collects the lines of the file."""
 
     def __init__(self, release: Release) -> None:
         self.release = release

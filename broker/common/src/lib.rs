@@ -2,8 +2,11 @@
 //!
 //! This crate is internal. Only the items that other crates re-export are a stable interface.
 
+#[cfg_attr(doc, doc(hidden))]
 pub mod atomic_file;
 pub mod causes;
+#[cfg_attr(doc, doc(hidden))]
 pub mod quantity;
 pub mod saved_text;
+#[cfg_attr(doc, doc(hidden))]
 pub mod sync;

@@ -11,7 +11,9 @@
 )]
 
 mod bundle;
+#[cfg_attr(doc, doc(hidden))]
 pub mod json_schema;
+#[cfg_attr(doc, doc(hidden))]
 pub mod protobuf;
 
 pub use bundle::{Language, ParsedSchema, SchemaBundle};

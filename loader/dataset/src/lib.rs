@@ -20,20 +20,28 @@
     reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
+#[cfg_attr(doc, doc(hidden))]
 pub mod cached_file;
+#[cfg_attr(doc, doc(hidden))]
 pub mod commit;
+#[cfg_attr(doc, doc(hidden))]
 pub mod data_file;
+#[cfg_attr(doc, doc(hidden))]
 pub mod envelope;
 mod error;
+#[cfg_attr(doc, doc(hidden))]
 pub mod failpoint;
 pub mod history;
 pub mod layout;
 pub mod manifest;
 pub mod plan;
+#[cfg_attr(doc, doc(hidden))]
 pub mod removals;
+#[cfg_attr(doc, doc(hidden))]
 pub mod report;
 mod serde_text;
 pub mod skip;
+#[cfg_attr(doc, doc(hidden))]
 pub mod store_ops;
 
 pub use error::Error;

@@ -34,6 +34,7 @@ mod released;
 pub mod run;
 pub mod scan;
 pub mod source;
+#[cfg_attr(doc, doc(hidden))]
 pub mod tail;
 
 pub use loader_rows::{

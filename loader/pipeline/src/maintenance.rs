@@ -3,14 +3,20 @@
 //! [`convert`], [`erase`], [`maintain`], [`missing_runs`], [`prune_days`] and [`steps`] are internal to logferry and
 //! may change in any release.
 
+#[cfg_attr(doc, doc(hidden))]
 pub mod convert;
+#[cfg_attr(doc, doc(hidden))]
 pub mod erase;
 mod erased_offsets;
+#[cfg_attr(doc, doc(hidden))]
 pub mod maintain;
+#[cfg_attr(doc, doc(hidden))]
 pub mod missing_runs;
+#[cfg_attr(doc, doc(hidden))]
 pub mod prune_days;
 pub mod rewind;
 pub mod status;
+#[cfg_attr(doc, doc(hidden))]
 pub mod steps;
 #[cfg(test)]
 mod tests;
