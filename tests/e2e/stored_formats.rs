@@ -1,22 +1,60 @@
 //! The sample of each dataset version can be read in full and extended by a load. See `tests/samples`.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
+use loader_dataset::envelope::{Document, decode, encode};
+use loader_dataset::plan::Plan;
+use loader_dataset::report::AttemptReport;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use crate::harness::{Job, OurBroker, assert_success};
+use crate::harness::{Job, OurBroker, assert_success, files_below};
 
-fn copy_of(sample: &str, broker: &OurBroker) -> Job {
-    let job = Job::smallest(&broker.address, "t");
-    let sample = format!("{}/tests/samples/{sample}", env!("CARGO_MANIFEST_DIR"));
+/// Lets a job load a sample's records, whatever the date is today.
+const ANY_AGE: &str = "[grouping]\nmax_past = '36500d'\nmax_future = '36500d'";
+
+fn copy(sample: &str, to: &Path) {
+    let sample = format!("tests/samples/{sample}");
     assert_success(
         &Command::new("cp")
-            .args(["-R", &sample, &job.dataset])
+            .args(["-R", &sample])
+            .arg(to)
             .output()
             .unwrap(),
     );
+}
+
+fn copy_of(sample: &str, broker: &OurBroker) -> Job {
+    let job = Job::smallest(&broker.address, "t");
+    copy(sample, Path::new(&job.dataset));
     job
+}
+
+/// Tests a table at the path where it was written, because Iceberg stores absolute paths.
+fn with_table(sample: &str, broker: &OurBroker, test: impl FnOnce(&Job)) {
+    let home = format!("/tmp/logferry-sample-{}", sample.replace('/', "-"));
+    let lock = fs::File::create(format!("{home}.lock")).unwrap();
+    lock.lock().unwrap();
+    drop(fs::remove_dir_all(&home));
+    copy(sample, Path::new(&home));
+    let mut job = Job::smallest(&broker.address, "t");
+    job.edit(
+        &format!("'{}'", job.dataset),
+        &format!("'{home}'\n[iceberg]\nmin_age = '0s'\n{ANY_AGE}"),
+    );
+    job.dataset = home;
+    test(&job);
+    fs::remove_dir_all(&job.dataset).unwrap();
+}
+
+/// Starts the broker from which the samples of 0.8.0 were loaded.
+fn source_of_0_8() -> OurBroker {
+    let dir = TempDir::new().unwrap();
+    copy("0.8.0/broker", &dir.path().join("data"));
+    let port = test_support::free_ports(1).unwrap()[0];
+    OurBroker::restart(&format!("127.0.0.1:{port}"), dir)
 }
 
 fn manifest(job: &Job, run: u8) -> Value {
@@ -149,26 +187,113 @@ fn erased_rows_and_pruned_days_of_version_1_stay_explained() {
 
 #[test]
 fn a_table_of_version_1_opens_at_its_own_path_and_takes_a_run() {
-    // Iceberg stores absolute paths.
-    const HOME: &str = "/tmp/logferry-sample-table-1";
-    let lock = fs::File::create(format!("{HOME}.lock")).unwrap();
-    lock.lock().unwrap();
-    drop(fs::remove_dir_all(HOME));
-    let broker = OurBroker::holding(&[r#"{"id":9}"#]);
-    let job = copy_of("table-1", &broker);
-    assert_success(
-        &Command::new("mv")
-            .args([&job.dataset, HOME])
-            .output()
-            .unwrap(),
+    with_table("table-1", &OurBroker::holding(&[r#"{"id":9}"#]), |job| {
+        assert_eq!(job.load().expect(0).rows(), 1);
+        job.prints("maintain", &["--snapshot-age", "0s"]);
+        let table = &job.verify()["table"];
+        assert_eq!([&table["rows"], &table["erased_rows"]], [4, 1]);
+    });
+}
+
+#[test]
+fn a_rewind_splits_a_file_that_0_8_has_merged() {
+    with_table("0.8.0/merged", &source_of_0_8(), |job| {
+        assert_eq!(field_id_of_runs(job), FIELD_ID_IN_0_8);
+        rewind_into_the_merged_file(job);
+    });
+}
+
+#[test]
+fn a_rewind_splits_that_file_after_its_upgrade() {
+    with_table("0.8.0/merged", &source_of_0_8(), |job| {
+        for files in [1, 0] {
+            let printed = job.prints("maintain", &["--upgrade-files", "--json"]);
+            let report: Value = serde_json::from_str(&printed).unwrap();
+            assert_eq!(report["upgraded_files"], files);
+        }
+        job.prints("maintain", &["--snapshot-age", "0s"]);
+        assert_ne!(field_id_of_runs(job), FIELD_ID_IN_0_8);
+        rewind_into_the_merged_file(job);
+    });
+}
+
+/// The field id that 0.8.0 gave to `_logferry_run`.
+const FIELD_ID_IN_0_8: i64 = 2_147_483_000;
+
+fn field_id_of_runs(job: &Job) -> Value {
+    from_only_file(
+        job,
+        "int(rows.field('_logferry_run').metadata[b'PARQUET:field_id'])",
+    )
+}
+
+/// Evaluates a Python expression over the `rows` of a table's only Parquet file.
+fn from_only_file(job: &Job, expression: &str) -> Value {
+    let mut files = files_below(Path::new(&job.dataset));
+    files.retain(|file| file.extension().is_some_and(|end| end == "parquet"));
+    assert_eq!(files.len(), 1, "{files:?}");
+    let program = format!(
+        "import sys, pyarrow.parquet as pq\nrows = pq.ParquetFile(sys.argv[1]).read()\nprint({expression})"
     );
+    let printed = test_support::python().run(&program, &[files[0].to_str().unwrap()]);
+    serde_json::from_str(&printed.unwrap()).unwrap()
+}
+
+/// The second rewind shows that the first has kept the run of each row.
+fn rewind_into_the_merged_file(job: &Job) {
+    assert_eq!(job.verify()["table"]["rows"], 6);
+    for (run, ids) in [("2", &[1, 2, 3, 4][..]), ("1", &[1, 2])] {
+        job.prints("rewind", &["--to", run]);
+        assert_eq!(job.verify()["table"]["rows"], ids.len());
+        job.prints("maintain", &["--snapshot-age", "0s"]);
+        assert_eq!(
+            from_only_file(job, "sorted(rows['id'].to_pylist())"),
+            json!(ids)
+        );
+    }
+    assert_eq!(job.load().expect(0).rows(), 4);
+    assert_eq!(job.verify()["table"]["rows"], 6);
+}
+
+#[test]
+fn a_table_that_0_8_has_converted_continues_at_its_offsets() {
+    with_table("0.8.0/converted", &source_of_0_8(), |job| {
+        assert_eq!(job.verify()["table"]["rows"], 2);
+        assert_eq!(job.load().expect(0).rows(), 4);
+        assert_eq!(job.verify()["table"]["rows"], 6);
+    });
+}
+
+#[test]
+fn a_dataset_of_0_8_opens_with_a_lost_run_a_rejected_record_and_an_unfinished_run() {
+    let broker = source_of_0_8();
+    let job = copy_of("0.8.0/plain", &broker);
     job.edit(
-        &format!("'{}'", job.dataset),
-        &format!("'{HOME}'\n[iceberg]\nmin_age = '0s'"),
+        r#"["t"]"#,
+        &format!("['u']\n[engine]\nlease_timeout = '1s'\n{ANY_AGE}"),
     );
+    assert_eq!(manifest(&job, 1)["body"]["given_up"], true);
+    assert_eq!(job.verify()["counts"]["rejected"], 1);
+    assert_eq!(job.staging().len(), 1);
     assert_eq!(job.load().expect(0).rows(), 1);
-    job.prints("maintain", &["--snapshot-age", "0s"]);
-    let table = &job.verify()["table"];
-    assert_eq!([&table["rows"], &table["erased_rows"]], [4, 1]);
-    fs::remove_dir_all(HOME).unwrap();
+    job.verify();
+    assert_eq!(job.select("id"), json!([[2], [3]]));
+}
+
+#[test]
+fn plans_and_attempts_of_0_8_are_read_without_loss() {
+    fn reopen<D: Document>(name: &str) {
+        let stored = fs::read(format!("tests/samples/0.8.0/staged/{name}.json")).unwrap();
+        assert_eq!(
+            encode(&decode::<D>(&stored).unwrap()).unwrap(),
+            stored,
+            "{name}"
+        );
+    }
+    for version in 1..=6 {
+        reopen::<Plan>(&format!("plan-{version}"));
+    }
+    for version in 1..=4 {
+        reopen::<AttemptReport>(&format!("attempt-{version}"));
+    }
 }

@@ -60,3 +60,16 @@ impl HighWatermarks {
         replace_file(&data_dir.join(FILE_NAME), content.as_bytes()).map_err(|failed| failed.source)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sample_of_version_1_opens() {
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/cluster-1");
+        let partitions = BTreeMap::from([(0, (42, 3)), (2, (7, 0))]);
+        let expected = BTreeMap::from([(Uuid::from_u128(1), partitions)]);
+        assert_eq!(HighWatermarks::read(&sample).0, expected);
+    }
+}
