@@ -90,6 +90,11 @@ impl Demo {
             Failure::new(Exit::Unavailable, what)
         })?;
         let dir = std::fs::canonicalize(&self.dir)?;
+        if cfg!(debug_assertions) {
+            out::line(
+                "build        unoptimised; for real work, `cargo build --release` makes the fast one",
+            )?;
+        }
         if self.datacentres {
             return Box::pin(datacentres::run(&dir, self.events)).await;
         }

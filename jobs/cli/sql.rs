@@ -238,9 +238,14 @@ pub(super) fn start_program() -> Failure {
     let error = std::process::Command::new(&program)
         .args(std::env::args_os().skip(2))
         .exec();
-    Failure::usage(format!("cannot start {}: {error}", program.display())).try_this(
-        "build it with `cargo build --release -p logferry-sql`, and keep it beside `logferry`",
-    )
+    let profile = if cfg!(debug_assertions) {
+        ""
+    } else {
+        " --release"
+    };
+    Failure::usage(format!("cannot start {}: {error}", program.display())).try_this(format!(
+        "build it with `cargo build{profile} -p logferry-sql`, and keep it beside `logferry`"
+    ))
 }
 
 /// Parses the command line of `logferry-sql`, calls `run`, and reports its failure.

@@ -105,6 +105,10 @@ fn the_demo_ends_by_itself_and_shows_what_was_loaded() {
     ] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
+    assert_eq!(
+        text.contains("`cargo build --release`"),
+        cfg!(debug_assertions)
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Writes the seed inputs to `corpus`. Run `cargo run --bin seeds` in `tests/fuzz`.
+//! Writes the seed inputs to `corpus`. Run `cargo run --example seeds` in `tests/fuzz`.
 
 use std::fs;
 use std::io::{self, Write as _};

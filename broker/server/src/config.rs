@@ -561,7 +561,7 @@ mod tests {
 
     /// The keys in a page's table under this heading, each with its cell for Kafka's name.
     fn documented(page: &str, heading: &str) -> Vec<(String, String)> {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/broker");
+        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference");
         let text = std::fs::read_to_string(format!("{docs}/{page}")).unwrap();
         let lines = text.lines().skip_while(|line| !line.starts_with(heading));
         let rows = lines.skip(2).take_while(|line| line.starts_with('|'));

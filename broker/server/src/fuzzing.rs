@@ -1,4 +1,4 @@
-//! Entry points for the fuzzers in `tests/fuzz`, built only with `--cfg fuzzing`.
+//! Entry points for the fuzzers in `tests/fuzz`. This module is internal to logferry.
 
 use std::net::SocketAddr;
 

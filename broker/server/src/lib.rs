@@ -45,7 +45,8 @@ mod durable;
 mod envelope;
 mod error;
 mod fetch_sessions;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
+#[doc(hidden)]
 pub mod fuzzing;
 mod http_access;
 mod join;

@@ -1,4 +1,4 @@
-//! A record of `__consumer_offsets`, and requests against one group: `broker/server/src/coordinator/fuzzing.rs`.
+//! Runs `src/groups.rs` under libFuzzer.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| broker_server::fuzzing::run_group(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| logferry_fuzz::groups::run(input));

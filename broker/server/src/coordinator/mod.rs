@@ -22,7 +22,7 @@
 
 mod consumers;
 mod flexible;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzzing"))]
 #[expect(
     clippy::expect_used,
     clippy::panic,

@@ -53,10 +53,10 @@ pub(crate) trait TopicCatalog {
 }
 
 /// Topics with their partition counts, for tests. A topic's id is its position plus one.
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(super) struct FixedTopics<'a>(pub(super) &'a [(&'a str, i32)]);
 
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "fuzzing"))]
 impl TopicCatalog for FixedTopics<'_> {
     fn size_of(&self, name: &str) -> Option<TopicSize> {
         let (id, (_, partitions)) = (1..).zip(self.0).find(|(_, (known, _))| *known == name)?;
