@@ -26,6 +26,9 @@ pub(super) struct Maintain {
     /// current one, and fails queries that still read another.
     #[arg(long, value_name = "PERIOD")]
     snapshot_age: Option<Period>,
+    /// Also rewrite the files that version 0.8.0 has merged or rewritten, which ClickHouse cannot read.
+    #[arg(long)]
+    upgrade_files: bool,
     /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -53,6 +56,7 @@ impl Maintain {
             let bar = StepBar::new(self.json);
             let mut maintenance = Maintenance::new(&session, &bar, load::now_ms());
             (maintenance.dry_run, maintenance.snapshot_age) = (self.dry_run, self.snapshot_age);
+            maintenance.upgrades_files = self.upgrade_files;
             let done = one(maintenance, (location, place), &bar, form).await;
             worst.add(
                 done.map_err(|failure| {
@@ -113,6 +117,11 @@ pub(super) fn steps(report: &MaintenanceReport, dry_run: bool) -> Option<String>
                 counted(report.merged_files, "file"),
                 report.written_files
             ),
+        ),
+        (
+            report.upgraded_files > 0,
+            ["upgrade", "upgraded"],
+            counted(report.upgraded_files, "file"),
         ),
         (
             report.merged_manifests > 0,

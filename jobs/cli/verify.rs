@@ -81,6 +81,9 @@ impl Verify {
         // A backup would bring back the rows that an unfinished command has already removed.
         let remedy = match report.problems.iter().all(Problem::is_unfinished_command) {
             true => "run the commands that the problems name; nothing is damaged",
+            false if report.problems.iter().all(Problem::is_wrong_address) => {
+                "the table was not checked; follow the advice in the problem"
+            }
             false => {
                 "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem"
             }

@@ -87,6 +87,7 @@ fn hdfs_that_refuses_is_named_and_well_again_has_everything() {
         ..HdfsOptions::default()
     })
     .unwrap();
+    crate::tables::identity::a_copy_with_equal_times_on_another_cluster_is_refused(&hdfs);
     let broker = broker_with(2_000);
     let root = format!("{}/quota", hdfs.uri());
     let dataset = format!("{root}/dataset");

@@ -212,7 +212,8 @@ fn a_rewind_splits_that_file_after_its_upgrade() {
             assert_eq!(report["upgraded_files"], files);
         }
         job.prints("maintain", &["--snapshot-age", "0s"]);
-        assert_ne!(field_id_of_runs(job), FIELD_ID_IN_0_8);
+        // ClickHouse accepts an unknown id only in Iceberg's reserved range.
+        assert!(field_id_of_runs(job).as_i64().unwrap() > i64::from(i32::MAX - 200));
         rewind_into_the_merged_file(job);
     });
 }

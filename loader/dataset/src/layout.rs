@@ -128,6 +128,12 @@ impl Layout {
         self.hidden().join("followed")
     }
 
+    /// `<dataset>/.logferry/table.json`: the catalog and the snapshot of logferry's last commit to the table
+    #[must_use]
+    pub fn last_commit(&self) -> StorePath {
+        self.hidden().join("table.json")
+    }
+
     /// `<dataset>/.logferry/maintained`: the time of the table's last maintenance
     #[must_use]
     pub fn maintained(&self) -> StorePath {

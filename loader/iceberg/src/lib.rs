@@ -8,10 +8,11 @@
 //! - [`commit`] describes such a change, and [`snapshot`] writes the manifests for one;
 //! - [`listing`] reads the files of a snapshot, and [`retention`] finds the snapshots that may go;
 //! - [`ancestry`] finds the expired ancestors of the current snapshot;
-//! - [`evolution`] fits a writer's columns into a table.
+//! - [`evolution`] fits a writer's columns into a table, and [`projection`] finds a table's columns in a file.
 //!
 //! Nothing here rebases a commit: the caller rereads the table and builds a new commit.
 
+#![cfg_attr(doc, doc(hidden))]
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "Arrow and Avro have dozens of types, and a table uses few of them"
@@ -32,6 +33,7 @@ pub mod manifest;
 pub mod metadata;
 mod metrics;
 pub mod partition;
+pub mod projection;
 pub mod retention;
 pub mod schema;
 pub mod snapshot;

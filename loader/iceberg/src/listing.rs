@@ -9,6 +9,7 @@ use crate::io::{FileIo, path_of};
 use crate::manifest::{self, Entry, ManifestFile};
 use crate::metadata::{Snapshot, TableMetadata};
 use crate::partition::Datum;
+use crate::projection::TableProjection;
 use crate::{Error, Result};
 
 /// A file of a snapshot, without most of its metrics.
@@ -54,6 +55,8 @@ type PartitionKey = (i32, Vec<Datum>);
 pub struct LiveFiles {
     /// The data files, by URI.
     pub data: BTreeMap<String, Arc<LiveFile>>,
+    /// The way to find the table's columns in them.
+    pub projection: Arc<TableProjection>,
     /// The delete files, by spec and partition. Those without a partition apply everywhere, and have no key.
     deletes: HashMap<Option<PartitionKey>, Vec<Arc<LiveFile>>>,
 }
@@ -140,7 +143,10 @@ impl FileLister {
 
     /// Lists the files that readers see.
     pub async fn list(&self, table: &TableMetadata) -> Result<LiveFiles> {
-        let mut live = LiveFiles::default();
+        let mut live = LiveFiles {
+            projection: TableProjection::of(table)?.into(),
+            ..LiveFiles::default()
+        };
         for listed in manifests(&self.io, table.main()).await? {
             let files = self.files(table, &listed).await?;
             for file in files.iter().cloned() {

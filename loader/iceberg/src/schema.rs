@@ -9,8 +9,19 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// The id of a column that only data files have. No table counts its ids this far, and Iceberg's reserved ones lie above.
-pub const HIDDEN_FIELD_ID: i32 = 2_147_483_000;
+/// The id of a column that only data files have. It lies at the unused end of Iceberg's reserved range, because ClickHouse
+/// refuses a file with any other id that the table has not assigned.
+pub const HIDDEN_FIELD_ID: i32 = 2_147_483_450;
+/// The id of that column in the files of version 0.8.0.
+pub const LEGACY_HIDDEN_FIELD_ID: i32 = 2_147_483_000;
+
+pub(crate) fn field_id(field: &ArrowField) -> Option<i32> {
+    field
+        .metadata()
+        .get(PARQUET_FIELD_ID_META_KEY)?
+        .parse()
+        .ok()
+}
 
 /// One version of a table's columns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,10 +178,8 @@ impl Field {
             }
             other => return Err(format!("{} has the type {other}", field.name())),
         };
-        let id = field.metadata().get(PARQUET_FIELD_ID_META_KEY);
-        let id = id.and_then(|id| id.parse().ok()).unwrap_or(0);
         Ok(Self::new(
-            id,
+            field_id(field).unwrap_or(0),
             field.name(),
             !field.is_nullable(),
             field_type,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::{
-    Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type, TimestampMillisecondType,
+    Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
+    TimestampMillisecondType, UInt8Type, UInt16Type, UInt32Type,
 };
 use arrow_array::{
     Array, ArrayRef, Int64Array, ListArray, MapArray, RecordBatch, RecordBatchOptions, StructArray,
@@ -169,7 +170,10 @@ const fn per_second(unit: TimeUnit) -> i64 {
     reason = "a column that was widened has held only floats"
 )]
 fn converted(values: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
-    use DataType::{Decimal128, Float32, Float64, Int32, Int64, Time32, Time64, Timestamp};
+    use DataType::{
+        Binary, Decimal128, Float32, Float64, Int8, Int16, Int32, Int64, Null, Time32, Time64,
+        Timestamp, UInt8, UInt16, UInt32, Utf8,
+    };
     let misfit = || {
         ArrowError::CastError(format!(
             "a value of type {} does not fit into {wanted}",
@@ -181,6 +185,11 @@ fn converted(values: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowErro
             Int32 | Time32(_) => retyped(values, &Int32)?
                 .as_primitive::<Int32Type>()
                 .unary(i64::from),
+            Int8 => values.as_primitive::<Int8Type>().unary(i64::from),
+            Int16 => values.as_primitive::<Int16Type>().unary(i64::from),
+            UInt8 => values.as_primitive::<UInt8Type>().unary(i64::from),
+            UInt16 => values.as_primitive::<UInt16Type>().unary(i64::from),
+            UInt32 => values.as_primitive::<UInt32Type>().unary(i64::from),
             _ => retyped(values, &Int64)?.as_primitive().clone(),
         })
     };
@@ -216,7 +225,10 @@ fn converted(values: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowErro
             })?;
             return retyped(&scaled, wanted);
         }
-        (Int32, Int64) | (Int64, Int32) => longs()?,
+        // Impala and older versions of Hive do not mark text as such.
+        (Binary, Utf8) => return retyped(values, wanted),
+        (Null, _) => return Ok(new_null_array(wanted, values.len())),
+        (stored, Int32 | Int64) if stored.is_integer() => longs()?,
         (Timestamp(from, _), Timestamp(to, _))
         | (Time32(from) | Time64(from), Time32(to) | Time64(to)) => {
             match (

@@ -4,6 +4,7 @@
 
 mod columns;
 mod places;
+mod table_columns;
 mod values;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use broker_schema::protobuf::wire::unknown_has_number;
 use self::columns::ColumnSearch;
 pub use self::places::FieldPlace;
 use self::places::{after, find};
+pub use self::table_columns::{path_in_run, places_in_table};
 use self::values::WantedValues;
 use crate::columns::{ColumnType, KEY, KEY_FIELD, TableSchema};
 use crate::decode::json::{checked, elements, members};
@@ -93,6 +95,14 @@ impl ErasureFilter {
     /// The fields, under all names that [`Self::learn_names`] has found.
     pub fn fields(&self) -> impl Iterator<Item = &str> {
         self.fields.iter().map(String::as_str)
+    }
+
+    /// Adds the name that a run has for the field that its table calls `in_table`.
+    pub fn learn_former_name(&mut self, in_table: &str, in_run: String) {
+        if in_table != in_run {
+            self.column_names.insert(in_table.to_owned());
+            self.fields.insert(in_run);
+        }
     }
 
     /// Adds the record's name for each field that is named by its column.

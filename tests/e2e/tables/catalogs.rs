@@ -5,7 +5,7 @@ mod gateway;
 use std::fs;
 
 use serde_json::json;
-use test_support::{Kdc, Metastore, MetastoreOptions, RestCatalog};
+use test_support::{Kdc, Metastore, MetastoreOptions, RestCatalog, rest_catalog};
 
 use self::gateway::{Gateway, Misbehaviour};
 use super::clients::LineClient;
@@ -15,21 +15,18 @@ use crate::harness::{asleep_at, assert_has, wake};
 /// Hive 4 compares the metadata's location itself, and the tests' Metastore has no tables for locks.
 const WITHOUT_LOCKS: &str = "properties = { 'engine.hive.lock-enabled' = 'false' }\n";
 
-/// One test, because a catalog takes seconds to start.
 #[test]
-fn a_table_in_a_rest_catalog_survives_outages_and_other_writers() {
-    let catalog = RestCatalog::start().unwrap();
+fn paused_and_killed_commands_commit_once_to_a_rest_catalog() {
     paused_and_killed_commands_commit_once(Fixture::in_catalog(
-        &catalog.url(),
+        &rest_catalog().url(),
         "new.level.kills",
         "",
     ));
-    a_failing_catalog_delays_only_the_table(&catalog);
-    tokens_are_sent_and_fetched(&catalog);
-    others_compact_delete_alter_and_expire(&catalog.url());
-    others_roll_back_drop_and_recreate(&catalog.url());
-    an_expiry_hides_no_rollback(&catalog.url(), "db.expired");
-    an_existing_table_is_adopted_if_its_columns_fit(&catalog.url());
+}
+
+#[test]
+fn an_expiry_hides_no_rollback_in_a_rest_catalog() {
+    an_expiry_hides_no_rollback(&rest_catalog().url(), "db.expired");
 }
 
 /// Runs in the test of Hive tables, which has a Metastore.
@@ -71,7 +68,9 @@ fn paused_and_killed_commands_commit_once(mut table: Fixture) {
     assert_eq!(table.stored_files() as u64, table.records.div_ceil(9));
 }
 
-fn a_failing_catalog_delays_only_the_table(catalog: &RestCatalog) {
+#[test]
+fn a_failing_catalog_delays_only_the_table() {
+    let catalog = rest_catalog();
     let gateway = Gateway::start(catalog.address());
     let mut table = Fixture::in_catalog(&gateway.url(), "db.outages", "timeout = '2s'\n");
     table.table[0] = catalog.url();
@@ -125,7 +124,9 @@ fn a_failing_catalog_delays_only_the_table(catalog: &RestCatalog) {
     table.prove("after the outages");
 }
 
-fn tokens_are_sent_and_fetched(catalog: &RestCatalog) {
+#[test]
+fn tokens_are_sent_and_fetched() {
+    let catalog = rest_catalog();
     let gateway = Gateway::start(catalog.address());
     gateway.set(Misbehaviour::NeedToken);
     let mut table = Fixture::in_catalog(&gateway.url(), "db.tokens", "");
@@ -150,8 +151,9 @@ fn tokens_are_sent_and_fetched(catalog: &RestCatalog) {
     );
 }
 
-fn others_compact_delete_alter_and_expire(catalog: &str) {
-    let mut table = Fixture::in_catalog(catalog, "db.shared", "");
+#[test]
+fn others_compact_delete_alter_and_expire() {
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     let during = asleep_at(table.add().load_command(&[]), "table.before_commit");
     table.ask(&json!(["compact"]));
@@ -219,8 +221,9 @@ fn others_compact_delete_alter_and_expire(catalog: &str) {
         .says(&["requires the column `needed`"]);
 }
 
-fn others_roll_back_drop_and_recreate(catalog: &str) {
-    let mut table = Fixture::in_catalog(catalog, "db.lost", "");
+#[test]
+fn others_roll_back_drop_and_recreate() {
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(3);
     let during = asleep_at(table.add().load_command(&[]), "table.before_commit");
     table.ask(&json!(["rollback", 0]));
@@ -289,8 +292,9 @@ pub(super) fn an_expiry_hides_no_rollback(catalog: &str, name: &str) {
     assert_eq!(warns, [true, false]);
 }
 
-fn an_existing_table_is_adopted_if_its_columns_fit(catalog: &str) {
-    let mut table = Fixture::in_catalog(catalog, "db.existing", "");
+#[test]
+fn an_existing_table_is_adopted_if_its_columns_fit() {
+    let mut table = Fixture::in_rest_catalog("");
     table.ask(&json!(["create", {"own": "string", "name": "int64", "n": "int32"}]));
     table.ask(&json!(["append", {"own": "older"}]));
     table

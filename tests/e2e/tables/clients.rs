@@ -14,12 +14,16 @@ const READERS: [&str; 3] = [
     "duckdb==2.0.1",
 ];
 
-/// Returns the command that runs a program with pyiceberg, and with Spark if `has_spark`.
+/// Returns the command that runs a program with pyiceberg, and with Spark, ClickHouse and polars if `has_spark`.
 pub(crate) fn program(name: &str, has_spark: bool) -> Command {
     let python = match has_spark {
         true => Python::with_packages(
             "python-iceberg-spark",
-            &[&READERS[..], &["pyspark==4.1.3"]].concat(),
+            &[
+                &READERS[..],
+                &["pyspark==4.1.3", "chdb==4.6.0", "polars==2.2.0"],
+            ]
+            .concat(),
         ),
         false => Python::with_packages("python-iceberg", &READERS),
     };

@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::path::Path;
 
 use serde_json::json;
-use test_support::RestCatalog;
 
 use super::{Fixture, PLACEHOLDER_STEP, SHORT_LEASE, TABLE};
 use crate::harness::{Job, Loaded, assert_has, events};
@@ -216,10 +215,9 @@ fn the_merged_rows_of_a_recreated_topic_are_loaded_once() {
 
 #[test]
 fn rows_that_another_writer_has_mixed_up_are_refused_before_anything_changes() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut logs = Fixture::in_catalog(&catalog.url(), "db.logs", "");
+    let mut logs = Fixture::in_rest_catalog("");
     load_two_logs(&mut logs);
-    let mut bare = Fixture::in_catalog(&catalog.url(), "db.bare", "").without_coordinates();
+    let mut bare = Fixture::in_rest_catalog("").without_coordinates();
     bare.load_runs(2);
     for (fixture, cause) in [
         (logs, "the offsets of older runs"),
@@ -243,10 +241,8 @@ fn rows_that_another_writer_has_mixed_up_are_refused_before_anything_changes() {
 
 #[test]
 fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
-    let catalog = RestCatalog::start().unwrap();
     for (command, arguments) in [("prune", GIVE_UP), ("rewind", ["--to", "1"])] {
-        let mut fixture =
-            Fixture::in_catalog(&catalog.url(), &format!("db.{command}"), "").without_coordinates();
+        let mut fixture = Fixture::in_rest_catalog("").without_coordinates();
         // Both runs have one event time, so the files that stay may still have rows of the second.
         for first in [0, 6] {
             fixture.broker.add(&events(first, first + 6, u64::MAX));
@@ -278,8 +274,7 @@ fn rows_that_the_user_has_deleted_are_loaded_again_when_no_rollback_helps() {
 
 #[test]
 fn a_lost_run_is_given_up_together_with_a_rollback() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut fixture = Fixture::in_catalog(&catalog.url(), "db.both", "");
+    let mut fixture = Fixture::in_rest_catalog("");
     fixture.load_runs(3);
     fixture.ask(&json!(["rollback", -2]));
     std::fs::remove_dir_all(Path::new(&fixture.job.dataset).join("run=000003")).unwrap();
@@ -334,8 +329,7 @@ fn an_erasure_asks_for_a_secret_that_only_a_lost_run_had() {
 
 #[test]
 fn the_newest_run_is_given_up_after_another_writers_compaction_and_with_a_lost_merged_file() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut fixture = Fixture::in_catalog(&catalog.url(), "db.compacted", "");
+    let mut fixture = Fixture::in_rest_catalog("");
     fixture.load_runs(3);
     fixture.ask(&json!(["compact"]));
     fixture.lose(false, &[3]);

@@ -6,8 +6,11 @@ pub(crate) mod clients;
 mod convert;
 mod erase;
 mod follow;
+pub(crate) mod identity;
+mod imported_files;
 mod maintain;
 mod missing_runs;
+mod readers;
 mod rewind;
 mod types;
 mod undone_erasures;
@@ -87,6 +90,11 @@ impl Fixture {
         ));
         fixture.table = [address.to_owned(), name.to_owned()];
         fixture
+    }
+
+    /// A table of its own in the shared REST catalog.
+    fn in_rest_catalog(more: &str) -> Self {
+        Self::in_catalog(&test_support::rest_catalog().url(), &table_name(), more)
     }
 
     /// Produces six events. An hour has nine, so most runs share their hours with others.
@@ -204,6 +212,11 @@ impl Fixture {
         crate::harness::assert_success(&output);
         String::from_utf8(output.stdout).unwrap()
     }
+}
+
+/// A name that no other test uses in the shared REST catalog.
+fn table_name() -> String {
+    test_support::random_topic("db.t").replace('-', "_")
 }
 
 /// Changes a byte of a Parquet file in a way that only its checksum shows.

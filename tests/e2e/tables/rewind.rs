@@ -32,8 +32,7 @@ fn merged_and_erased_files_are_rewound_without_coordinates() {
 
 #[test]
 fn the_rows_in_the_files_of_another_writer_are_found_by_their_offsets() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.offsets", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(4);
     table.ask(&json!(["compact"]));
     table.run("rewind", &["--to", "2"]).expect(0);
@@ -46,12 +45,8 @@ fn the_rows_in_the_files_of_another_writer_are_found_by_their_offsets() {
 
 #[test]
 fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten() {
-    let catalog = RestCatalog::start().unwrap();
-    for (name, advice) in [
-        ("db.back", json!(["rollback", -3])),
-        ("db.deleted", json!(["delete", "n >= 12"])),
-    ] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
+    for advice in [json!(["rollback", -3]), json!(["delete", "n >= 12"])] {
+        let mut table = Fixture::in_rest_catalog("").without_coordinates();
         table.load_runs(2);
         table.ask(&json!(["compact"]));
         table.load_runs(2);
@@ -80,8 +75,7 @@ fn without_coordinates_another_writer_blocks_only_the_runs_that_it_has_rewritten
 
 #[test]
 fn an_accepted_rollback_does_not_bring_rewound_rows_back() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.undone", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(3);
     table.run("maintain", &[]).expect(0);
     for kept in ["2", "1"] {
@@ -96,8 +90,7 @@ fn an_accepted_rollback_does_not_bring_rewound_rows_back() {
 
 #[test]
 fn an_accepted_rollback_names_the_rewind_that_loads_the_lost_rows_again() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.reloaded", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(3);
     table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
@@ -162,9 +155,8 @@ fn undo_a_rewind_by_a_tag(table: &mut Fixture, between: impl FnOnce(&Fixture)) {
 
 #[test]
 fn a_rollback_to_unknown_runs_doubles_no_rewound_row() {
-    let catalog = RestCatalog::start().unwrap();
-    for (name, reloads) in [("db.rewound", false), ("db.reloaded", true)] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+    for (name, reloads) in [("rewound", false), ("reloaded", true)] {
+        let mut table = Fixture::in_rest_catalog("");
         undo_a_rewind_by_a_tag(&mut table, |table| {
             table.run("rewind", &["--to", "1"]).expect(0);
             if reloads {
@@ -182,8 +174,7 @@ fn a_rollback_to_unknown_runs_doubles_no_rewound_row() {
 
 #[test]
 fn returned_rows_that_cannot_be_found_stop_every_load_until_they_are_accepted() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.bare", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     undo_a_rewind_by_a_tag(&mut table, |table| {
         table.ask(&json!(["delete", "n >= 6"]));
         let accepted = ["--to", "1", "--accept-table"];
@@ -207,8 +198,7 @@ fn returned_rows_that_cannot_be_found_stop_every_load_until_they_are_accepted() 
 
 #[test]
 fn a_rollback_behind_a_reload_does_not_pass_rewound_rows_off_as_the_new_ones() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.stale", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     table.ask(&json!(["compact"]));
     table.ask(&json!(["tag", "compacted"]));
@@ -225,12 +215,11 @@ fn a_rollback_behind_a_reload_does_not_pass_rewound_rows_off_as_the_new_ones() {
 
 #[test]
 fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
-    let catalog = RestCatalog::start().unwrap();
     for (name, change) in [
-        ("db.compacted", json!(["compact"])),
-        ("db.deleted", json!(["delete", "n = 7"])),
+        ("compacted", json!(["compact"])),
+        ("deleted", json!(["delete", "n = 7"])),
     ] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+        let mut table = Fixture::in_rest_catalog("");
         table.load_runs(2);
         table.run("rewind", &["--to", "1"]).expect(0);
         table.ask(&json!(["rollback", -2]));
@@ -249,8 +238,7 @@ fn a_rollback_that_an_expiry_has_hidden_doubles_no_rewound_row() {
 
 #[test]
 fn a_hidden_rollback_behind_a_reload_stops_the_load() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.hidden", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
@@ -263,9 +251,8 @@ fn a_hidden_rollback_behind_a_reload_stops_the_load() {
 
 #[test]
 fn an_expiry_stops_loads_only_beyond_the_metadata_log_and_only_once() {
-    let catalog = RestCatalog::start().unwrap();
-    for (name, keeps_log) in [("db.logged", true), ("db.unlogged", false)] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "").without_coordinates();
+    for keeps_log in [true, false] {
+        let mut table = Fixture::in_rest_catalog("").without_coordinates();
         table.load_runs(2);
         table.run("rewind", &["--to", "1"]).expect(0);
         table.job.load().expect(0);
@@ -288,9 +275,8 @@ fn an_expiry_stops_loads_only_beyond_the_metadata_log_and_only_once() {
 
 #[test]
 fn after_a_possible_rollback_only_a_lost_run_behind_the_rewound_ones_stops_the_load() {
-    let catalog = RestCatalog::start().unwrap();
-    for (name, lost, code) in [("db.before", 1, 0), ("db.behind", 5, 2)] {
-        let mut table = Fixture::in_catalog(&catalog.url(), name, "");
+    for (lost, code) in [(1, 0), (5, 2)] {
+        let mut table = Fixture::in_rest_catalog("");
         table.load_runs(3);
         table.run("rewind", &["--to", "2"]).expect(0);
         if lost == 5 {
@@ -312,8 +298,7 @@ fn after_a_possible_rollback_only_a_lost_run_behind_the_rewound_ones_stops_the_l
 
 #[test]
 fn accepting_a_rollback_does_not_accept_the_untraceable_rows_of_a_pending_rewind() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.pending", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     table.load_runs(2);
     for step in [
         json!(["compact"]),
@@ -343,8 +328,7 @@ fn a_killed_rewind_is_finished_by_the_same_command() {
 
 #[test]
 fn a_rewind_finds_a_row_whose_event_time_another_writer_has_changed() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.moved", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     table.ask(&json!(["postpone", "n = 7"]));
     table.run("rewind", &["--to", "1"]).expect(0);
@@ -353,8 +337,7 @@ fn a_rewind_finds_a_row_whose_event_time_another_writer_has_changed() {
 
 #[test]
 fn a_rewind_warns_of_rows_that_it_has_not_found() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.unfound", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     table.ask(&json!(["delete", "n >= 10"]));
     let rewound = table.run("rewind", &["--to", "1"]).expect(0);
@@ -363,8 +346,7 @@ fn a_rewind_warns_of_rows_that_it_has_not_found() {
 
 #[test]
 fn rewound_rows_that_have_lost_their_coordinates_stop_the_rewind() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.cleared", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(2);
     table.ask(&json!(["compact"]));
     table.ask(&json!(["clear_offsets", "n >= 10"]));
@@ -381,8 +363,7 @@ fn rewound_rows_that_have_lost_their_coordinates_stop_the_rewind() {
 
 #[test]
 fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.times", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     table.load_runs(1);
     // The second run has the times of the first, and the third is still in its own files.
     table.broker.add(&events(0, 6, 9));
@@ -408,8 +389,7 @@ fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once(
 
 #[test]
 fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.target", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     table.load_runs(1);
     table.broker.add(&events(0, 6, 9));
     table.job.load().expect(0);
@@ -424,8 +404,7 @@ fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows(
 
 #[test]
 fn another_writers_append_blocks_no_rewind() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.appended", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     table.load_runs(2);
     table.run("maintain", &[]).expect(0);
     table.ask(&json!(["append", {"n": 100}]));

@@ -1,7 +1,6 @@
 //! `verify` counts rows as erased only while their erasure is in effect, also if no offsets show that.
 
 use serde_json::json;
-use test_support::RestCatalog;
 
 use super::{Fixture, KEEP_ONE_SNAPSHOT};
 use crate::harness::{Loaded, assert_has, now_ms};
@@ -43,8 +42,7 @@ fn undo_the_second_erasure(table: &mut Fixture) {
 
 #[test]
 fn without_coordinates_an_undone_erasure_is_a_problem_until_it_is_repeated() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.undone", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     undo_the_second_erasure(&mut table);
     assert_eq!(counts(&table), (65, 1, 6));
 
@@ -68,15 +66,14 @@ fn without_coordinates_an_undone_erasure_is_a_problem_until_it_is_repeated() {
 
 #[test]
 fn offsets_show_that_an_erasure_was_repeated_unless_its_rows_have_lost_them() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.kept", "");
+    let mut table = Fixture::in_rest_catalog("");
     undo_the_second_erasure(&mut table);
     assert_eq!(counts(&table), (65, 1, 6));
     erase(&table, "1", &["--execute"]).expect(0);
     table.ask(&json!(["append", {"n": 100}]));
     assert_eq!(counts(&table), (0, 2, 6));
 
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.cleared", "");
+    let mut table = Fixture::in_rest_catalog("");
     undo_the_second_erasure(&mut table);
     table.ask(&json!(["clear_offsets", "n = 1"]));
     assert_eq!(counts(&table), (65, 1, 7));
@@ -87,8 +84,7 @@ fn offsets_show_that_an_erasure_was_repeated_unless_its_rows_have_lost_them() {
 
 #[test]
 fn erasing_a_row_again_does_not_count_for_another_with_the_same_offset() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.reused", "");
+    let mut table = Fixture::in_rest_catalog("");
     table.load_runs(1);
     table.recreate_topic();
     table.add().load_with(&["--accept-gap"]).expect(0);
@@ -103,8 +99,7 @@ fn erasing_a_row_again_does_not_count_for_another_with_the_same_offset() {
 
 #[test]
 fn an_expiry_that_the_rollback_has_undone_too_hides_no_erasure() {
-    let catalog = RestCatalog::start().unwrap();
-    let table = Fixture::in_catalog(&catalog.url(), "db.expired", "");
+    let table = Fixture::in_rest_catalog("");
     let old = |n| json!({"n": n, "ts": now_ms() - 3 * 86_400_000});
     table.broker.add(&[old(0), old(1)]);
     table.job.load().expect(0);
@@ -121,8 +116,7 @@ fn an_expiry_that_the_rollback_has_undone_too_hides_no_erasure() {
 
 #[test]
 fn a_hidden_rollback_puts_only_those_erasures_in_doubt_that_it_can_have_undone() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.hidden", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     let hide_history = |table: &Fixture| {
         table.ask(&json!(["compact"]));
         table.expire_beyond_the_metadata_log();
@@ -152,8 +146,7 @@ fn a_hidden_rollback_puts_only_those_erasures_in_doubt_that_it_can_have_undone()
 
 #[test]
 fn without_coordinates_a_killed_erasure_does_not_count() {
-    let catalog = RestCatalog::start().unwrap();
-    let mut table = Fixture::in_catalog(&catalog.url(), "db.killed", "").without_coordinates();
+    let mut table = Fixture::in_rest_catalog("").without_coordinates();
     table.load_runs(1);
     let arguments = ["--field", "n", "--value", "0", "--execute"];
     table.kill_at("erase.recorded", "erase", &arguments);

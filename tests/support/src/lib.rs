@@ -106,6 +106,15 @@ pub fn zookeeper() -> &'static ZooKeeper {
     shared(&SHARED, || ZooKeeper::start(&ZooKeeperOptions::default()))
 }
 
+/// The Iceberg catalog that the tests of this process share. Each test uses tables of its own.
+///
+/// # Panics
+/// If the service is unavailable.
+pub fn rest_catalog() -> &'static RestCatalog {
+    static SHARED: OnceLock<Result<RestCatalog>> = OnceLock::new();
+    shared(&SHARED, RestCatalog::start)
+}
+
 fn shared<T>(cell: &'static OnceLock<Result<T>>, start: impl FnOnce() -> Result<T>) -> &'static T {
     match cell.get_or_init(start) {
         Ok(service) => service,

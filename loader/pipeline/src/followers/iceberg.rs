@@ -1,7 +1,7 @@
 //! Keeps an Iceberg table in step with a dataset: it gains whole runs, in order, together with its position.
 //!
 //! ```text
-//! context ─► follower: read the table, check its position, decide, commit, and read again
+//! context ─► follower: read the table, check its identity and position, decide, commit, and read again
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
 //!               ├─ lost_runs                      ├─ rollback ─► rewound
 //!               └─ rewrite ─► rows ─► run_column  └─ contents: for queries
@@ -16,6 +16,7 @@ mod context;
 pub(crate) mod followed_erasures;
 mod followed_rewinds;
 pub(crate) mod follower;
+pub(crate) mod identity;
 pub(crate) mod lost_runs;
 mod partitions;
 pub(crate) mod position;

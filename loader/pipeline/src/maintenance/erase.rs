@@ -12,6 +12,7 @@ mod table;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use arrow_schema::Fields;
 use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
@@ -185,8 +186,6 @@ impl<'a> Erasure<'a> {
                 ..ErasureReport::default()
             });
         };
-        let mut search = Search::new(self, place, &newest).await?;
-        search.report.unfinished_loads = unfinished_loads;
         let access = if self.execute {
             Access::Write
         } else {
@@ -194,6 +193,19 @@ impl<'a> Erasure<'a> {
         };
         let iceberg = self.session.iceberg();
         let follower = iceberg.follower(place, Some(&newest), access).await?;
+        let table_columns = match &follower {
+            Some(follower) => follower
+                .open()
+                .await?
+                .metadata()
+                .schema()?
+                .to_arrow()
+                .fields()
+                .clone(),
+            None => Fields::empty(),
+        };
+        let mut search = Search::new(self, place, &newest, table_columns).await?;
+        search.report.unfinished_loads = unfinished_loads;
         let position = match &follower {
             Some(follower) => {
                 Some(Box::pin(table::erase(self, follower, &mut search, staging)).await?)

@@ -36,6 +36,8 @@ pub struct Maintenance<'a> {
     pub snapshot_age: Option<Period>,
     /// Overrides `iceberg.min_age`.
     pub min_age: Option<Period>,
+    /// Also rewrites the files of version 0.8.0 that some readers refuse.
+    pub upgrades_files: bool,
     /// The receiver of progress reports.
     pub progress: &'a dyn StepProgress,
     /// The time from which ages count, in milliseconds since the epoch.
@@ -54,6 +56,8 @@ pub struct MaintenanceReport {
     pub merged_files: usize,
     /// The files that they became.
     pub written_files: usize,
+    /// The other files that were rewritten for [`Maintenance::upgrades_files`].
+    pub upgraded_files: usize,
     /// The files that were left alone because their runs are younger than `iceberg.min_age`.
     pub young_files: usize,
     /// The manifests that were merged.
@@ -73,6 +77,7 @@ impl<'a> Maintenance<'a> {
             dry_run: false,
             snapshot_age: None,
             min_age: None,
+            upgrades_files: false,
             progress,
             now_ms,
         }

@@ -37,6 +37,7 @@ use self::run::{RunRemovals, RunState};
 pub use self::table::TableReport;
 use crate::error::Error;
 use crate::followers::iceberg::IcebergContext;
+use crate::followers::iceberg::identity::{REGISTER_NEWEST, USE_FIRST_PATH};
 use crate::untaken::Untaken;
 
 /// The scope of a verification.
@@ -60,6 +61,12 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// Returns true if the table was not checked, because the dataset is a copy or the job names a former catalog.
+    #[must_use]
+    pub fn is_wrong_address(&self) -> bool {
+        self.problem.ends_with(USE_FIRST_PATH) || self.problem.ends_with(REGISTER_NEWEST)
+    }
+
     /// Returns true if an erasure, a prune or a rewind was interrupted, or a table was rolled back, and a command solves
     /// the problem.
     #[must_use]

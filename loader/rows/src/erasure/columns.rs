@@ -1,12 +1,13 @@
 //! Judges the values at one place in a batch of rows.
 
 use arrow_array::cast::AsArray as _;
-use arrow_array::types::{Decimal128Type, Float64Type, Int32Type, Int64Type};
+use arrow_array::types::{Decimal128Type, Float64Type, Int64Type};
 use arrow_array::{Array, ArrayRef, BooleanArray, MapArray};
 use arrow_schema::{DataType, FieldRef, Fields};
+use uuid::Uuid;
 
 use super::{ErasureFilter, FieldPlace, SeenValues, Verdict};
-use crate::conform::position_of;
+use crate::conform::{Matching, conform_array, position_of};
 
 /// The search of one place in one batch.
 pub(super) struct ColumnSearch<'a> {
@@ -86,10 +87,18 @@ impl<'a> ColumnSearch<'a> {
             DataType::Utf8 if self.place.is_json => each(values.as_string::<i32>(), |json| {
                 filter.judge_json(json, inside, &mut self.seen)
             }),
+            DataType::Binary
+                if self.place.is_json
+                    && let Ok(json) =
+                        conform_array(values, &DataType::Utf8, Matching::Position) =>
+            {
+                self.values(&json, steps)
+            }
             DataType::Utf8 => each(values.as_string::<i32>(), |value| text(value.as_bytes())),
             DataType::Binary => each(values.as_binary::<i32>(), text),
-            DataType::Int32 => each(values.as_primitive::<Int32Type>(), |value| {
-                number(value.into())
+            DataType::FixedSizeBinary(_) => each(values.as_fixed_size_binary(), |bytes| {
+                let as_uuid = Uuid::from_slice(bytes).map(|id| text(id.to_string().as_bytes()));
+                text(bytes).max(as_uuid.unwrap_or_default())
             }),
             DataType::Int64 => each(values.as_primitive::<Int64Type>(), |value| {
                 number(value.into())
@@ -98,7 +107,17 @@ impl<'a> ColumnSearch<'a> {
             DataType::Float64 => each(values.as_primitive::<Float64Type>(), |value| {
                 Verdict::of(filter.values.find_float(value))
             }),
-            _ => Vec::new(),
+            stored => {
+                let wide = if stored.is_floating() {
+                    DataType::Float64
+                } else {
+                    DataType::Int64
+                };
+                conform_array(values, &wide, Matching::Position).map_or_else(
+                    |_| vec![Verdict::Unknown; values.len()],
+                    |values| self.values(&values, steps),
+                )
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 import json
 import logging
 import sys
-from datetime import timedelta
+from datetime import date, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +11,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from hive_metastore.ttypes import GetTableRequest
 from pyiceberg.catalog import Catalog, load_catalog
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.table import StaticTable, Table
+from pyiceberg.typedef import Record
 from pyiceberg.types import LongType
 from thrift.Thrift import TApplicationException
 
@@ -74,6 +76,33 @@ def holding(directory: str, needle: str) -> list[str]:
     return [str(path) for path in Path(directory).rglob("*") if path.is_file() and needle in text(path)]
 
 
+def import_hive_files(catalog: Catalog, name: str) -> None:
+    """Creates a table as Spark's `add_files` does: its files have neither field ids nor the partition's columns."""
+    users = pa.Table.from_pylist(
+        [
+            {"n": n, "mail": f"m{n}", "home": {"town": f"t{n}"}, "visits": [{"page": f"p{n}"}], "retired": n}
+            for n in range(100, 108)
+        ]
+    )
+    users = users.append_column("age", users["n"].cast(pa.int8()))
+    table = catalog.create_table(name, pa.schema([("country", pa.string()), ("day", pa.date32()), *users.schema]))
+    table.update_spec().add_identity("country").add_identity("day").commit()
+    mapping = {"schema.name-mapping.default": table.schema().name_mapping.model_dump_json()}
+    with table.transaction() as changes, changes.set_properties(mapping).update_snapshot().fast_append() as append:
+        for country, rows in (("de", [0, 5]), ("de", [1, 2]), ("de", [3, 4]), ("fr", [6, 7])):
+            path = Path(table.location().removeprefix("file://"), f"hive-{rows[0]}.parquet")
+            pq.write_table(users.take(rows), path)
+            file = DataFile.from_args(
+                content=DataFileContent.DATA,
+                file_path=path.as_uri(),
+                file_format=FileFormat.PARQUET,
+                partition=Record(country, (date(2020, 2, 29) - date(1970, 1, 1)).days),
+                record_count=len(rows),
+                file_size_in_bytes=path.stat().st_size,
+            )
+            append.append_data_file(file)
+
+
 def change(table: Table, action: str, *values: Any) -> None:
     if action == "rollback":
         table.manage_snapshots().rollback_to_snapshot(table.snapshots()[values[0]].snapshot_id).commit()
@@ -103,6 +132,8 @@ def change(table: Table, action: str, *values: Any) -> None:
     elif action == "shorten_metadata_log":
         for length in ("1", "10"):
             table.transaction().set_properties({"write.metadata.previous-versions-max": length}).commit_transaction()
+    elif action == "register":
+        catalog_at(values[0]).register_table(values[1], table.metadata_location)
     elif action == "rename":
         table.update_schema().rename_column(*values).commit()
     elif action == "drop_column":
@@ -118,6 +149,8 @@ def change(table: Table, action: str, *values: Any) -> None:
 def answer(address: str, name: str, command: str, *values: Any) -> Any:
     if command == "holding":
         return holding(*values)
+    if command == "import_hive_files":
+        return import_hive_files(catalog_at(address), name)
     if command == "drop":
         return catalog_at(address).drop_table(name)
     if command == "create":

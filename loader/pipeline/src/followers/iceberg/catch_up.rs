@@ -71,6 +71,7 @@ struct CatchUp {
     pending: BTreeMap<RunNumber, Option<RunNumber>>,
     /// True once it has changed what the user must decide on, so that only a later command can accept untraceable rows.
     has_new_findings: bool,
+    first_sequence_number: Option<i64>,
 }
 
 impl CatchUp {
@@ -110,6 +111,9 @@ impl TableChange for CatchUp {
         follower: &Follower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
+        let sequence_number = state.position.sequence_number;
+        let is_unchanged =
+            *self.first_sequence_number.get_or_insert(sequence_number) == sequence_number;
         if self.pending.is_empty() {
             follower.last_run(state).await?;
         }
@@ -130,10 +134,14 @@ impl TableChange for CatchUp {
                 .map(Some);
         }
         let Some(run) = self.next_run(follower, state.position.run).await? else {
-            // The snapshot brings the warning of a possible rollback even without a new run.
-            return match state.descent {
-                Descent::Unknown => follower.empty_snapshot(state).await.map(Some),
-                Descent::Proven | Descent::Broken => Ok(None),
+            // Even without a new run, a snapshot brings the warning of a possible rollback, and outdates the entry in
+            // the table's former catalog.
+            let has_moved = is_unchanged
+                && (state.last_commit.as_ref())
+                    .is_some_and(|last| last.has_other_address(follower));
+            return match state.descent == Descent::Unknown || has_moved {
+                true => follower.empty_snapshot(state).await.map(Some),
+                false => Ok(None),
             };
         };
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());

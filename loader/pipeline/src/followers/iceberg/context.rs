@@ -18,6 +18,7 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::follower::{Access, Follower};
+use super::identity::LastCommit;
 use crate::error::{Error, config, refused};
 use crate::job::clients::metastore_at;
 use crate::job::placeholders::{name_in, placeholder};
@@ -39,7 +40,7 @@ enum Catalog {
 }
 
 impl IcebergContext {
-    /// Without a job that has `[iceberg]`, a table is found at the address in its dataset's manifests, with no credentials.
+    /// Without a job that has `[iceberg]`, a table is found at the address that its dataset has recorded, with no credentials.
     #[must_use]
     pub fn new(job: Option<&JobConfig>, stores: Arc<Stores>) -> Self {
         Self {
@@ -81,14 +82,11 @@ impl IcebergContext {
                 .clone();
             (config, catalog)
         } else {
-            let (catalog, table) = pin
-                .map(|pin| (pin.catalog.clone(), pin.name.clone()))
-                .unwrap_or_default();
-            let config = IcebergConfig {
-                catalog,
-                table,
-                ..IcebergConfig::default()
-            };
+            let mut config = IcebergConfig::default();
+            if let Some(pin) = pin {
+                let last = LastCommit::read(place, pin).await?;
+                (config.catalog, config.table) = (last.catalog, last.table);
+            }
             let catalog = self.connect(&config).await?;
             (config, catalog)
         };
@@ -120,7 +118,8 @@ impl IcebergContext {
         Ok(Follower {
             place: place.clone(),
             dataset,
-            pinned: pin.map(|pin| pin.uuid),
+            pinned: pin.cloned(),
+            is_original: OnceCell::new(),
             access,
             entry,
             lister: FileLister::new(io.clone(), event_time_id),

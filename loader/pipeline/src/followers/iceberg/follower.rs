@@ -7,7 +7,7 @@ use std::time::Duration;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, TablePin};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::ancestry::expired_ancestors;
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
@@ -16,10 +16,12 @@ use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
 use loader_iceberg::listing::{FileLister, LiveFile, LiveFiles};
 use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
+use tokio::sync::OnceCell;
 use uuid::Uuid;
 
 use super::followed_erasures::SnapshotErasures;
 use super::followed_rewinds::{RUN_KEY, last_run_of};
+use super::identity::LastCommit;
 use super::position::{Descent, Position};
 use crate::encode::parquet::ParquetSettings;
 use crate::error::{Error, Exit, refused};
@@ -49,7 +51,9 @@ pub(crate) struct Follower {
     pub(crate) place: DatasetLocation,
     pub(super) dataset: Uuid,
     /// The table that the dataset's runs belong to; `None` before the first.
-    pub(super) pinned: Option<Uuid>,
+    pub(super) pinned: Option<TablePin>,
+    /// False for a copy of the dataset on another file system.
+    pub(super) is_original: OnceCell<bool>,
     pub(super) access: Access,
     pub(super) entry: Box<dyn CatalogEntry>,
     pub(crate) io: FileIo,
@@ -70,6 +74,8 @@ pub(crate) struct TableState {
     /// The expired ancestors of the current snapshot, as far as the check has needed and found them.
     expired: Vec<Snapshot>,
     pub(super) descent: Descent,
+    /// `None` before the dataset's first run.
+    pub(super) last_commit: Option<LastCommit>,
 }
 
 impl TableState {
@@ -182,11 +188,20 @@ impl Follower {
     }
 
     pub(super) async fn open_if_any(&self) -> Result<Option<TableState>, Error> {
+        let last_commit = match &self.pinned {
+            Some(pin) => Some(LastCommit::read(&self.place, pin).await?),
+            None => None,
+        };
         let Some(table) = self.entry.load().await? else {
             return Ok(None);
         };
         let metadata = &table.metadata;
         let (mut position, mut has_position) = self.position_in(metadata)?;
+        self.refuse_copy(metadata, &position, last_commit.as_ref())
+            .await?;
+        if let Some(last) = &last_commit {
+            self.refuse_outdated_entry(metadata, &position, last)?;
+        }
         // The walk needs a snapshot that names its last run, because that shows the table's runs after a rollback.
         let ends_walk = |snapshot: &Snapshot| {
             position.snapshot_id.is_none()
@@ -212,6 +227,7 @@ impl Follower {
             has_position,
             expired,
             descent,
+            last_commit,
         }))
     }
 
@@ -249,7 +265,7 @@ impl Follower {
     /// Checks that the table is this dataset's. Returns its position, and true if it has stored that.
     fn position_in(&self, metadata: &TableMetadata) -> Result<(Position, bool), Error> {
         let (name, root) = (self.name(), self.place.layout.root().as_str());
-        if self.pinned.is_some_and(|uuid| uuid != metadata.table_uuid) {
+        if (self.pinned.as_ref()).is_some_and(|pin| pin.uuid != metadata.table_uuid) {
             return Err(self.missing_table("was replaced by another of that name"));
         }
         if format!("{root}/").starts_with(&format!("{}/", path_of(&metadata.location))) {
@@ -281,27 +297,14 @@ impl Follower {
                 "choose another `iceberg.table`, or drop that table",
             ));
         }
-        let (position, has_position) = match positions.pop() {
-            Some((_, position)) => (position, true),
-            None if self.pinned.is_some() => {
-                return Err(self.missing_table(&format!(
-                    "has lost its property `logferry.{}`",
-                    self.dataset
-                )));
-            }
-            None => (Position::before_first_run(root.to_owned()), false),
-        };
-        if position.dataset != root {
-            let problem = format!(
-                "the table {name} lists the files of the dataset at {}, not at {root}",
-                position.dataset
-            );
-            return Err(refused(
-                problem,
-                "Iceberg stores absolute paths, so use the dataset under its first path",
-            ));
+        match positions.pop() {
+            Some((_, position)) => Ok((position, true)),
+            None if self.pinned.is_some() => Err(self.missing_table(&format!(
+                "has lost its property `logferry.{}`",
+                self.dataset
+            ))),
+            None => Ok((Position::before_first_run(root.to_owned()), false)),
         }
-        Ok((position, has_position))
     }
 
     /// Commits until the change needs no more, and returns the table as it then was. A failed commit is never sent again:
@@ -316,7 +319,10 @@ impl Follower {
         loop {
             let state = self.open().await?;
             let outcome = match change.decide(self, &state).await {
-                Ok(None) => return Ok(state),
+                Ok(None) => {
+                    self.record_commit(&state).await;
+                    return Ok(state);
+                }
                 Ok(Some(commit)) => {
                     failpoint!("table.before_commit");
                     self.entry.commit(&state.table, &commit).await?

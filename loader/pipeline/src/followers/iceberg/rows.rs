@@ -14,6 +14,7 @@ use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile, checksum_of};
 use loader_dataset::layout::RunNumber;
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_iceberg::projection::TableProjection;
 use loader_rows::conform::{Matching, conform, position_of};
 use roaring::RoaringTreemap;
 
@@ -29,6 +30,7 @@ pub struct TableFile {
     /// The run that has written it; `None` if it was rewritten.
     pub(crate) run: Option<RunNumber>,
     deletes: Vec<StoredFile>,
+    projection: Arc<TableProjection>,
 }
 
 async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
@@ -36,17 +38,19 @@ async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
     Ok(StoredFile::new(store, path, file.bytes))
 }
 
-/// Reads the file's own versions of the `wanted` columns.
-async fn read(file: &StoredFile, wanted: &Fields) -> Result<FileRows, DatasetError> {
+/// Reads the file's own versions of the `wanted` columns. `stored` overrides the schema in its footer.
+fn read(
+    file: ParquetFile,
+    stored: Option<SchemaRef>,
+    wanted: &Fields,
+) -> Result<FileRows, DatasetError> {
     let projection = |stored: &Fields| {
         wanted
             .iter()
             .filter_map(|field| position_of(stored, field))
             .collect()
     };
-    ParquetFile::open(file.clone())
-        .await?
-        .rows(None, Some(&projection), None)
+    file.rows(stored, Some(&projection), None)
 }
 
 /// Leaves out the rows at the `hidden` positions of a file. `start` is the position of the batch, and is advanced.
@@ -81,6 +85,7 @@ impl TableFile {
             stored: locate(io, live).await?,
             run: follower.run_of(&live.uri),
             deletes,
+            projection: Arc::clone(&files.projection),
         })
     }
 
@@ -130,9 +135,17 @@ impl TableFile {
         Ok(visible.boxed())
     }
 
-    /// Reads the file's own versions of some columns, including the rows that are hidden.
+    /// Reads the file's own versions of at least the `wanted` columns, including the rows that are hidden.
     pub(crate) async fn all_rows(&self, wanted: &Fields) -> Result<FileRows, DatasetError> {
-        read(&self.stored, wanted).await
+        let file = self.stored.clone();
+        let opened = ParquetFile::open(file.clone()).await?;
+        let parquet = opened.footer().file_metadata().schema_descr();
+        let columns =
+            (self.projection.of_file(&self.live, parquet)).map_err(|error| file.invalid(error))?;
+        let batches = read(opened, Some(Arc::clone(&columns.stored)), wanted)?;
+        let completed =
+            batches.map(move |rows| columns.complete(rows?).map_err(|error| file.invalid(error)));
+        Ok(completed.boxed())
     }
 
     /// Reads the positions of the hidden rows.
@@ -143,7 +156,11 @@ impl TableFile {
         ]));
         let mut positions = RoaringTreemap::new();
         for file in &self.deletes {
-            let mut batches = read(file, columns.fields()).await?;
+            let mut batches = read(
+                ParquetFile::open(file.clone()).await?,
+                None,
+                columns.fields(),
+            )?;
             while let Some(rows) = batches.try_next().await? {
                 let rows = conform(&rows, &columns, Matching::Identity)
                     .map_err(|error| file.invalid(error))?;

@@ -8,9 +8,10 @@ use arrow_array::types::Int64Type;
 use arrow_array::{ArrayRef, Int64Array, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef};
 use loader_dataset::layout::RunNumber;
-use loader_iceberg::schema::HIDDEN_FIELD_ID;
+use loader_iceberg::schema::{HIDDEN_FIELD_ID, LEGACY_HIDDEN_FIELD_ID};
 use loader_rows::conform::{field_id, position_by_name};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use parquet::file::metadata::ParquetMetaData;
 
 const NAME: &str = "_logferry_run";
 
@@ -42,6 +43,13 @@ fn column_of(rows: &RecordBatch) -> Option<&Int64Array> {
     let field = rows.schema_ref().fields().last()?;
     let values = rows.columns().last()?.as_primitive_opt::<Int64Type>();
     values.filter(|_| field_id(field) == Some(HIDDEN_FIELD_ID))
+}
+
+/// Returns true if a file has the column under the id that version 0.8.0 gave it.
+pub(crate) fn has_legacy_id(footer: &ParquetMetaData) -> bool {
+    let last = footer.file_metadata().schema().get_fields().last();
+    last.map(|column| column.get_basic_info())
+        .is_some_and(|column| column.has_id() && column.id() == LEGACY_HIDDEN_FIELD_ID)
 }
 
 /// Sets the column to `run`, if the rows have it.

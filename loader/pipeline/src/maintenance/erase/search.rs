@@ -14,7 +14,8 @@ use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_dataset::removals::ErasedRows;
-use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict};
+use loader_rows::conform::position_of;
+use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict, path_in_run, places_in_table};
 use roaring::RoaringTreemap;
 
 use super::{Erasure, ErasureReport};
@@ -72,6 +73,8 @@ pub(super) struct Search {
     named: Vec<(String, Vec<FieldPlace>)>,
     /// The different columns of the runs.
     columns: Vec<RunColumns>,
+    /// The columns of the table; none for a plain dataset.
+    table_columns: Fields,
     /// The paths that some JSON has had.
     seen: BTreeSet<String>,
     /// The last run whose columns are known.
@@ -97,20 +100,39 @@ fn columns_of(run: &Manifest) -> RunColumns {
     (run.schema.clone(), run.file_schema(FileKind::Data))
 }
 
-fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<FieldPlace>, Error> {
-    filter.places(schema, stored.fields()).map_err(|problem| {
-        refused(
-            format!("cannot erase by this field: {problem}"),
-            "name a field of text, bytes or numbers, such as `user.id` instead of `user`",
-        )
-    })
+fn unsearchable(problem: &str) -> Error {
+    refused(
+        format!("cannot erase by this field: {problem}"),
+        "name a field of text, bytes or numbers, such as `user.id` instead of `user`",
+    )
 }
 
-/// Returns the places of a field in any of the runs, under all names that it has in any of them.
-fn places_of_field(field: &str, runs: &[RunColumns]) -> Result<Vec<FieldPlace>, Error> {
+fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<FieldPlace>, Error> {
+    (filter.places(schema, stored.fields())).map_err(|problem| unsearchable(&problem))
+}
+
+/// Teaches the filter the names that a run has for a field, which may be named by a column of the `table`.
+fn learn_names(
+    filter: &mut ErasureFilter,
+    field: &str,
+    (schema, stored): &RunColumns,
+    table: &Fields,
+) {
+    if let Some(path) = path_in_run(field, table, stored.fields()) {
+        filter.learn_former_name(field, path);
+    }
+    filter.learn_names(schema);
+}
+
+/// Returns the places of a field in the table and in any of the runs, under all names that it has in any of them.
+fn places_of_field(
+    field: &str,
+    runs: &[RunColumns],
+    table: &Fields,
+) -> Result<Vec<FieldPlace>, Error> {
     let mut filter = ErasureFilter::new([field.to_owned()], &[], &[]);
-    for (schema, _) in runs {
-        filter.learn_names(schema);
+    for run in runs {
+        learn_names(&mut filter, field, run, table);
     }
     let mut all = Vec::new();
     for run in runs {
@@ -120,6 +142,17 @@ fn places_of_field(field: &str, runs: &[RunColumns]) -> Result<Vec<FieldPlace>, 
             }
         }
     }
+    // The runs describe their own columns better: to a table, JSON is text and a union is a struct.
+    let found: Fields = all
+        .iter()
+        .filter_map(|place| place.steps.first())
+        .cloned()
+        .collect();
+    let others = table
+        .iter()
+        .filter(|column| position_of(&found, column).is_none());
+    let in_table = places_in_table(field, &others.cloned().collect());
+    all.extend(in_table.map_err(|problem| unsearchable(&problem))?);
     Ok(all)
 }
 
@@ -128,6 +161,7 @@ impl Search {
         erasure: Erasure<'_>,
         place: &DatasetLocation,
         newest: &Manifest,
+        table_columns: Fields,
     ) -> Result<Self, Error> {
         let job = erasure.session.job();
         let own = job.privacy.as_ref().and_then(PrivacyConfig::secret);
@@ -147,6 +181,7 @@ impl Search {
                 .map(|field| (field.clone(), Vec::new()))
                 .collect(),
             columns: Vec::new(),
+            table_columns,
             seen: BTreeSet::new(),
             known: RunNumber(0),
             secret_checks: secrets.iter().map(MaskKey::fingerprint).collect(),
@@ -165,7 +200,8 @@ impl Search {
             .iter()
             .filter_map(|key| key.column.as_ref())
         {
-            let in_paths = places_of_field(column, &[columns_of(newest)]).unwrap_or_default();
+            let in_paths = places_of_field(column, &[columns_of(newest)], &Fields::empty())
+                .unwrap_or_default();
             if let Some((field, _)) = search
                 .named
                 .iter()
@@ -203,11 +239,13 @@ impl Search {
             if state != RunState::Published || self.columns.contains(&columns) {
                 continue;
             }
-            self.filter.learn_names(&run.schema);
+            for (field, _) in &self.named {
+                learn_names(&mut self.filter, field, &columns, &self.table_columns);
+            }
             self.columns.push(columns);
         }
         for (field, places) in &mut self.named {
-            *places = places_of_field(field, &self.columns)?;
+            *places = places_of_field(field, &self.columns, &self.table_columns)?;
         }
         Ok(())
     }

@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
+use loader_dataset::data_file::ParquetFile;
 use loader_dataset::layout::RunNumber;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
 use loader_iceberg::snapshot::{MANIFEST_FILES, SnapshotChange};
+use roaring::RoaringTreemap;
 
 use super::sort::RowSorter;
 use super::{Maintenance, MaintenanceReport};
 use crate::error::{Error, Exit};
-use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+use crate::followers::iceberg::{TableFile, run_column};
 
+/// The files that become one file. A single one is upgraded.
 type FileGroup = Vec<Arc<LiveFile>>;
 
 /// The size of a merged file, or its limit.
@@ -48,14 +51,12 @@ pub(super) async fn merge_files(
     )
     .await?;
     let rewritten = path_of(&follower.data_directory(&state));
+    let is_rewritten = |file: &LiveFile| path_of(&file.uri).starts_with(&rewritten);
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
     for file in files.data.values() {
         let run = follower.run_of(&file.uri);
         report.young_files += usize::from(run > Some(last_run));
-        let may_merge = run.map_or_else(
-            || path_of(&file.uri).starts_with(&rewritten),
-            |run| run <= last_run,
-        );
+        let may_merge = run.map_or_else(|| is_rewritten(file), |run| run <= last_run);
         let has_expired = file
             .bounds_ms()
             .zip(expired_before_ms)
@@ -67,13 +68,27 @@ pub(super) async fn merge_files(
                 .push(Arc::clone(file));
         }
     }
-    let groups: Vec<_> = partitions
+    let mut groups: Vec<_> = partitions
         .into_values()
         .flat_map(|files| groups(files, limits))
         .collect();
+    if maintenance.upgrades_files {
+        let merged: BTreeSet<_> = groups
+            .iter()
+            .flatten()
+            .map(|file| file.uri.clone())
+            .collect();
+        for file in files.data.values() {
+            if is_rewritten(file) && !merged.contains(&file.uri) {
+                let stored = TableFile::of(follower, &files, file).await?.stored;
+                if run_column::has_legacy_id(ParquetFile::open(stored).await?.footer()) {
+                    groups.push(vec![Arc::clone(file)]);
+                }
+            }
+        }
+    }
     if maintenance.dry_run {
-        (report.merged_files, report.written_files) =
-            (groups.iter().map(Vec::len).sum(), groups.len());
+        count_groups(report, groups.iter().map(Vec::len));
         return Ok(());
     }
     // This also removes the staging directories of dead commands, whose files the sweep may then delete.
@@ -89,11 +104,23 @@ pub(super) async fn merge_files(
         sorter,
         rewriter: Rewriter::new(follower, &state, staging.run())?,
     };
-    let merged = merger.merge_all(&groups, &staging, maintenance).await;
+    let merged = merger
+        .merge_all(&groups, &staging, maintenance, report)
+        .await;
     merger.rewriter.discard().await;
     staging.discard().await;
-    (report.merged_files, report.written_files) = merged?;
-    Ok(())
+    merged
+}
+
+fn count_groups(report: &mut MaintenanceReport, sizes: impl Iterator<Item = usize>) {
+    for files in sizes {
+        if files == 1 {
+            report.upgraded_files += 1;
+        } else {
+            report.merged_files += files;
+            report.written_files += 1;
+        }
+    }
 }
 
 /// Returns the last run that was planned by this time.
@@ -157,9 +184,9 @@ impl Merger<'_> {
         groups: &[FileGroup],
         staging: &Staging,
         maintenance: Maintenance<'_>,
-    ) -> Result<(usize, usize), Error> {
-        let (mut pending, mut inputs, mut outputs) = (Vec::new(), 0, 0);
-        let mut damage = None;
+        report: &mut MaintenanceReport,
+    ) -> Result<(), Error> {
+        let (mut pending, mut damage) = (Vec::new(), None);
         for (done, group) in (1..).zip(groups) {
             match self.merge(group).await {
                 Ok(replacement) => pending.extend(replacement),
@@ -176,14 +203,10 @@ impl Merger<'_> {
                     .rewriter
                     .commit(staging, std::mem::take(&mut pending))
                     .await?;
-                inputs += committed
-                    .iter()
-                    .map(Replacement::input_files)
-                    .sum::<usize>();
-                outputs += committed.len();
+                count_groups(report, committed.iter().map(Replacement::input_files));
             }
         }
-        damage.map_or(Ok((inputs, outputs)), Err)
+        damage.map_or(Ok(()), Err)
     }
 
     async fn merge(&mut self, group: &FileGroup) -> Result<Option<Replacement>, Error> {
@@ -195,6 +218,12 @@ impl Merger<'_> {
             let input = TableFile::of(self.follower, self.files, file).await?;
             self.rewriter.require_intact(&input).await?;
             inputs.push(input);
+        }
+        if let [only] = &*inputs {
+            let copy = self
+                .rewriter
+                .copy_without(self.files, only, RoaringTreemap::new());
+            return copy.await.map(Some);
         }
         let mut output = self.rewriter.create().await?;
         self.sorter
