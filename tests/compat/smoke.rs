@@ -66,8 +66,9 @@ macro_rules! smokes {
             })*
         }
 
-        mod apache_kafka {
+        mod long_reference_clients {
             $(#[test]
+            #[ignore = "checks the clients' programs, not logferry: tests/long reference_clients"]
             fn $test() {
                 super::check(super::Client::$client, &super::Target::ApacheKafka);
             })*

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::harness::{OurBroker, assert_success, events, list, logferry};
+use crate::harness::{OurBroker, assert_success, events, files_below, list, logferry};
 use crate::log_dump::sound_dump;
 
 fn cat(broker: &OurBroker, topic: &str) -> Vec<String> {
@@ -96,31 +96,32 @@ fn the_java_producer_works_and_kafkas_own_tool_reads_our_log() {
     }
     assert_eq!(cat(&broker, "java").len(), 25_000);
     let (_, dir) = broker.stop_cleanly();
-    let mut checked = 0;
-    for partition in ["java-0", "java-1"] {
-        let folder = find(dir.path(), partition);
-        for name in list(&folder)
-            .iter()
-            .filter(|n| n.ends_with(".log") || n.ends_with("index") || n.ends_with(".snapshot"))
-        {
-            let file = folder.join(name);
-            let output = run(
-                "org.apache.kafka.tools.DumpLogSegments",
-                &[
-                    "--deep-iteration",
-                    "--index-sanity-check",
-                    "--files",
-                    file.to_str().unwrap(),
-                ],
-            );
-            let printed = sound_dump(output);
-            if name.ends_with(".snapshot") {
-                assert!(printed.contains("producerId: "), "{printed}");
-            }
-            checked += 1;
-        }
+    let files: Vec<_> = ["java-0", "java-1"]
+        .iter()
+        .flat_map(|partition| files_below(&find(dir.path(), partition)))
+        .map(|file| file.display().to_string())
+        .filter(|n| n.ends_with(".log") || n.ends_with("index") || n.ends_with(".snapshot"))
+        .collect();
+    assert!(files.len() > 8, "only {files:?}");
+    let printed = sound_dump(run(
+        "org.apache.kafka.tools.DumpLogSegments",
+        &[
+            "--deep-iteration",
+            "--index-sanity-check",
+            "--files",
+            &files.join(","),
+        ],
+    ));
+    for file in files {
+        let dump = printed
+            .split("Dumping ")
+            .find(|dump| dump.starts_with(&file));
+        let dump = dump.unwrap_or_else(|| panic!("{file} is missing in {printed}"));
+        assert!(
+            !file.ends_with(".snapshot") || dump.contains("producerId: "),
+            "{dump}"
+        );
     }
-    assert!(checked > 8, "only {checked} files");
 }
 
 /// Finds a partition's directory under a broker's data directory.

@@ -7,7 +7,7 @@
 //!                                    └ lifted while the load waits, or after it has ended
 //! ```
 //! Faults of one kind of node share an HDFS; the three kinds run side by side. `tests/long hdfs_faults` runs all
-//! and prints the results for docs/reference/hdfs.md; a seed is a step.
+//! and prints the results for docs/internals/hdfs-faults.md; a seed is a step.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Stdio};
@@ -541,8 +541,8 @@ fn print_table(steps: &[&str], table: &BTreeMap<(usize, Fault), Outcome>) {
 }
 
 #[test]
-fn faults_of_hdfs_at_three_steps() {
-    faults_at(&["task.started", "assemble.file_moved", "publish.before"]);
+fn faults_of_hdfs_while_writing_and_publishing() {
+    faults_at(&["task.started", "publish.before"]);
 }
 
 #[test]

@@ -39,7 +39,7 @@ fn the_files_of_the_manual_load_and_audit_two_datacentres_through_an_outage() {
         ("offline:9092", &offline.address),
         ("hdfs:///warehouse", &warehouse),
     ];
-    let [mirrors, job_file, _failback] = blocks_of("mirror/datacentres", "toml", &words)
+    let [mirrors, job_file, _failback] = blocks_of("reference/datacentres", "toml", &words)
         .try_into()
         .unwrap();
     // The dataset begins before there is an offline cluster.

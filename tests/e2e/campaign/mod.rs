@@ -35,26 +35,38 @@ use world::World;
 
 use crate::harness::{Job, Loaded, OurBroker, catching, now_ms};
 
-/// The seeds of every CI run. They cover every kind of fault even without their last step, which is skipped
-/// to save time.
+/// CI chooses its seeds among these.
 const USUAL: std::ops::Range<u64> = 0..20;
 
+/// CI skips the last step of each seed.
 const USUAL_STEPS: usize = STEPS_PER_SEED - 1;
 
 /// Seeds that have found a bug. They always run.
 const REGRESSIONS: &[u64] = &[];
 
 #[test]
-fn twenty_seeds_of_faults_lose_and_double_nothing() {
+fn every_kind_of_fault_loses_and_doubles_nothing() {
     let whole = REGRESSIONS.iter().map(|seed| Plan::of(*seed));
     campaign(usual().chain(whole), World::start(), None);
 }
 
+/// Chooses few plans that cover every kind of fault: each is the one that adds the most kinds.
 fn usual() -> impl Iterator<Item = Plan> {
-    USUAL.map(|seed| {
+    let shortened = |seed| {
         let mut plan = Plan::of(seed);
         plan.steps.truncate(USUAL_STEPS);
         plan
+    };
+    let has = |plan: &Plan, kind: &Kind| plan.steps.iter().any(|step| step.has(*kind));
+    let mut missing = KINDS.to_vec();
+    std::iter::from_fn(move || {
+        let gain = |plan: &Plan| missing.iter().filter(|kind| has(plan, kind)).count();
+        let best = USUAL
+            .map(shortened)
+            .max_by_key(gain)
+            .filter(|plan| gain(plan) > 0)?;
+        missing.retain(|kind| !has(&best, kind));
+        Some(best)
     })
 }
 
@@ -69,6 +81,10 @@ fn the_usual_seeds_strike_with_every_kind() {
     let mut all = KINDS.to_vec();
     all.sort_unstable();
     assert_eq!(kinds, all);
+    for is_set in [false, true] {
+        assert!(usual().any(|plan| plan.is_avro == is_set));
+        assert!(usual().any(|plan| plan.on_hdfs == is_set));
+    }
 }
 
 /// [`Kind::ClockStepped`] would test nothing unless this holds.

@@ -22,7 +22,7 @@ fn the_drill_of_the_manual_loses_and_doubles_no_committed_record() {
     );
     let (dc1, copy) = (&live.address.clone(), &offline.address);
     let addresses = [("dc1:9092", &**dc1), ("offline:9092", copy)];
-    let [promote, recover, delete, swap] = blocks_of("mirror/datacentres", "sh", &addresses)
+    let [promote, recover, delete, swap] = blocks_of("reference/datacentres", "sh", &addresses)
         .try_into()
         .unwrap();
     live.create_topic("orders", 2, &[]);
@@ -93,7 +93,7 @@ fn the_drill_of_the_manual_loses_and_doubles_no_committed_record() {
     commit(copy, "billing", "dc1.orders", &[(0, end)]);
 
     run(&delete);
-    let back = Process::of(&blocks_of("mirror/datacentres", "toml", &addresses)[2]);
+    let back = Process::of(&blocks_of("reference/datacentres", "toml", &addresses)[2]);
     wait_for(&live, "orders", 0, end);
     wait_until(PATIENCE, || offsets(dc1, "billing", "orders")[0] == end).unwrap();
     drop(back);

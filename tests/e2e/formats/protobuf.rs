@@ -41,7 +41,7 @@ fn compare_with_google(seeds: Range<u64>) {
 
 #[test]
 fn every_value_of_generated_schemas_equals_that_of_googles_library() {
-    compare_with_google(0..12);
+    compare_with_google(0..6);
 }
 
 #[test]

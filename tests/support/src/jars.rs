@@ -327,8 +327,13 @@ impl Jars {
 
 fn copy_dependencies(pom: &Path, folder: &Path) -> Result<()> {
     let mut last = String::new();
+    let options = std::env::var("MAVEN_OPTS").unwrap_or_default();
     for _ in 0..ATTEMPTS {
         let output = Command::new("mvn")
+            .env(
+                "MAVEN_OPTS",
+                format!("{} {options}", crate::java::QUICK_START.join(" ")),
+            )
             .args(["-q", "-B", "-f"])
             .arg(pom)
             .arg(COPY_DEPENDENCIES)

@@ -13,10 +13,16 @@ use crate::cache;
 use crate::process::tail;
 
 /// Quick start and little memory rather than peak speed.
-const QUICK_START: &[&str] = &[
+pub(crate) const QUICK_START: &[&str] = &[
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
     "-Xshare:auto",
+];
+
+/// Keeps a JVM independent of the machine's network, display and native libraries.
+const ISOLATION: &[&str] = &[
     "-Djava.net.preferIPv4Stack=true",
     "-Djava.awt.headless=true",
     "-Djava.library.path=/nonexistent",
@@ -31,8 +37,15 @@ pub fn java(heap_mb: u32, class_path: &str) -> Command {
     let mut command = Command::new(program("java"));
     command
         .args(QUICK_START)
+        .args(ISOLATION)
         .arg(format!("-Xmx{heap_mb}m"))
         .args(["-cp", class_path]);
+    command
+}
+
+fn javac() -> Command {
+    let mut command = Command::new(program("javac"));
+    command.args(QUICK_START.iter().map(|option| format!("-J{option}")));
     command
 }
 
@@ -53,7 +66,7 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
     (sources, jars).hash(&mut hasher);
     let key = format!("{:016x}", hasher.finish());
     cache::once(&format!("java-{name}-{key}"), &key, |folder| {
-        let mut javac = Command::new(program("javac"));
+        let mut javac = javac();
         javac
             .args(["-nowarn", "-cp"])
             .arg(format!("{}/*", jars.display()))
@@ -83,7 +96,7 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
 /// If there is no JDK, or `javac` has a warning.
 pub fn compile_strictly(source: &Path, jars: &Path) -> Result<tempfile::TempDir> {
     let classes = tempfile::tempdir()?;
-    let mut javac = Command::new(program("javac"));
+    let mut javac = javac();
     javac.args([
         "-Xlint:all,-classfile,-path",
         "-proc:none",

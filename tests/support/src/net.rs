@@ -17,7 +17,7 @@ const PORTS: std::ops::Range<u64> = 12_000..32_000;
 /// Ports already handed out. Their servers may not be listening yet, or may be temporarily stopped.
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
-/// Returns `count` free loopback ports that this process has not handed out before.
+/// Returns `count` free loopback ports that this test run has not handed out before.
 ///
 /// # Errors
 /// If none is found after many tries.
@@ -40,11 +40,18 @@ pub fn free_ports(count: usize) -> Result<Vec<u16>> {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
                 .insert(port)
+            && reserve(port)
         {
             ports.push(port);
         }
     }
     Ok(ports)
+}
+
+/// Returns false if another process of the same `tests/run` has taken the port.
+fn reserve(port: u16) -> bool {
+    crate::service::folder_from("LOGFERRY_TEST_PORTS")
+        .is_none_or(|folder| std::fs::File::create_new(folder.join(port.to_string())).is_ok())
 }
 
 /// The standard library's random seed is enough for names and ports.

@@ -17,7 +17,7 @@ use crate::{Hdfs, Kdc, jars, net};
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const OPENS: &str = "--add-opens=java.base/java.lang=ALL-UNNAMED";
-const QUICK: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true";
+const QUICK: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -Djava.net.preferIPv4Stack=true";
 
 /// Stands in for Hadoop's `bin/mapred`, which is in no jar. It starts the same classes.
 const MAPRED: &str = r#"#!/bin/sh
