@@ -22,7 +22,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("broker-security", "security"),
     ("building", "contributing"),
     ("changelog", "compatibility"),
-    ("faults", "hdfs"),
+    ("faults", "hdfs-faults"),
     ("grouping", "columns"),
     ("groups", "consumer-groups"),
     ("hive", "reading"),
