@@ -144,9 +144,12 @@ type Leaves<'a> = std::slice::Iter<'a, ColumnDescPtr>;
 /// Returns the id that a mapping has for `name`, and the mapping of the fields inside it.
 fn look_up<'a>(mapping: Mapping<'a>, name: &str) -> (Option<i32>, Mapping<'a>) {
     let found = mapping.map(|all| {
-        let entry = all
-            .iter()
-            .find(|one| one.names.iter().any(|own| own == name));
+        let find = |is_same: fn(&str, &str) -> bool| {
+            all.iter()
+                .find(|one| one.names.iter().any(|own| is_same(own, name)))
+        };
+        // Hive has its names in lower case, whatever its files have. A rewrite must not drop such a column.
+        let entry = find(str::eq).or_else(|| find(str::eq_ignore_ascii_case));
         entry.map_or((UNMAPPED, &[][..]), |one| {
             (one.field_id.unwrap_or(UNMAPPED), &one.fields)
         })

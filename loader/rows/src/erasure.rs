@@ -18,7 +18,7 @@ use broker_schema::protobuf::wire::unknown_has_number;
 use self::columns::ColumnSearch;
 pub use self::places::FieldPlace;
 use self::places::{after, find};
-pub use self::table_columns::{path_in_run, places_in_table};
+pub use self::table_columns::{places_in_table, renamed_path};
 use self::values::WantedValues;
 use crate::columns::{ColumnType, KEY, KEY_FIELD, TableSchema};
 use crate::decode::json::{checked, elements, members};

@@ -54,8 +54,13 @@ fn on_hdfs() -> Fixture {
 #[test]
 fn a_copy_at_the_same_path_on_another_file_system_is_refused() {
     let location = TempDir::new().unwrap();
-    let apart = Fixture::in_rest_catalog(&format!("location = {:?}\n", location.path()));
-    for (mut table, is_old) in [(Fixture::new(TABLE), true), (apart, false)] {
+    let apart =
+        |name| Fixture::in_rest_catalog(&format!("location = {:?}\n", location.path().join(name)));
+    for (mut table, is_old) in [
+        (Fixture::new(TABLE), true),
+        (apart("old"), true),
+        (apart("new"), false),
+    ] {
         table.load_runs(2);
         if is_old {
             forget_last_commit(&table);

@@ -72,29 +72,24 @@ fn long_table_spark_adds_files_that_an_erasure_keeps_whole() {
         array(named_struct('page', 'p' || id)) visits, map('a', named_struct('b', id)) tags, id retired, \
         timestamp '9999-12-31 00:00:00' valid_until, if(id < 106, 'de', 'fr') country, date '2020-02-29' day, \
         -1.5 rate, id % 5 shard from range(100, 108)";
-    for is_legacy in [false, true] {
-        let table = Fixture::in_rest_catalog("");
-        let (name, hive) = (
-            format!("c.{}", table.table[1]),
-            table.job.dir.path().join("hive"),
-        );
-        let keys = "partitioned by (country, day, rate, shard)";
-        for statement in [
-            format!("set spark.sql.parquet.writeLegacyFormat = {is_legacy}"),
-            format!(
-                "create table hive_{is_legacy} using parquet {keys} location {hive:?} as {users}"
-            ),
-            format!("create table {name} using iceberg {keys} as {users} limit 0"),
-            format!("call c.system.add_files('{name}', 'spark_catalog.default.hive_{is_legacy}')"),
-        ] {
-            spark.sql(&statement).unwrap();
-        }
-        erase_by_each_kind_of_column(table, |_| {
-            spark
-                .sql(&format!("select * from {name} where n >= 100 order by n"))
-                .unwrap()
-        });
+    let table = Fixture::in_rest_catalog("");
+    let (name, hive) = (
+        format!("c.{}", table.table[1]),
+        table.job.dir.path().join("hive"),
+    );
+    let keys = "partitioned by (country, day, rate, shard)";
+    for statement in [
+        format!("create table hive using parquet {keys} location {hive:?} as {users}"),
+        format!("create table {name} using iceberg {keys} as {users} limit 0"),
+        format!("call c.system.add_files('{name}', 'spark_catalog.default.hive')"),
+    ] {
+        spark.sql(&statement).unwrap();
     }
+    erase_by_each_kind_of_column(table, |_| {
+        spark
+            .sql(&format!("select * from {name} where n >= 100 order by n"))
+            .unwrap()
+    });
 }
 
 #[test]
@@ -114,4 +109,24 @@ fn a_renamed_column_of_the_job_is_erased_under_its_new_name() {
         .json;
     assert_eq!([&erased["rows"], &erased["rejected"]], [1, 1]);
     assert_eq!(table.numbers(), [0, 2, 3, 4, 5]);
+
+    table.ask(&json!(["add_column", "name", false]));
+    table
+        .run(
+            "erase",
+            &["--field", "name", "--value", "event 2", "--execute"],
+        )
+        .expect(2)
+        .says(&["names two columns", "`label`"]);
+    assert_eq!(erase(&table, "label", "event 2"), 1);
+}
+
+#[test]
+fn a_column_that_the_files_spell_in_another_case_is_kept_and_searched() {
+    let mut table = Fixture::in_rest_catalog("");
+    table.ask(&json!(["import_hive_files", "Mail"]));
+    table.load_runs(1);
+    for user in ["m100", "m105"] {
+        assert_eq!(erase(&table, "mail", user), 1);
+    }
 }

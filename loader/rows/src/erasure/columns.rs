@@ -44,7 +44,8 @@ impl<'a> ColumnSearch<'a> {
 
     /// Returns a verdict for each entry. Values under other keys are not looked at, so they do not count as found.
     fn entries(&mut self, map: &MapArray, steps: &[FieldRef]) -> Option<Vec<Verdict>> {
-        let (wanted, keys) = (self.keys.next()?, map.keys().as_string_opt::<i32>()?);
+        let keys = conform_array(map.keys(), &DataType::Utf8, Matching::Position).ok()?;
+        let (wanted, keys) = (self.keys.next()?, keys.as_string_opt::<i32>()?);
         let is_wanted = BooleanArray::from_unary(keys, |key| key == wanted);
         let values = arrow_select::filter::filter(map.values(), &is_wanted).ok()?;
         let mut verdicts = self.values(&values, steps).into_iter();
@@ -87,13 +88,9 @@ impl<'a> ColumnSearch<'a> {
             DataType::Utf8 if self.place.is_json => each(values.as_string::<i32>(), |json| {
                 filter.judge_json(json, inside, &mut self.seen)
             }),
-            DataType::Binary
-                if self.place.is_json
-                    && let Ok(json) =
-                        conform_array(values, &DataType::Utf8, Matching::Position) =>
-            {
-                self.values(&json, steps)
-            }
+            DataType::Binary if self.place.is_json => each(values.as_binary::<i32>(), |json| {
+                filter.judge_json(&String::from_utf8_lossy(json), inside, &mut self.seen)
+            }),
             DataType::Utf8 => each(values.as_string::<i32>(), |value| text(value.as_bytes())),
             DataType::Binary => each(values.as_binary::<i32>(), text),
             DataType::FixedSizeBinary(_) => each(values.as_fixed_size_binary(), |bytes| {
@@ -114,7 +111,10 @@ impl<'a> ColumnSearch<'a> {
                     DataType::Int64
                 };
                 conform_array(values, &wide, Matching::Position).map_or_else(
-                    |_| vec![Verdict::Unknown; values.len()],
+                    |_| {
+                        let rows = (0..values.len()).map(|row| values.is_valid(row).then_some(()));
+                        each(rows, |()| Verdict::Unknown)
+                    },
                     |values| self.values(&values, steps),
                 )
             }

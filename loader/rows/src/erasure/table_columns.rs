@@ -22,18 +22,28 @@ pub fn places_in_table(path: &str, table: &Fields) -> Result<Vec<FieldPlace>, St
     Ok(places)
 }
 
-/// Returns `path`, which begins with a column of `table`, with that column's name among the `stored` ones of a run.
+/// Follows `path` through the fields `from`, and returns it with the names that their ids have among `to`.
 #[must_use]
-pub fn path_in_run(path: &str, table: &Fields, stored: &Fields) -> Option<String> {
-    table.iter().find_map(|column| {
-        let inner = after(path, column.name())?;
-        let name = stored.get(position_of(stored, column)?)?.name();
-        Some(if inner.is_empty() {
-            name.clone()
-        } else {
-            format!("{name}.{inner}")
-        })
+pub fn renamed_path(path: &str, from: &Fields, to: &Fields) -> Option<String> {
+    from.iter().find_map(|field| {
+        let inner = after(path, field.name())?;
+        let other = to.get(position_of(to, field)?)?;
+        let inner = match struct_fields(field).zip(struct_fields(other)) {
+            _ if inner.is_empty() => return Some(other.name().clone()),
+            Some((from, to)) => renamed_path(inner, from, to)?,
+            None => inner.to_owned(),
+        };
+        Some(format!("{}.{inner}", other.name()))
     })
+}
+
+/// Returns the fields of a struct, also within lists.
+fn struct_fields(field: &Field) -> Option<&Fields> {
+    match field.data_type() {
+        DataType::Struct(fields) => Some(fields),
+        DataType::List(element) => struct_fields(element),
+        _ => None,
+    }
 }
 
 fn column_of(field: &Field) -> Column {

@@ -76,7 +76,7 @@ def holding(directory: str, needle: str) -> list[str]:
     return [str(path) for path in Path(directory).rglob("*") if path.is_file() and needle in text(path)]
 
 
-def import_hive_files(catalog: Catalog, name: str) -> None:
+def import_hive_files(catalog: Catalog, name: str, stored_mail: str = "mail") -> None:
     """Creates a table as Spark's `add_files` does: its files have neither field ids nor the partition's columns."""
     users = pa.Table.from_pylist(
         [
@@ -91,7 +91,7 @@ def import_hive_files(catalog: Catalog, name: str) -> None:
     with table.transaction() as changes, changes.set_properties(mapping).update_snapshot().fast_append() as append:
         for country, rows in (("de", [0, 5]), ("de", [1, 2]), ("de", [3, 4]), ("fr", [6, 7])):
             path = Path(table.location().removeprefix("file://"), f"hive-{rows[0]}.parquet")
-            pq.write_table(users.take(rows), path)
+            pq.write_table(users.take(rows).rename_columns({"mail": stored_mail}), path)
             file = DataFile.from_args(
                 content=DataFileContent.DATA,
                 file_path=path.as_uri(),
@@ -150,7 +150,7 @@ def answer(address: str, name: str, command: str, *values: Any) -> Any:
     if command == "holding":
         return holding(*values)
     if command == "import_hive_files":
-        return import_hive_files(catalog_at(address), name)
+        return import_hive_files(catalog_at(address), name, *values)
     if command == "drop":
         return catalog_at(address).drop_table(name)
     if command == "create":

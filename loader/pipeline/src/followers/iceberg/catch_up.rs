@@ -71,6 +71,7 @@ struct CatchUp {
     pending: BTreeMap<RunNumber, Option<RunNumber>>,
     /// True once it has changed what the user must decide on, so that only a later command can accept untraceable rows.
     has_new_findings: bool,
+    /// The sequence number of the position before this change, which shows whether a commit has followed.
     first_sequence_number: Option<i64>,
 }
 

@@ -320,7 +320,7 @@ impl Follower {
             let state = self.open().await?;
             let outcome = match change.decide(self, &state).await {
                 Ok(None) => {
-                    self.record_commit(&state).await;
+                    self.record_commit(&state).await?;
                     return Ok(state);
                 }
                 Ok(Some(commit)) => {

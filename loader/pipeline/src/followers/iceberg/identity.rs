@@ -96,10 +96,7 @@ impl Follower {
         if position.dataset != layout.root().as_str() {
             return Err(elsewhere(&position.dataset));
         }
-        let around_table = (table.location.trim_end_matches('/').rsplit_once('/'))
-            .map(|(parent, _)| parent)
-            .filter(|parent| path_of(parent) == position.dataset);
-        let Some(first) = around_table.or_else(|| last?.dataset.as_deref()) else {
+        let Some(first) = &self.first_uri(table, last).await else {
             return Ok(());
         };
         let is_original = (self.is_original).get_or_try_init(|| self.shares_file_system(first));
@@ -107,6 +104,23 @@ impl Follower {
             true => Ok(()),
             false => Err(elsewhere(first)),
         }
+    }
+
+    /// Returns the dataset's URI as the table knows it, if anything shows it.
+    async fn first_uri(&self, table: &TableMetadata, last: Option<&LastCommit>) -> Option<String> {
+        if let Some((parent, _)) = table.location.trim_end_matches('/').rsplit_once('/')
+            && path_of(parent) == self.place.layout.root().as_str()
+        {
+            return Some(parent.to_owned());
+        }
+        if let Some(recorded) = &last?.dataset {
+            return Some(recorded.clone());
+        }
+        let files = self.lister.list(table).await.ok()?;
+        files.data.keys().find_map(|uri| {
+            let run = format!("/{}/", self.run_of(uri)?.directory());
+            Some(uri.rsplit_once(&run)?.0.to_owned())
+        })
     }
 
     /// Returns true if `uri` names the dataset's file system, in any spelling.
@@ -162,8 +176,8 @@ impl Follower {
         ))
     }
 
-    /// Brings the [`LastCommit`] up to date. A failure is only logged, because the next command repeats this.
-    pub(super) async fn record_commit(&self, state: &TableState) {
+    /// Brings the [`LastCommit`] up to date.
+    pub(super) async fn record_commit(&self, state: &TableState) -> Result<(), Error> {
         let DatasetLocation { store, layout } = &self.place;
         let now = LastCommit {
             dataset: Some(store.uri(layout.root())),
@@ -173,13 +187,17 @@ impl Follower {
             snapshot_id: state.position.snapshot_id,
             sequence_number: state.position.sequence_number,
         };
-        if self.access == Access::Read || state.last_commit.as_ref().is_none_or(|last| *last == now)
-        {
-            return;
-        }
+        let is_stale = |last: &&LastCommit| self.access != Access::Read && **last != now;
+        let Some(last) = state.last_commit.as_ref().filter(is_stale) else {
+            return Ok(());
+        };
         let json = serde_json::to_vec(&now).unwrap_or_default();
-        if let Err(error) = overwrite(&**store, &layout.last_commit(), json.into()).await {
-            tracing::warn!(%error, "cannot record the table's last commit");
+        match overwrite(&**store, &layout.last_commit(), json.into()).await {
+            Err(error) if !last.has_other_address(self) => {
+                tracing::warn!(%error, "cannot record the table's last commit; the next load does");
+                Ok(())
+            }
+            written => Ok(written?),
         }
     }
 }

@@ -15,7 +15,7 @@ use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_dataset::removals::ErasedRows;
 use loader_rows::conform::position_of;
-use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict, path_in_run, places_in_table};
+use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict, places_in_table, renamed_path};
 use roaring::RoaringTreemap;
 
 use super::{Erasure, ErasureReport};
@@ -69,7 +69,7 @@ impl SearchedFiles {
 #[derive(Debug)]
 pub(super) struct Search {
     filter: ErasureFilter,
-    /// The fields as the user has named them, each with its places in any run.
+    /// The fields as the user has named them, each with its places in any run and in the table.
     named: Vec<(String, Vec<FieldPlace>)>,
     /// The different columns of the runs.
     columns: Vec<RunColumns>,
@@ -103,7 +103,7 @@ fn columns_of(run: &Manifest) -> RunColumns {
 fn unsearchable(problem: &str) -> Error {
     refused(
         format!("cannot erase by this field: {problem}"),
-        "name a field of text, bytes or numbers, such as `user.id` instead of `user`",
+        "name a field of text, bytes or whole numbers, such as `user.id` instead of `user`",
     )
 }
 
@@ -112,16 +112,30 @@ fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<F
 }
 
 /// Teaches the filter the names that a run has for a field, which may be named by a column of the `table`.
-fn learn_names(
+fn add_names_in_run(
     filter: &mut ErasureFilter,
     field: &str,
     (schema, stored): &RunColumns,
     table: &Fields,
 ) {
-    if let Some(path) = path_in_run(field, table, stored.fields()) {
+    if let Some(path) = renamed_path(field, table, stored.fields()) {
         filter.learn_former_name(field, path);
     }
     filter.learn_names(schema);
+}
+
+/// Fails if the table has given a run's name for one column to another, because either could hold other people's values.
+fn refuse_ambiguous(field: &str, (_, stored): &RunColumns, table: &Fields) -> Result<(), Error> {
+    let is_in_table = renamed_path(field, table, table).is_some();
+    match renamed_path(field, stored.fields(), table) {
+        Some(renamed) if is_in_table && renamed != field => Err(refused(
+            format!(
+                "`{field}` names two columns: the table's `{field}`, and the job's, which the table calls `{renamed}`"
+            ),
+            "use a name that only one of them has; if necessary, rename that column in the table first",
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the places of a field in the table and in any of the runs, under all names that it has in any of them.
@@ -132,7 +146,8 @@ fn places_of_field(
 ) -> Result<Vec<FieldPlace>, Error> {
     let mut filter = ErasureFilter::new([field.to_owned()], &[], &[]);
     for run in runs {
-        learn_names(&mut filter, field, run, table);
+        refuse_ambiguous(field, run, table)?;
+        add_names_in_run(&mut filter, field, run, table);
     }
     let mut all = Vec::new();
     for run in runs {
@@ -240,7 +255,7 @@ impl Search {
                 continue;
             }
             for (field, _) in &self.named {
-                learn_names(&mut self.filter, field, &columns, &self.table_columns);
+                add_names_in_run(&mut self.filter, field, &columns, &self.table_columns);
             }
             self.columns.push(columns);
         }
