@@ -122,7 +122,19 @@ fn commands<'a>(prefix: &str, parent: &'a Command) -> Vec<(String, &'a Command)>
     found
 }
 
-/// Suggests the pages, commands and words of headings that are spelt most like the query.
+fn pages_mentioning(query: &str) -> Vec<&'static str> {
+    let wanted = sections::words(query);
+    let mentions = |text| {
+        !wanted.is_empty()
+            && sections::words(text)
+                .windows(wanted.len())
+                .any(|words| words == wanted)
+    };
+    let pages = PAGES.iter().filter(|(_, text)| mentions(text));
+    pages.map(|(name, _)| *name).take(MAX_SUGGESTIONS).collect()
+}
+
+/// Suggests the pages that mention the query, or else the names that are spelt most like it.
 fn not_found(query: &str) -> Failure {
     let pages = PAGES.iter().chain(RENAMED);
     let mut names: Vec<String> = pages.map(|(name, _)| (*name).to_owned()).collect();
@@ -138,7 +150,10 @@ fn not_found(query: &str) -> Failure {
     names.sort_by_cached_key(|name| (distance(name), name.clone()));
     names.dedup();
     names.truncate(MAX_SUGGESTIONS);
-    let remedy = if names.is_empty() {
+    let mentioning = pages_mentioning(&wanted);
+    let remedy = if !mentioning.is_empty() {
+        format!("look up a page that mentions it: {}", mentioning.join(", "))
+    } else if names.is_empty() {
         "`logferry docs` lists the pages, and `logferry --help` the commands".to_owned()
     } else {
         format!("look up `{}`", names.join("` or `"))

@@ -133,6 +133,7 @@ fn docs_suggests_near_names() {
         ("job-fiel", "`job-file`"),
         ("topics craete", "`topics create`"),
         ("icebreg", "`iceberg`"),
+        ("file_bytes", "job-file"),
         ("zzzzzz", "lists the pages"),
         ("", "lists the pages"),
     ] {
