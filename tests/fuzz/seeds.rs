@@ -427,7 +427,6 @@ fn group_frames() -> Vec<u8> {
                 committed_metadata: None,
                 ..OffsetCommitRequestPartition::default()
             }],
-            ..OffsetCommitRequestTopic::default()
         }],
         ..OffsetCommitRequest::default()
     };

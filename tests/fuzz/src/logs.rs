@@ -63,7 +63,7 @@ fn open(dir: &Path) -> Option<Opened> {
 }
 
 fn make(clean: bool) -> Files {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let folder = directory_in_memory();
     let opened = open(folder.path()).expect("an empty directory opens");
     let id = TopicPartition::new(TopicName::new("t").expect("a name"), 0);
     let topic_id = "dGhpcyBpcyBhIHRlc3QhIQ".parse().expect("an id");
@@ -205,6 +205,12 @@ fn look_up(log: &PartitionLog) {
     }
 }
 
+/// Each input syncs many files, which is slow on a disk.
+fn directory_in_memory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    directory.expect("a temporary directory")
+}
+
 /// Checks one input.
 pub fn run(input: &[u8]) {
     let Some((first, mut rest)) = input.split_first() else {
@@ -212,7 +218,7 @@ pub fn run(input: &[u8]) {
     };
     let mut files = SOUND[usize::from(first & 1)].clone();
     while change(&mut files, &mut rest).is_some() {}
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let folder = directory_in_memory();
     for (path, content) in &files {
         let path = folder.path().join(path);
         fs::create_dir_all(path.parent().expect("below the root")).expect("a directory");
