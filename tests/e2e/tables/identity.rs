@@ -72,6 +72,7 @@ fn a_copy_at_the_same_path_on_another_file_system_is_refused() {
         hdfs().dfs(&["-put", &path, &path]).unwrap();
         let copy = variant(&table.job, &path, &format!("{}{path}", hdfs().uri()));
         table.load_runs(1);
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
         assert_refused(&copy, &format!("the dataset at file://{path}"));
         table.prove("after the commands on its copy");
     }

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::followed_erasures::SnapshotErasures;
 use super::followed_rewinds::{RUN_KEY, last_run_of};
-use super::identity::LastCommit;
+use super::identity::{LastCommit, URI_KEY};
 use super::position::{Descent, Position};
 use crate::encode::parquet::ParquetSettings;
 use crate::error::{Error, Exit, refused};
@@ -380,7 +380,11 @@ impl Follower {
         (position.snapshot_id, position.sequence_number) =
             (Some(snapshot.snapshot_id), snapshot.sequence_number);
         commit.add_snapshot(base, snapshot);
-        commit.set_properties(base, BTreeMap::from([position.property(self.dataset)]));
+        let uri = (
+            URI_KEY.to_owned(),
+            self.place.store.uri(self.place.layout.root()),
+        );
+        commit.set_properties(base, BTreeMap::from([position.property(self.dataset), uri]));
         Ok(commit)
     }
 

@@ -22,6 +22,9 @@ pub(crate) const USE_FIRST_PATH: &str = "Iceberg stores absolute paths, so use t
 pub(crate) const REGISTER_NEWEST: &str =
     "to move the table, register its newest metadata file in the new catalog";
 
+/// The table property with the dataset's URI, which each own snapshot sets.
+pub(super) const URI_KEY: &str = "logferry.dataset-uri";
+
 /// The content of `.logferry/table.json`: where logferry last changed the table, and the state that it left.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LastCommit {
@@ -113,7 +116,7 @@ impl Follower {
         {
             return Some(parent.to_owned());
         }
-        if let Some(recorded) = &last?.dataset {
+        if let Some(recorded) = table.properties.get(URI_KEY).or(last?.dataset.as_ref()) {
             return Some(recorded.clone());
         }
         let files = self.lister.list(table).await.ok()?;
