@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use loader_dataset::DatasetLocation;
+use loader_dataset::commit::run_log;
 use loader_pipeline::error::Exit;
 use loader_pipeline::job::placeholders::{TOPIC, placeholder};
 use loader_pipeline::run::session::Session;
@@ -88,7 +88,10 @@ pub(super) async fn directories(session: &Session, targets: &[Target], findings:
             let place = session.locate(location).await?;
             let directory = nearest(&place).await?;
             if probed.insert(directory.clone()) {
-                findings.add("write", probe(&place, &directory).await);
+                let uri = place.store.uri(&directory);
+                let fine = CheckResult::Fine(format!("wrote, renamed and read a file in {uri}"));
+                let written = run_log::probe(&*place.store, &directory).await;
+                findings.add("write", written.map(|()| fine).map_err(Failure::from));
             }
             let Some(hdfs) = session.stores().hdfs(location).await? else {
                 return Ok(());
@@ -125,35 +128,6 @@ async fn nearest(place: &DatasetLocation) -> Result<StorePath, Failure> {
         directory = parent;
     }
     Ok(directory)
-}
-
-/// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
-async fn probe(place: &DatasetLocation, directory: &StorePath) -> Result<CheckResult, Failure> {
-    let (store, id) = (&place.store, uuid::Uuid::new_v4());
-    let [first, second] =
-        ["a", "b"].map(|name| directory.join(&format!(".logferry-check-{id}-{name}")));
-    let probed = async {
-        store.mkdir(&first).await?;
-        // Unlike `put`, this also checks the erasure coding policy.
-        store
-            .replace(
-                &first.join("probe"),
-                Bytes::from_static(b"logferry check\n"),
-            )
-            .await?;
-        store.rename_no_overwrite(&first, &second).await?;
-        store.read(&second.join("probe")).await
-    }
-    .await;
-    let removed = [store.delete(&first).await, store.delete(&second).await];
-    probed?;
-    removed
-        .into_iter()
-        .try_for_each(|removed| removed.map(drop))?;
-    Ok(CheckResult::Fine(format!(
-        "wrote, renamed and read a file in {}",
-        store.uri(directory)
-    )))
 }
 
 async fn quota(hdfs: &HdfsStore, directory: &StorePath) -> Result<CheckResult, Failure> {

@@ -7,9 +7,9 @@
 //! ```
 //! - [`latest`]: finds the newest run and validates its manifest;
 //! - [`staging`]: a run's private directory, takeover of dead runs, and cleanup;
-//! - `lease`: liveness of drivers; `trash`: safe deletion;
-//! - [`assemble`]: moves the files of the winning attempts into `out-N` and adds the manifest;
-//! - [`publish`]: the rename, rebasing, fencing, and lost responses;
+//! - `lease`: liveness of drivers;
+//! - [`compose`]: the manifest of the finished tasks;
+//! - [`run_log`]: every rename of a directory, with rebasing, fencing and lost responses;
 //! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `run_removal`: their
 //!   shared steps;
 //! - [`markers`]: advisory files for schedulers and `status`;
@@ -23,16 +23,15 @@
     reason = "internal to logferry; any call to the store can fail"
 )]
 
-pub mod assemble;
+pub mod compose;
 pub mod dataset;
 pub mod latest;
 mod lease;
 pub mod markers;
 pub mod prune;
-pub mod publish;
 pub mod rewind_cleanup;
+pub mod run_log;
 pub mod run_removal;
 pub mod staging;
 #[cfg(test)]
 mod tests;
-pub mod trash;

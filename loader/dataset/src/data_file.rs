@@ -17,7 +17,7 @@ use arrow_schema::{Fields, SchemaRef};
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, try_unfold};
 use loader_rows::decode::avro_file::AvroFileDecoder;
-use loader_store::{Store, StorePath};
+use loader_store::{Store, StorePath, ops};
 use parquet::file::reader::ChunkReader as _;
 use tokio::runtime::Handle;
 
@@ -26,7 +26,7 @@ pub use self::output::{FileEncoding, FileOutput, WrittenFile};
 pub use self::parquet_file::ParquetFile;
 use crate::cached_file::CachedFile;
 use crate::manifest::FileFormat;
-use crate::{Error, envelope, store_ops};
+use crate::{Error, envelope};
 
 /// The bytes that [`checksum_of`] reads at once.
 const BLOCK_BYTES: u64 = 4 << 20;
@@ -117,8 +117,7 @@ pub async fn checksum_of(store: &dyn Store, path: &StorePath) -> Result<String, 
     let (mut crc, mut start) = (0, 0);
     loop {
         let block =
-            store_ops::with_retries(store, || store.read_range(path, start..start + BLOCK_BYTES))
-                .await?;
+            ops::with_retries(store, || store.read_range(path, start..start + BLOCK_BYTES)).await?;
         crc = crc32c::crc32c_append(crc, &block);
         if (block.len() as u64) < BLOCK_BYTES {
             return Ok(envelope::format_checksum(crc));

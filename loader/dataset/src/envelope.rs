@@ -5,17 +5,23 @@
 //! ```
 //! The checksum is CRC-32C over the exact bytes of `body` in the file, so a truncated, edited or reformatted
 //! document is rejected.
+//!
+//! The numbered versions are closed. A document that needs anything newer has [`WITH_FEATURES`], and its body is
+//! `{"requires":["feature",…],"document":{…}}`.
 
 use bytes::Bytes;
 use loader_rows::columns::{ColumnType, TableSchema};
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
-use loader_store::{Store, StorePath};
+use loader_store::{Store, StorePath, ops};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::to_string_pretty;
 use serde_json::value::RawValue;
 
 use crate::error::Error;
-use crate::store_ops;
+
+/// The version of every document that names its features. Earlier releases refuse it as too new.
+const WITH_FEATURES: u32 = 100;
 
 /// A kind of document with its format name and version.
 pub trait Document: Serialize + DeserializeOwned {
@@ -24,10 +30,25 @@ pub trait Document: Serialize + DeserializeOwned {
     /// The newest version. This build reads it and every older one.
     const VERSION: u32;
 
+    /// The features that this build knows, each with the test whether a document needs it.
+    #[doc(hidden)]
+    fn features() -> Vec<Feature<Self>> {
+        Vec::new()
+    }
+
     /// The oldest version that can hold this document, so that older builds read it if they can.
     fn version(&self) -> u32 {
         Self::VERSION
     }
+}
+
+type Feature<D> = (&'static str, fn(&D) -> bool);
+
+#[derive(Serialize, Deserialize)]
+struct FeatureBody<'a, D> {
+    #[serde(borrow)]
+    requires: Vec<&'a str>,
+    document: D,
 }
 
 /// The oldest version of the documents that can describe these columns and this grouping.
@@ -108,6 +129,9 @@ pub enum Damage {
         /// The newest version this build reads.
         expected: u32,
     },
+    /// Written with a feature that this build lacks.
+    #[error("requires the feature `{0}`, which this build lacks")]
+    UnknownFeature(String),
     /// The body has changed since it was written.
     #[error("checksum mismatch: stored {found}, computed {computed}")]
     Checksum {
@@ -140,7 +164,7 @@ struct EnvelopeIn<'a> {
 }
 
 impl EnvelopeIn<'_> {
-    /// Checks that this is the envelope of a `D` with this body.
+    /// Checks that this is the envelope of a `D` with this body. Returns the text of the document.
     fn check<D: Document>(self, body: &str) -> Result<&str, Damage> {
         if self.format != D::FORMAT {
             return Err(Damage::WrongFormat {
@@ -148,7 +172,7 @@ impl EnvelopeIn<'_> {
                 expected: D::FORMAT,
             });
         }
-        if !(1..=D::VERSION).contains(&self.version) {
+        if !(1..=D::VERSION).contains(&self.version) && self.version != WITH_FEATURES {
             return Err(Damage::WrongVersion {
                 found: self.version,
                 expected: D::VERSION,
@@ -161,7 +185,15 @@ impl EnvelopeIn<'_> {
                 computed,
             });
         }
-        Ok(body)
+        if self.version != WITH_FEATURES {
+            return Ok(body);
+        }
+        let body: FeatureBody<'_, &RawValue> = serde_json::from_str(body).map_err(Damage::Body)?;
+        let is_unknown = |name: &&str| D::features().iter().all(|(known, _)| known != name);
+        match body.requires.into_iter().find(is_unknown) {
+            Some(name) => Err(Damage::UnknownFeature(name.to_owned())),
+            None => Ok(body.document.get()),
+        }
     }
 }
 
@@ -189,10 +221,21 @@ pub fn encode<D: Document>(document: &D) -> Result<Bytes, Error> {
 }
 
 fn to_json<D: Document>(document: &D) -> Result<Bytes, serde_json::Error> {
-    let body = RawValue::from_string(serde_json::to_string_pretty(document)?)?;
+    let needed = D::features()
+        .into_iter()
+        .filter(|(_, needs)| needs(document));
+    let requires: Vec<_> = needed.map(|(name, _)| name).collect();
+    let (body, version) = match requires.is_empty() {
+        true => (to_string_pretty(document)?, document.version()),
+        false => (
+            to_string_pretty(&FeatureBody { requires, document })?,
+            WITH_FEATURES,
+        ),
+    };
+    let body = RawValue::from_string(body)?;
     let envelope = EnvelopeOut {
         format: D::FORMAT,
-        version: document.version(),
+        version,
         checksum: checksum(body.get().as_bytes()),
         body: &body,
     };
@@ -206,10 +249,7 @@ fn to_json<D: Document>(document: &D) -> Result<Bytes, serde_json::Error> {
 /// # Errors
 /// [`Error::Damaged`] if it is invalid, or any store error.
 pub async fn read<D: Document>(store: &dyn Store, path: &StorePath) -> Result<Option<D>, Error> {
-    opened(
-        path,
-        store_ops::with_retries(store, || store.read(path)).await,
-    )
+    opened(path, ops::with_retries(store, || store.read(path)).await)
 }
 
 /// Like [`read`], but does not retry transient store errors.
@@ -282,6 +322,35 @@ mod tests {
     impl Document for Other {
         const FORMAT: &'static str = "logferry-other";
         const VERSION: u32 = 3;
+    }
+
+    /// A document as a build with or without the feature `retry` knows it.
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Run<const KNOWS_RETRY: bool> {
+        is_retry: bool,
+    }
+
+    impl<const KNOWS_RETRY: bool> Document for Run<KNOWS_RETRY> {
+        const FORMAT: &'static str = "run";
+        const VERSION: u32 = 2;
+
+        fn features() -> Vec<Feature<Self>> {
+            match KNOWS_RETRY {
+                true => vec![("retry", |run| run.is_retry)],
+                false => Vec::new(),
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_document_that_needs_a_feature_is_refused_by_a_build_without_it() {
+        let [plain, retry] =
+            [false, true].map(|is_retry| encode(&Run::<true> { is_retry }).unwrap());
+        assert_eq!(plain, encode(&Run::<false> { is_retry: false }).unwrap());
+        assert!(decode::<Run<true>>(&retry).unwrap().is_retry);
+        assert!(retry.starts_with(br#"{"format":"run","version":100,"#));
+        let refusal = decode::<Run<false>>(&retry).unwrap_err().to_string();
+        assert!(refusal.contains("the feature `retry`"), "{refusal}");
     }
 
     #[test]

@@ -73,6 +73,21 @@ pub struct DatasetLocation {
     pub layout: Layout,
 }
 
+impl DatasetLocation {
+    /// Returns the dataset's URI.
+    #[must_use]
+    pub fn uri(&self) -> String {
+        self.store.uri(self.layout.root())
+    }
+
+    /// Locates a file that a run's manifest lists.
+    #[doc(hidden)]
+    pub fn file(&self, run: RunNumber, listed: &str) -> Result<StorePath, crate::Error> {
+        let (path, problem) = (self.layout.run(run), "lists a file outside the run".into());
+        (path.try_join(listed)).map_err(|_| crate::Error::Inconsistent { path, problem })
+    }
+}
+
 /// The paths of one dataset.
 #[derive(Debug, Clone)]
 pub struct Layout {

@@ -1,14 +1,13 @@
 //! A dataset in a store: its documents, its layout, the commit protocol and the history of its runs.
 //!
 //! ```text
-//! history ─► commit ─► plan, report, manifest ─► envelope, layout ─► store_ops
+//! history ─► commit ─► plan, report, manifest ─► envelope, layout
 //! ```
 //! - [`plan`] describes a run in advance, [`report`] one of its tasks, and [`manifest`] its result;
 //! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
 //! - [`history`] lists the published runs, and [`removals`] the rows that were taken out of them;
-//! - [`data_file`] reads and rewrites the files of rows;
-//! - [`store_ops`] are single store operations that retry on transient errors.
+//! - [`data_file`] reads and rewrites the files of rows.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
 //!
@@ -41,8 +40,6 @@ pub mod removals;
 pub mod report;
 mod serde_text;
 pub mod skip;
-#[cfg_attr(doc, doc(hidden))]
-pub mod store_ops;
 
 pub use error::Error;
 pub use layout::DatasetLocation;

@@ -12,15 +12,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use loader_store::ops::{self, PendingFile};
 use loader_store::{Error as StoreError, StorePath};
 use serde::{Deserialize, Serialize};
 
-use crate::commit::trash::trash;
+use crate::commit::run_log::trash::trash;
 use crate::data_file::{RowScope, checksum_of};
 use crate::envelope::{self, Document};
 use crate::layout::RunNumber;
 use crate::manifest::{FileKind, Manifest, PublishedFile};
-use crate::{DatasetLocation, Error, store_ops};
+use crate::{DatasetLocation, Error};
 
 /// One step of an erasure, or one prune by date.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -111,21 +112,15 @@ impl Removal {
     /// Stores the record under the next number, and returns that.
     pub async fn record(&self, location: &DatasetLocation) -> Result<u64, Error> {
         let (store, directory) = (&*location.store, location.layout.removals());
-        store_ops::make_all_directories(store, &directory).await?;
-        let temporary =
-            store_ops::write_temp(store, &directory, ".tmp", &envelope::encode(self)?).await?;
+        ops::make_all_directories(store, &directory).await?;
+        let file = PendingFile::write(store, &directory, ".tmp", &envelope::encode(self)?).await?;
         let mut number = records(location).await?.len() as u64;
         loop {
             number += 1;
-            match store_ops::rename_idempotent(
-                store,
-                &temporary,
-                &directory.join(&format!("{number:06}.json")),
-            )
-            .await
-            {
+            let target = directory.join(&format!("{number:06}.json"));
+            match file.put_if_absent(&target).await {
                 Err(StoreError::AlreadyExists { .. }) => {}
-                renamed => return Ok(renamed.map(|()| number)?),
+                put => return Ok(put.map(|()| number)?),
             }
         }
     }
@@ -133,7 +128,7 @@ impl Removal {
 
 /// Lists the records by their numbers.
 async fn records(location: &DatasetLocation) -> Result<BTreeMap<u64, StorePath>, Error> {
-    let entries = store_ops::list_if_any(&*location.store, &location.layout.removals()).await?;
+    let entries = ops::list_if_any(&*location.store, &location.layout.removals()).await?;
     let numbered = |entry: loader_store::Entry| {
         Some((
             entry.name().strip_suffix(".json")?.parse().ok()?,
@@ -263,13 +258,7 @@ impl Removals {
         path: &str,
     ) -> Result<Option<&PublishedFile>, Error> {
         let versions = self.versions(run, path);
-        let Some(stored) = location
-            .layout
-            .run(run)
-            .try_join(path)
-            .ok()
-            .filter(|_| !versions.is_empty())
-        else {
+        let (Ok(stored), [_, ..]) = (location.file(run, path), versions) else {
             return Ok(None);
         };
         let length = location.store.stat(&stored).await?.map(|entry| entry.len);
@@ -331,9 +320,7 @@ impl Removals {
             .iter()
             .filter_map(|file| prefixes(&file.path).find(|prefix| !needed.contains(prefix)));
         for top in tops.collect::<BTreeSet<_>>() {
-            if let Ok(path) = location.layout.run(run.number).try_join(top) {
-                trash(location, &path).await?;
-            }
+            trash(location, &location.file(run.number, top)?).await?;
         }
         Ok(())
     }
@@ -345,7 +332,7 @@ impl Removals {
         run: RunNumber,
         published: &'a PublishedFile,
     ) -> Result<Option<&'a PublishedFile>, Error> {
-        let Ok(path) = location.layout.run(run).try_join(&published.path) else {
+        let Ok(path) = location.file(run, &published.path) else {
             return Ok(None);
         };
         let checksum = checksum_of(&*location.store, &path).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use loader_dataset::store_ops::{make_all_directories, with_retries};
+use loader_store::ops::{make_all_directories, with_retries, write_unique};
 use loader_store::{Store, StorePath, Stores};
 use uuid::Uuid;
 
@@ -68,8 +68,7 @@ impl FileIo {
         }
     }
 
-    /// Writes a file into a directory, which it creates if necessary. `name` gets a fresh uuid for each attempt, because
-    /// a failed one may leave arbitrary content. Returns the file's URI.
+    /// Calls [`write_unique`] in a directory that it creates if necessary. Returns the file's URI.
     pub(crate) async fn write_new(
         &self,
         directory: &str,
@@ -77,16 +76,9 @@ impl FileIo {
         bytes: Bytes,
     ) -> Result<String> {
         let (store, parent) = self.locate(directory).await?;
-        let write = || {
-            with_retries(&*store, || async {
-                let name = name(Uuid::new_v4());
-                let written = store.put(&parent.join(&name), bytes.clone()).await;
-                if written.is_err() {
-                    // An unclosed file counts against the HDFS quota.
-                    drop(store.delete(&parent.join(&name)).await);
-                }
-                written.map(|()| format!("{directory}/{name}"))
-            })
+        let write = || async {
+            let path = write_unique(&*store, &parent, name, &bytes).await?;
+            Ok(format!("{directory}/{}", path.name()))
         };
         match write().await {
             Err(loader_store::Error::ParentMissing { .. }) => {

@@ -539,7 +539,7 @@ impl Error {
                 "correct the producer or the columns, or raise the limit; nothing was published"
             }
             Self::Damaged {
-                damage: Damage::WrongVersion { .. },
+                damage: Damage::WrongVersion { .. } | Damage::UnknownFeature(_),
                 ..
             } => "upgrade logferry on this machine; nothing was changed",
             Self::Damaged { .. } => {

@@ -624,8 +624,8 @@ pub mod commit {
     pub use loader_dataset::DatasetLocation as Place;
 
     pub mod assemble {
-        use loader_dataset::commit::assemble as new;
-        pub use loader_dataset::commit::assemble::Tree;
+        pub use loader_dataset::commit::run_log::Tree;
+        use loader_dataset::commit::{compose as new, run_log};
 
         use super::super::report::AttemptReport;
         use super::super::*;
@@ -674,7 +674,7 @@ pub mod commit {
             staging: &Staging,
             plan: &Plan,
         ) -> Result<BTreeMap<u32, AttemptReport>, Error> {
-            exact(new::finished(place, &staging.0, &plan.successor()).await?)
+            exact(run_log::finished(place, &staging.0, &plan.successor()).await?)
         }
 
         pub async fn assemble(
@@ -683,7 +683,7 @@ pub mod commit {
             selection: &Selection,
             manifest: &Manifest,
         ) -> Result<(), Error> {
-            Ok(new::assemble(
+            Ok(run_log::assemble(
                 place,
                 &staging.0,
                 &selection.successor(),
@@ -693,7 +693,7 @@ pub mod commit {
         }
 
         pub async fn list_files(place: &Place, directory: &StorePath) -> Result<Tree, Error> {
-            Ok(new::list_files(place, directory).await?)
+            Ok(run_log::list_files(place, directory).await?)
         }
     }
 
@@ -816,7 +816,7 @@ pub mod commit {
     }
 
     pub mod publish {
-        use loader_dataset::commit::publish as new;
+        use loader_dataset::commit::run_log as new;
 
         use super::super::*;
 

@@ -30,6 +30,8 @@ mod error;
 mod hdfs;
 mod local;
 mod location;
+#[doc(hidden)]
+pub mod ops;
 mod path;
 mod retry;
 mod stores;

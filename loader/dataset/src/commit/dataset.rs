@@ -2,14 +2,13 @@
 
 use loader_rows::columns::TableSchema;
 use loader_rows::partitioner::Grouping;
+use loader_store::ops::{self, PendingFile};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
-use crate::failpoint;
-use crate::store_ops;
+use crate::{DatasetLocation, failpoint};
 
 /// `dataset.json`: written once, never changed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -82,7 +81,7 @@ impl Dataset {
     /// Fails with [`Error::NoDataset`] unless there is a dataset.
     pub async fn require(location: &DatasetLocation) -> Result<Self, Error> {
         Self::read(location).await?.ok_or_else(|| Error::NoDataset {
-            location: location.store.uri(location.layout.root()),
+            location: location.uri(),
         })
     }
 
@@ -102,12 +101,12 @@ impl Dataset {
         failpoint!("dataset.directories");
         let bytes = envelope::encode(&self)?;
         let hidden = location.layout.hidden();
-        let temp_path = store_ops::write_temp(&**store, &hidden, TEMP_SUFFIX, &bytes).await?;
+        let file = PendingFile::write(&**store, &hidden, TEMP_SUFFIX, &bytes).await?;
         failpoint!("dataset.beside");
-        match store_ops::rename_idempotent(&**store, &temp_path, &location.layout.dataset()).await {
+        match file.put_if_absent(&location.layout.dataset()).await {
             Ok(()) => {}
             Err(loader_store::Error::AlreadyExists { .. }) => {
-                store_ops::delete(&**store, &temp_path).await?;
+                ops::delete(&**store, &file.path).await?;
             }
             // During a long pause, another load created the dataset and removed the temporary file.
             Err(loader_store::Error::NotFound { .. }) => {}
@@ -137,7 +136,7 @@ pub fn is_same_grouping(one: &Grouping, other: &Grouping) -> bool {
 pub async fn make_directories(location: &DatasetLocation) -> Result<(), Error> {
     for directory in [location.layout.all_staging(), location.layout.trash()] {
         if location.store.stat(&directory).await?.is_none() {
-            store_ops::make_all_directories(&*location.store, &directory).await?;
+            ops::make_all_directories(&*location.store, &directory).await?;
         }
     }
     Ok(())

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use loader_store::{EntryKind, StorePath};
+use loader_store::{EntryKind, StorePath, ops};
 
 use super::dataset::Dataset;
 use crate::DatasetLocation;
@@ -13,7 +13,6 @@ use crate::envelope::{self, Damage};
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
-use crate::store_ops;
 
 /// The advice for a run that is missing, or has lost its manifest.
 pub const WITHOUT_BACKUP: &str = "Without a backup, move the rest of the run out of the dataset, then see `logferry prune JOB --missing`";
@@ -169,7 +168,7 @@ pub(crate) async fn read_manifest_file(
     location: &DatasetLocation,
     path: &StorePath,
 ) -> Result<Bytes, Error> {
-    match store_ops::with_retries(&*location.store, || location.store.read(path)).await {
+    match ops::with_retries(&*location.store, || location.store.read(path)).await {
         Err(loader_store::Error::NotFound { .. }) => Err(Error::Inconsistent {
             path: path.clone(),
             problem: format!("the run has no manifest. {WITHOUT_BACKUP}"),
@@ -204,7 +203,7 @@ pub(crate) fn checked_manifest<T>(
 /// Fails if the file does not contain a run number.
 pub async fn read_last(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
     let path = location.layout.last();
-    match store_ops::with_retries(&*location.store, || location.store.read(&path)).await {
+    match ops::with_retries(&*location.store, || location.store.read(&path)).await {
         // `replace` is not atomic on HDFS, so a kill can leave an empty file. Empty means no bound.
         Ok(text) if text.is_empty() => Ok(None),
         Ok(text) => parse_last(&text)

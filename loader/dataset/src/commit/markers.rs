@@ -3,15 +3,21 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use loader_store::{Entry, StorePath};
+use loader_store::{Entry, StorePath, ops};
 
 use super::rewind_cleanup::is_rewound;
-use super::trash::trash;
+use super::run_log::trash::trash;
 use crate::DatasetLocation;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
-use crate::store_ops;
+
+/// Marks the complete hours of a run that readers see at once. A table marks those of its runs when it has them.
+pub async fn mark_published(location: &DatasetLocation, manifest: &Manifest) {
+    if manifest.table.is_none() {
+        mark_complete_hours(location, manifest).await;
+    }
+}
 
 /// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
 /// manifest holds them.
@@ -72,7 +78,7 @@ pub async fn unmark_runs(
 ) -> Result<(), Error> {
     let mut open = vec![location.layout.complete()];
     while let Some(directory) = open.pop() {
-        let entries = store_ops::list_if_any(&*location.store, &directory).await?;
+        let entries = ops::list_if_any(&*location.store, &directory).await?;
         let is_lost = |entry: &&Entry| {
             entry
                 .name()

@@ -18,14 +18,13 @@ use uuid::Uuid;
 use super::dataset::{Dataset, make_directories};
 use super::latest::{checked_run_numbers, exists, read_manifest};
 use super::rewind_cleanup::{self, is_rewound};
+use super::run_log::trash::empty_trash;
 use super::run_removal::RemovableRun;
-use super::trash::empty_trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
 use crate::layout::{MANIFEST, PRUNED, REWOUND, RunNumber};
-use crate::manifest::BUILD;
-use crate::manifest::{Manifest, RunRef};
+use crate::manifest::{BUILD, Manifest, RunRef};
 
 /// `_pruned.json`: the run's data was deleted on purpose.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -214,7 +213,7 @@ pub async fn mark_pruned(location: &DatasetLocation, run: &Manifest) -> Result<(
 pub fn refuse_table(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
     match newest.table {
         Some(_) => Err(Error::IsTable {
-            location: location.store.uri(location.layout.root()),
+            location: location.uri(),
         }),
         None => Ok(()),
     }

@@ -3,19 +3,18 @@
 //! Every command that finds a rewind as the newest run calls [`finish`] before it publishes or deletes
 //! anything. This completes a killed rewind, so no offset is ever visible twice.
 
+use loader_store::ops;
 use serde::{Deserialize, Serialize};
 
 use super::latest::{exists, read_manifest};
 use super::markers::unmark_complete_hours;
+use super::run_log::trash::empty_trash;
 use super::run_removal::RemovableRun;
-use super::trash::empty_trash;
-use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
-use crate::failpoint;
 use crate::layout::{REWOUND, RunNumber};
 use crate::manifest::{Manifest, RunRef};
-use crate::store_ops;
+use crate::{DatasetLocation, failpoint};
 
 /// `_rewound.json`: marks a rewound run.
 #[derive(Debug, Serialize, Deserialize)]
@@ -44,7 +43,7 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
         return Ok(());
     };
     // An acknowledged change between two reads proves that the rewind survives a crash of the store.
-    store_ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
+    ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
     let by = read_run(location, newest.run_ref()).await?.run_ref();
     failpoint!("rewind.confirmed");
     for &run in &rewind.taken_back {

@@ -4,15 +4,14 @@
 //! at once, and repeat them after a kill.
 
 use bytes::Bytes;
+use loader_store::ops::PendingFile;
 use loader_store::{Entry, StorePath};
-use uuid::Uuid;
 
 use super::latest::exists;
-use super::trash::trash;
-use crate::DatasetLocation;
+use super::run_log::trash::trash;
 use crate::error::Error;
-use crate::failpoint;
 use crate::layout::{DOCUMENTS, PRUNED, REWOUND, RunNumber, TABLE};
+use crate::{DatasetLocation, failpoint};
 
 /// The maximum attempts to place a marker. An attempt fails when a load empties the trash concurrently.
 const MARK_ATTEMPTS: u32 = 10;
@@ -99,7 +98,7 @@ impl<'a> RemovableRun<'a> {
         let target = self.directory.join(name);
         let mut attempts = 1;
         while !exists(self.location, &target).await? {
-            match self.place_marker(marker.clone(), &target).await {
+            match self.place_marker(&marker, &target).await {
                 Ok(()) => break,
                 // A load emptied the trash, another process was faster, or the outcome is unknown: check
                 // again.
@@ -115,17 +114,11 @@ impl<'a> RemovableRun<'a> {
         Ok(())
     }
 
-    /// Writes the marker elsewhere and renames it in, so that it appears atomically.
-    async fn place_marker(&self, marker: Bytes, target: &StorePath) -> loader_store::Result<()> {
-        let store = &self.location.store;
-        let temp_path = self
-            .location
-            .layout
-            .trash()
-            .join(&Uuid::new_v4().to_string());
-        store.put(&temp_path, marker).await?;
+    async fn place_marker(&self, marker: &Bytes, target: &StorePath) -> loader_store::Result<()> {
+        let DatasetLocation { store, layout } = self.location;
+        let file = PendingFile::write(&**store, &layout.trash(), "", marker).await?;
         failpoint!("prune.marker_beside");
-        store.rename_no_overwrite(&temp_path, target).await
+        file.put_if_absent(target).await
     }
 
     /// Deletes everything but the run's documents and a table's files. The run must be marked.

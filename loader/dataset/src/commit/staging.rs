@@ -7,21 +7,20 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use loader_store::ops::{self, PendingFile};
 use loader_store::{Entry, StorePath};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::latest::{exists, latest_manifest};
 use super::lease::{self, ExpiredLease, Lease};
-use super::trash::{delete_or_warn, empty_trash, trash_or_warn};
-use crate::DatasetLocation;
+use super::run_log::take_over;
+use super::run_log::trash::{delete_or_warn, empty_trash, trash, trash_or_warn};
 use crate::error::Error;
 use crate::layout::{DONE, StagingLayout};
-use crate::manifest::BUILD;
-use crate::manifest::Manifest;
+use crate::manifest::{BUILD, Manifest};
 use crate::plan::Plan;
-use crate::store_ops;
-use crate::{envelope, failpoint};
+use crate::{DatasetLocation, envelope, failpoint};
 
 /// The staging directory of the run that this process drives.
 #[derive(Debug)]
@@ -95,7 +94,7 @@ impl Staging {
     async fn make(location: &DatasetLocation, lease_timeout: Duration) -> Result<Self, Error> {
         let run = Uuid::new_v4();
         let paths = location.layout.staging(run);
-        store_ops::make_directory(&*location.store, paths.directory()).await?;
+        ops::make_directory(&*location.store, paths.directory()).await?;
         failpoint!("staging.made");
         let made = location.store.stat(paths.directory()).await?;
         let made_at_ms = made
@@ -121,7 +120,7 @@ impl Staging {
 
     async fn renew_lease(&self) -> Result<(), Error> {
         let text = lease::text(self.lease_timeout);
-        store_ops::overwrite(&*self.location.store, &self.paths.lease(), text)
+        ops::overwrite(&*self.location.store, &self.paths.lease(), text)
             .await
             .map_err(|e| self.fenced_if_gone(e))
     }
@@ -152,18 +151,15 @@ impl Staging {
         failpoint!("plan.before_write");
         // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
         // for its tasks and conclude that it was fenced.
-        let store = &*self.location.store;
-        store_ops::make_directory(store, &self.paths.tasks())
-            .await
-            .map_err(|e| self.fenced_if_gone(e))?;
-        let bytes = envelope::encode(plan)?;
-        let temp_path = store_ops::write_temp(store, self.paths.directory(), "plan.json", &bytes)
-            .await
-            .map_err(|e| self.fenced_if_gone(e))?;
-        failpoint!("plan.beside");
-        store_ops::rename_idempotent(store, &temp_path, &self.paths.plan())
-            .await
-            .map_err(|e| self.fenced_if_gone(e))?;
+        let (store, bytes) = (&*self.location.store, envelope::encode(plan)?);
+        let written = async {
+            ops::make_directory(store, &self.paths.tasks()).await?;
+            let file =
+                PendingFile::write(store, self.paths.directory(), "plan.json", &bytes).await?;
+            failpoint!("plan.beside");
+            file.put_if_absent(&self.paths.plan()).await
+        };
+        written.await.map_err(|e| self.fenced_if_gone(e))?;
         failpoint!("plan.written");
         Ok(())
     }
@@ -174,11 +170,11 @@ impl Staging {
     /// Any store error.
     pub async fn drop_plan(&self) -> Result<(), Error> {
         let store = &*self.location.store;
-        store_ops::delete(store, &self.paths.plan()).await?;
-        store_ops::delete(store, &self.paths.tasks()).await?;
+        ops::delete(store, &self.paths.plan()).await?;
+        ops::delete(store, &self.paths.tasks()).await?;
         for entry in store.list(self.paths.directory()).await? {
             if StagingLayout::out_number(entry.path.name()).is_some() {
-                store_ops::delete(store, &entry.path).await?;
+                ops::delete(store, &entry.path).await?;
             }
         }
         Ok(())
@@ -277,7 +273,7 @@ impl Staging {
         for entry in dead {
             let paths = StagingLayout::at(entry.path.clone());
             // The directory is gone if another driver was faster.
-            let tasks = store_ops::list_if_any(store, &paths.tasks()).await?;
+            let tasks = ops::list_if_any(store, &paths.tasks()).await?;
             let mut done = 0_usize;
             for task in tasks {
                 let is_done = store.stat(&task.path.join(DONE)).await?.is_some();
@@ -297,24 +293,18 @@ impl Staging {
         Ok(stands.then_some(ResumedRun { plan, newest }))
     }
 
-    /// Fences a dead run by renaming its directory to a new uuid, which invalidates all of the old driver's
-    /// paths. Returns `None` if another driver was faster or the outcome is unknown.
+    /// Fences a dead run. Returns `None` if another driver was faster or the outcome is unknown.
     async fn claim(&self, dead: &StorePath) -> Result<Option<Self>, Error> {
-        let run = Uuid::new_v4();
-        let paths = self.location.layout.staging(run);
         failpoint!("takeover.before_claim");
-        if let Err(error) =
-            store_ops::rename_idempotent(&*self.location.store, dead, paths.directory()).await
-        {
-            tracing::info!(%error, path = %dead, "cannot take over a dead run");
+        let log = |error: &loader_store::Error| tracing::info!(%error, path = %dead, "cannot take over a dead run");
+        let Ok(run) = take_over(&self.location, dead).await.inspect_err(log) else {
             return Ok(None);
-        }
+        };
         failpoint!("takeover.claimed");
-        let location = self.location.clone();
         let claimed = Self {
-            location,
+            location: self.location.clone(),
             run,
-            paths,
+            paths: self.location.layout.staging(run),
             made_at_ms: self.made_at_ms,
             lease_timeout: self.lease_timeout,
             lease: None,
@@ -330,10 +320,10 @@ impl Staging {
     /// Deletes unfinished attempts. They cannot be resumed and may be filling the quota or disk.
     async fn clear_attempts(&self) -> Result<(), Error> {
         let store = &*self.location.store;
-        for task in store_ops::list_if_any(store, &self.paths.tasks()).await? {
+        for task in ops::list_if_any(store, &self.paths.tasks()).await? {
             for entry in store.list(&task.path).await? {
                 if entry.path.name() != DONE {
-                    store_ops::delete(store, &entry.path).await?;
+                    ops::delete(store, &entry.path).await?;
                 }
             }
         }
@@ -380,7 +370,7 @@ impl Staging {
     /// Any store error.
     pub async fn remove_dead_runs(&self) -> Result<(), Error> {
         for dead in self.still_dead(self.dead().await?).await? {
-            super::trash::trash(&self.location, &dead.path).await?;
+            trash(&self.location, &dead.path).await?;
         }
         Ok(())
     }

@@ -13,10 +13,10 @@ use loader_store::faulty::{Fault, FaultyStore, Gate, Rule};
 use loader_store::{LocalStore, Operation, StorePath};
 use uuid::Uuid;
 
-use super::assemble::CompletedTasks;
+use super::compose::CompletedTasks;
 use super::dataset::Dataset;
 use super::latest::{latest_manifest, run_numbers};
-use super::publish::publish;
+use super::run_log::publish;
 use super::staging::Staging;
 use crate::DatasetLocation;
 use crate::error::Error;

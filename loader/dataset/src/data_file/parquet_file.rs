@@ -8,6 +8,7 @@ use arrow_schema::SchemaRef;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::try_unfold;
+use loader_store::ops::with_retries;
 use parquet::DecodeResult;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
@@ -16,7 +17,6 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataP
 
 use super::{FileRows, Projection, StoredFile};
 use crate::Error;
-use crate::store_ops::with_retries;
 
 /// The bytes that the first read takes from the end of a file: its footer, or all of a small one.
 const SUFFIX_BYTES: u64 = 256 << 10;

@@ -50,13 +50,11 @@ pub async fn fold_rejected<S: Send + 'static>(
     mut state: S,
     visit: fn(&mut S, &Rejected<'_>),
 ) -> Result<S, Error> {
-    let directory = location.layout.run(run);
     let damaged = |path, error: &dyn std::error::Error| Error::Inconsistent {
         path,
         problem: format!("cannot be read: {}", chain(error)),
     };
-    let path = directory.try_join(&file.path);
-    let path = path.map_err(|error| damaged(directory, &error))?;
+    let path = location.file(run, &file.path)?;
     let store = Arc::clone(&location.store);
     // An erasure may have replaced the file.
     let length = store

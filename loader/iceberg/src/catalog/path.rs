@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use loader_dataset::failpoint;
-use loader_dataset::store_ops::with_retries;
+use loader_store::ops::{PendingFile, with_retries};
 use loader_store::{Error as StoreError, ErrorKind, Store, StorePath};
 
 use super::{CatalogEntry, CommitOutcome, Table, encode};
@@ -98,13 +98,14 @@ impl PathEntry {
         Ok(newest)
     }
 
-    async fn write_temporary(&self, bytes: Bytes) -> Result<StorePath> {
+    async fn write_temporary(&self, bytes: Bytes) -> Result<PendingFile<'_>> {
         let directory = self.store.uri(&self.root.join("metadata"));
         let uri = self
             .io
             .write_new(&directory, &|uuid| format!("{OWN_PREFIX}{uuid}.tmp"), bytes)
             .await?;
-        Ok(self.io.locate(&uri).await?.1)
+        let (store, path) = (&*self.store, self.io.locate(&uri).await?.1);
+        Ok(PendingFile { store, path })
     }
 
     /// Points the hint at `version` or a later one. Only some readers look beyond it, so errors are warnings.
@@ -116,9 +117,7 @@ impl PathEntry {
                 self.store
                     .delete(&self.path(&format!(".{HINT}.crc")))
                     .await?;
-                self.store
-                    .rename_overwriting(&temporary, &self.path(HINT))
-                    .await?;
+                temporary.put_atomic(&self.path(HINT)).await?;
                 match self.newest_from(version + 1).await? {
                     Some((newer, _)) => version = newer,
                     None => return Ok::<_, Error>(()),
@@ -143,7 +142,7 @@ impl PathEntry {
         let target = self.path(&format!("v{version}{}", ENDINGS[0]));
         let outcome = match is_taken {
             true => CommitOutcome::Conflict,
-            false => match self.store.rename_no_overwrite(&temporary, &target).await {
+            false => match temporary.put_if_absent(&target).await {
                 Ok(()) => {
                     failpoint!("table.metadata_renamed");
                     self.write_hint(version).await;
@@ -158,7 +157,7 @@ impl PathEntry {
                 Err(error) => return Err(error.into()),
             },
         };
-        drop(self.store.delete(&temporary).await);
+        drop(self.store.delete(&temporary.path).await);
         Ok(outcome)
     }
 }
@@ -217,11 +216,7 @@ impl CatalogEntry for PathEntry {
             {
                 let emptied = async {
                     let empty = self.write_temporary(Bytes::new()).await?;
-                    Ok::<_, Error>(
-                        self.store
-                            .rename_overwriting(&empty, &self.path(name))
-                            .await?,
-                    )
+                    Ok::<_, Error>(empty.put_atomic(&self.path(name)).await?)
                 };
                 if let Err(error) = emptied.await {
                     tracing::warn!(

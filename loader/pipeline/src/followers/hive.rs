@@ -281,7 +281,7 @@ impl RegisteredRuns {
         run: RunNumber,
         directories: &Directories,
     ) -> Result<(), Error> {
-        let root = place.store.uri(place.layout.root());
+        let root = place.uri();
         let pruned: BTreeSet<_> = directories
             .iter()
             .filter(|(_, has_files)| !**has_files)

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
-use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_if_any, latest_manifest};
-use loader_dataset::commit::publish::publish_as;
+use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::StoredFile;
 use loader_dataset::history::{RunState, Runs};
@@ -26,7 +26,8 @@ use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest};
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_dataset::removals::Removals;
 use loader_dataset::report::AttemptReport;
-use loader_dataset::{DatasetLocation, failpoint, store_ops};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_store::ops;
 use serde::Serialize;
 
 use self::span::Span;
@@ -86,7 +87,7 @@ struct OldDataset {
 
 /// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
 fn canonical_root(place: &DatasetLocation) -> PathBuf {
-    let uri = place.store.uri(place.layout.root());
+    let uri = place.uri();
     let path = Path::new(place.layout.root().as_str());
     let mut ancestors = path.ancestors().filter(|_| uri.starts_with("file:"));
     let resolved = ancestors.find_map(|existing| {
@@ -210,7 +211,7 @@ impl<'a> Conversion<'a> {
     }
 
     async fn read_old(self) -> Result<OldDataset, Error> {
-        let from = self.from.store.uri(self.from.layout.root());
+        let from = self.from.uri();
         if self.session.job().iceberg.is_none() {
             return Err(config(
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
@@ -425,7 +426,7 @@ impl<'a> Conversion<'a> {
     ) -> Result<AttemptReport, Error> {
         let (paths, store) = (staging.paths(), &self.to.store);
         for directory in [paths.tasks(), paths.task(0), paths.done(0)] {
-            store_ops::make_directory(&**store, &directory)
+            ops::make_directory(&**store, &directory)
                 .await
                 .map_err(|error| staging.fenced_if_gone(error))?;
         }
@@ -443,16 +444,7 @@ impl<'a> Conversion<'a> {
         );
         for run in &span.runs {
             for file in &run.files {
-                let (directory, is_data) = (
-                    self.from.layout.run(run.number),
-                    file.kind == FileKind::Data,
-                );
-                let path = directory
-                    .try_join(&file.path)
-                    .map_err(|_| Error::Inconsistent {
-                        path: directory,
-                        problem: "lists a file outside the run".to_owned(),
-                    })?;
+                let path = self.from.file(run.number, &file.path)?;
                 // A copy with a new checksum must not cover up damage.
                 if loader_dataset::data_file::checksum_of(&*self.from.store, &path).await?
                     != file.checksum
@@ -467,7 +459,7 @@ impl<'a> Conversion<'a> {
                     .rows(run.format_of(file.kind), run.file_schema(file.kind), None)
                     .await?;
                 while let Some(rows) = batches.try_next().await? {
-                    let chunk = match is_data {
+                    let chunk = match file.kind == FileKind::Data {
                         true => regrouping.regroup(&rows, file.min_event_time_ms.unwrap_or(-1))?,
                         false => Chunk {
                             rows: arrow_array::RecordBatch::new_empty(Arc::clone(&schema)),

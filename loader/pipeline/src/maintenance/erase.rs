@@ -18,7 +18,8 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{RunNumber, StagingLayout};
-use loader_dataset::{DatasetLocation, failpoint, store_ops};
+use loader_dataset::{DatasetLocation, failpoint};
+use loader_store::ops;
 use serde::Serialize;
 
 use self::search::Search;
@@ -233,7 +234,7 @@ impl<'a> Erasure<'a> {
 
 async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error> {
     let mut loads = 0;
-    for other in store_ops::list_if_any(&*place.store, &place.layout.all_staging()).await? {
+    for other in ops::list_if_any(&*place.store, &place.layout.all_staging()).await? {
         loads += usize::from(
             place
                 .store
@@ -254,7 +255,7 @@ async fn exclude_others(
     let mut has_warned = false;
     loop {
         let staging = Staging::without_plan(place, lease_timeout).await?;
-        store_ops::make_directory(&*place.store, &staging.paths().directory().join(MARKER)).await?;
+        ops::make_directory(&*place.store, &staging.paths().directory().join(MARKER)).await?;
         let mut is_alone = true;
         for other in staging.others().await? {
             is_alone &= place.store.stat(&other.join(MARKER)).await?.is_none();

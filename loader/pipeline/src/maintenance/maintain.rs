@@ -126,7 +126,7 @@ impl<'a> Maintenance<'a> {
                 return Err(refused(
                     format!(
                         "{} is a plain dataset, whose files cannot be merged while others read them",
-                        place.store.uri(place.layout.root())
+                        place.uri()
                     ),
                     "`logferry convert` copies it into a table; `logferry prune --before DATE` deletes its old days",
                 ));

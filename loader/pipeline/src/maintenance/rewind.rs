@@ -10,12 +10,12 @@ mod removed_rows;
 mod source;
 
 use futures::future::BoxFuture;
-use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number};
 use loader_dataset::commit::prune::Catalog as _;
-use loader_dataset::commit::publish::publish_as;
 use loader_dataset::commit::rewind_cleanup;
+use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, PartitionKey};

@@ -110,7 +110,7 @@ pub fn status<'a>(
     client: Result<Client, broker_client::Error>,
 ) -> BoxFuture<'a, Result<Status, Error>> {
     Box::pin(async move {
-        let location = place.store.uri(place.layout.root());
+        let location = place.uri();
         Dataset::require(place).await?;
         let numbers = checked_run_numbers(place).await?;
         let manifest = match numbers.last() {

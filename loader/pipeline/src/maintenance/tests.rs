@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::publish::publish;
+use loader_dataset::commit::run_log::publish;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{Layout, MANIFEST, PRUNED};
 use loader_dataset::manifest::Manifest;

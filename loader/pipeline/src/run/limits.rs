@@ -1,6 +1,6 @@
 //! The limits that the finished tasks of a run must meet before it is published.
 
-use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::plan::Plan;
 
 use crate::error::Error;

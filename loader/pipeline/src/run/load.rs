@@ -15,10 +15,10 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, RecordMatch};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::assemble::{CompletedTasks, finished};
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_if_any;
-use loader_dataset::commit::publish::publish;
+use loader_dataset::commit::run_log::{finished, publish};
 use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::commit::{markers, rewind_cleanup};
 use loader_dataset::manifest::{LeftOut, Manifest};
@@ -307,9 +307,7 @@ impl Load {
         let (plan, newest) = self.stored_plan(driver, staging).await?;
         if let Some(manifest) = &newest {
             // A kill right after the rename may have left these undone.
-            if manifest.table.is_none() {
-                markers::mark_complete_hours(&driver.place, manifest).await;
-            }
+            markers::mark_published(&driver.place, manifest).await;
             rewind_cleanup::finish(&driver.place, manifest).await?;
         }
         Ok((plan, newest))

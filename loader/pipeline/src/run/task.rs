@@ -1,10 +1,9 @@
 //! One attempt of one task: reads ranges and atomically produces files and a report.
 //!
 //! ```text
-//! scan ─► per directory: encoder ─► attempt/00000.part … ─► attempt/attempt.json ─► rename to done
+//! scan ─► per directory: encoder ─► attempt/00000.part … ─► attempt/attempt.json
 //! ```
-//! An attempt reads exactly its ranges from their stored starts. It deletes only its own abandoned files, and
-//! its only rename is to `done`. A later attempt finds that name taken and changes nothing.
+//! An attempt reads exactly its ranges from their stored starts, and deletes only its own abandoned files.
 
 mod buffer;
 mod diagnosis;
@@ -19,14 +18,12 @@ use std::sync::Arc;
 
 use broker_client::Client;
 use broker_registry::client::RegistrySettings;
-use loader_dataset::commit::staging::{fenced_if_gone, taken_over};
+use loader_dataset::commit::run_log::Attempt;
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::plan::{Plan, Task};
-use loader_dataset::report::{AttemptReport, REPORT};
-use loader_dataset::store_ops;
-use loader_dataset::{DatasetLocation, envelope, failpoint};
+use loader_dataset::report::AttemptReport;
+use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::StorePath;
-use uuid::Uuid;
 
 use self::files::{FileContext, TaskFiles};
 use crate::error::Error;
@@ -68,65 +65,13 @@ impl TaskContext {
 /// # Errors
 /// Fails if a range cannot be read and written completely.
 pub(crate) async fn run_attempt(context: &TaskContext, task: &Task) -> Result<(), Error> {
-    let attempt = Uuid::new_v4();
-    let directory = context.staging.attempt(task.task, attempt);
-    let store = &context.place.store;
-    let gone = |error| fenced_if_gone(&context.staging, error);
-    for made in [&context.staging.task(task.task), &directory] {
-        store_ops::make_directory(&**store, made)
-            .await
-            .map_err(gone)?;
-    }
-    failpoint!("task.started");
-
-    let report = match write_files(context, task, &directory).await {
+    let attempt = Attempt::begin(&context.place, &context.staging, task.task).await?;
+    let report = match write_files(context, task, &attempt.directory).await {
         Ok(report) => report,
         Err(error) => return Err(diagnosis::explained(context, error).await),
     };
     failpoint!("task.files_closed");
-    let bytes = envelope::encode(&report)?;
-    let beside = store_ops::write_temp(&**store, &directory, REPORT, &bytes)
-        .await
-        .map_err(gone)?;
-    failpoint!("task.report_beside");
-    store_ops::rename_idempotent(&**store, &beside, &directory.join(REPORT))
-        .await
-        .map_err(gone)?;
-    failpoint!("task.reported");
-    commit_attempt(context, task.task, &directory).await?;
-    failpoint!("task.done");
-    Ok(())
-}
-
-/// Renames the attempt to `done`. If that exists, another attempt finished first.
-async fn commit_attempt(
-    context: &TaskContext,
-    task: u32,
-    directory: &StorePath,
-) -> Result<(), Error> {
-    let store = &context.place.store;
-    let done = context.staging.done(task);
-    let mut last = None;
-    for _ in 0..3 {
-        let refused = match store_ops::rename_idempotent(&**store, directory, &done).await {
-            Ok(()) | Err(loader_store::Error::AlreadyExists { .. }) => return Ok(()),
-            Err(error) => error,
-        };
-        match refused {
-            loader_store::Error::NotFound { .. } => {}
-            ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {}
-            other => return Err(fenced_if_gone(&context.staging, other).into()),
-        }
-        // The source is gone or the outcome is unknown. Any attempt in `done` is as good as this one.
-        if store.stat(&done).await?.is_some() {
-            return Ok(());
-        }
-        if store.stat(directory).await?.is_none() {
-            return Err(taken_over(&context.staging).into());
-        }
-        last = Some(refused);
-    }
-    Err(last.map_or_else(|| taken_over(&context.staging).into(), Error::Store))
+    Ok(attempt.finish(&report).await?)
 }
 
 async fn write_files(

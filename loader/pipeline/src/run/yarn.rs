@@ -16,11 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use loader_dataset::commit::run_log::trash::delete_or_warn;
 use loader_dataset::commit::staging::fenced_if_gone;
-use loader_dataset::commit::trash::delete_or_warn;
 use loader_dataset::plan::Task;
-use loader_dataset::store_ops;
-use loader_store::StorePath;
+use loader_store::{StorePath, ops};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
@@ -124,16 +123,16 @@ fn is_past(deadline: Option<Instant>) -> bool {
 /// Stores the job's input: one line per task, and this very build, because another one might write other bytes.
 async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> Result<(), Error> {
     let store = &*context.place.store;
-    store_ops::make_directory(store, &context.staging.failures())
+    ops::make_directory(store, &context.staging.failures())
         .await
         .map_err(|e| fenced_if_gone(&context.staging, e))?;
-    store_ops::make_directory(store, scratch).await?;
+    ops::make_directory(store, scratch).await?;
     let plan = store.uri(&context.staging.plan()).replace('\'', r"'\''");
     let lines: String = tasks
         .iter()
         .map(|task| format!("--plan '{plan}' --task {}\n", task.task))
         .collect();
-    store_ops::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
+    ops::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
 
     let unreadable = |source: std::io::Error| Error::Internal {
         what: "cannot read this program's own file".to_owned(),

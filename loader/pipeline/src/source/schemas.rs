@@ -19,8 +19,8 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::envelope::{self, Document};
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::plan::PlannedSource;
-use loader_dataset::store_ops;
 use loader_store::StorePath;
+use loader_store::ops::{self, PendingFile};
 use serde::{Deserialize, Serialize};
 
 use crate::decode::{FoundSchema, ParsedSchema, RecordPart, SchemaBundle, ValueFormat};
@@ -346,13 +346,13 @@ impl<'a> SchemaResolver<'a> {
                 return Ok(());
             }
             let bytes = envelope::encode(&StoredSchema(schema.clone()))?;
-            let beside =
-                store_ops::write_temp(store, staging.directory(), "-schema.json", &bytes).await?;
-            store_ops::make_all_directories(store, &directory).await?;
-            store_ops::delete(store, &path).await?;
-            match store_ops::rename_idempotent(store, &beside, &path).await {
+            let file =
+                PendingFile::write(store, staging.directory(), "-schema.json", &bytes).await?;
+            ops::make_all_directories(store, &directory).await?;
+            ops::delete(store, &path).await?;
+            match file.put_if_absent(&path).await {
                 Err(loader_store::Error::AlreadyExists { .. }) => Ok(()),
-                renamed => renamed.map_err(Error::from),
+                put => put.map_err(Error::from),
             }
         };
         if let Err(error) = stored.await {

@@ -148,7 +148,7 @@ impl DataFile {
     ) -> Error {
         let uri = match &self.owner {
             FileOwner::Run { .. } => {
-                format!("{}/{}", place.store.uri(place.layout.root()), self.path)
+                format!("{}/{}", place.uri(), self.path)
             }
             FileOwner::Table { file, .. } => file.uri().to_owned(),
         };
@@ -209,10 +209,5 @@ async fn change_of_run(
         }
     }
     let has_changed = Removals::read(place).await.is_ok_and(|now| now != *seen);
-    has_changed.then(|| {
-        format!(
-            "rows were pruned or erased from {}",
-            place.store.uri(place.layout.root())
-        )
-    })
+    has_changed.then(|| format!("rows were pruned or erased from {}", place.uri()))
 }

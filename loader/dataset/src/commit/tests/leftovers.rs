@@ -74,7 +74,13 @@ async fn a_load_that_fails_while_scanning_for_dead_runs_leaves_nothing_behind() 
             .list(&bench.location.layout.all_staging())
             .await
             .unwrap();
-        assert!(left.len() <= 1, "{operation}: {left:?}");
+        assert_eq!(left.len(), 1, "{operation}: {left:?}");
+        let plan = bench
+            .location
+            .store
+            .stat(&left[0].path.join("plan.json"))
+            .await;
+        assert!(plan.unwrap().is_some(), "the dead run must stay");
     }
 }
 

@@ -42,7 +42,7 @@ impl Shape {
                 place,
                 run.partitions.first().map(|state| &state.key.topic),
             )?,
-            location: place.store.uri(place.layout.root()),
+            location: place.uri(),
             fields: run.schema.to_arrow(),
             output: job.output.clone(),
             keys: keys(run.grouping.key_names()),
@@ -65,7 +65,7 @@ impl Shape {
                 place,
                 plan.partitions.first().map(|planned| &planned.topic),
             )?,
-            location: place.store.uri(place.layout.root()),
+            location: place.uri(),
             fields: plan.schema.to_arrow(),
             output: job.output.clone(),
             keys: keys(plan.grouping.key_names()),
@@ -342,7 +342,7 @@ fn table_name(
 ) -> Result<TableName, Error> {
     let placeholder = placeholder(job).unwrap_or(TOPIC);
     let topic = match placeholder {
-        ORIGINAL => name_in(job, &dataset.store.uri(dataset.layout.root())),
+        ORIGINAL => name_in(job, &dataset.uri()),
         _ => topic.cloned(),
     };
     let template = match &job.hive {

@@ -202,11 +202,7 @@ async fn describe(
             &format!("the path {} does not fit its grouping", file.path),
         )
     };
-    let path = place
-        .layout
-        .run(run.number)
-        .try_join(&file.path)
-        .map_err(|_| invalid())?;
+    let path = place.file(run.number, &file.path).map_err(|_| invalid())?;
     let uri = place.store.uri(&path);
     let opened = match ParquetFile::open(StoredFile::new(
         Arc::clone(&place.store),

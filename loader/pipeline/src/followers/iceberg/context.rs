@@ -137,9 +137,7 @@ impl IcebergContext {
     fn settings(&self, place: &DatasetLocation) -> Option<IcebergConfig> {
         let job = self.job.as_ref()?;
         let mut config = job.iceberg.clone()?;
-        if let Some((placeholder, topic)) =
-            placeholder(job).zip(name_in(job, &place.store.uri(place.layout.root())))
-        {
+        if let Some((placeholder, topic)) = placeholder(job).zip(name_in(job, &place.uri())) {
             config.table = config
                 .table
                 .map(|name| name.replace(placeholder, &loader_hive::escape(topic.as_str())));

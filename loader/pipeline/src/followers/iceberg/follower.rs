@@ -380,10 +380,7 @@ impl Follower {
         (position.snapshot_id, position.sequence_number) =
             (Some(snapshot.snapshot_id), snapshot.sequence_number);
         commit.add_snapshot(base, snapshot);
-        let uri = (
-            URI_KEY.to_owned(),
-            self.place.store.uri(self.place.layout.root()),
-        );
+        let uri = (URI_KEY.to_owned(), self.place.uri());
         commit.set_properties(base, BTreeMap::from([position.property(self.dataset), uri]));
         Ok(commit)
     }

@@ -6,9 +6,9 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::markers::read_followed;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::TablePin;
-use loader_dataset::store_ops::{delete, make_directory, overwrite, with_retries};
 use loader_iceberg::io::path_of;
 use loader_iceberg::metadata::TableMetadata;
+use loader_store::ops::{delete, make_directory, overwrite, with_retries};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

@@ -11,11 +11,11 @@ use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
 use loader_dataset::failpoint;
 use loader_dataset::removals::{ErasedRows, Removal};
-use loader_dataset::store_ops::{make_all_directories, rename_idempotent};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_store::ops::{PendingFile, make_all_directories};
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
@@ -173,7 +173,12 @@ impl<'a> Rewriter<'a> {
         );
         let (_, path) = self.follower.io.locate(&uri).await?;
         self.unsent.push(uri.clone());
-        rename_idempotent(&*store, &part, &path).await?;
+        PendingFile {
+            store: &*store,
+            path: part,
+        }
+        .put_if_absent(&path)
+        .await?;
         failpoint!("rewrite.written");
         let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
         let file = DataFile::of_parquet(uri, bytes, input.partition.clone(), opened.footer());

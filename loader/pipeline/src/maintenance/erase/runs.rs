@@ -18,6 +18,7 @@ use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_rows::conform::position_of;
 use loader_store::StorePath;
+use loader_store::ops::PendingFile;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
@@ -134,13 +135,7 @@ impl RunEraser<'_> {
         searched: &SearchedFiles,
     ) -> Result<(), Error> {
         let place = self.place;
-        let directory = place.layout.run(run.number);
-        let path = directory
-            .try_join(&published.path)
-            .map_err(|_| Error::Inconsistent {
-                path: directory,
-                problem: "lists a file outside the run".to_owned(),
-            })?;
+        let path = place.file(run.number, &published.path)?;
         // Damage can hide a value, and a new checksum must not cover it up.
         let mut bytes = self.intact_length(run, published).await?;
         if bytes.is_none() {
@@ -263,13 +258,14 @@ impl RunEraser<'_> {
         removal.at_ms = self.erasure.now_ms;
         removal.record(place).await?;
         failpoint!("erase.recorded");
-        for ((number, file), temporary) in removal
+        let store = &*place.store;
+        for ((number, file), path) in removal
             .replaced
             .iter()
             .zip(std::mem::take(&mut self.written))
         {
             let target = place.layout.run(*number).join(&file.path);
-            if let Err(error) = place.store.rename_overwriting(&temporary, &target).await
+            if let Err(error) = (PendingFile { store, path }).put_atomic(&target).await
                 && !is_removed(place, &read_manifest(place, *number).await?, file).await?
             {
                 return Err(error.into());

@@ -12,10 +12,10 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
 use loader_dataset::manifest::FileKind;
 use loader_dataset::removals::{PrunedDays, Removal, Removals};
-use loader_dataset::store_ops::{delete, list_if_any, make_all_directories, write_temp};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
+use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
 use loader_store::{Entry, StorePath};
 
 use crate::error::Error;
@@ -29,7 +29,8 @@ pub(super) async fn record(
     let (store, directory) = (&*place.store, place.layout.expired());
     let json = serde_json::Value::from_iter(uris).to_string();
     make_all_directories(store, &directory).await?;
-    write_temp(store, &directory, ".json", &json.into()).await?;
+    let name = |uuid| format!("new-{uuid}.json");
+    write_unique(store, &directory, &name, &json.into()).await?;
     Ok(())
 }
 

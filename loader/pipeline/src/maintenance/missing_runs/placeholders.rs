@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use loader_dataset::commit::assemble::CompletedTasks;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::latest::read_manifest;
-use loader_dataset::commit::publish::publish_as;
 use loader_dataset::commit::rewind_cleanup::RewoundRun;
+use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{REWOUND, RunNumber};
 use loader_dataset::manifest::{Manifest, RunRef};

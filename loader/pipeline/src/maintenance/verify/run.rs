@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt};
 use loader_dataset::Error as DatasetError;
-use loader_dataset::commit::assemble::{Tree, list_files};
 use loader_dataset::commit::prune::PrunedRun;
+use loader_dataset::commit::run_log::{Tree, list_files};
 use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, RunNumber, SUCCESS, TABLE};
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
 use loader_dataset::removals::{ErasedRows, Removals};

@@ -1,10 +1,9 @@
 use broker_client::EpochEnd;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordFingerprint;
-use loader_dataset::commit::assemble::{CompletedTasks, compose};
+use loader_dataset::commit::compose::{CompletedTasks, compose};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::GapReason;
-use loader_dataset::manifest::LoadedRange;
+use loader_dataset::manifest::{GapReason, LoadedRange};
 use loader_dataset::plan::Moved;
 use loader_dataset::report::AttemptReport;
 use uuid::Uuid;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use loader_dataset::DatasetLocation;
 use loader_dataset::layout::StagingLayout;
+use loader_store::ops::PendingFile;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -59,20 +60,11 @@ pub(crate) async fn leave(
         problem: chain(error),
         remedy: error.remedy(),
     };
-    let name = Uuid::new_v4().to_string();
-    let (beside, complete) = (
-        staging.failures().join(&name),
-        staging.failures().join(&(name + COMPLETE)),
-    );
     let written = async {
-        place
-            .store
-            .put(
-                &beside,
-                serde_json::to_vec(&note).unwrap_or_default().into(),
-            )
-            .await?;
-        place.store.rename_no_overwrite(&beside, &complete).await
+        let json = serde_json::to_vec(&note).unwrap_or_default().into();
+        let file = PendingFile::write(&*place.store, &staging.failures(), "", &json).await?;
+        let name = format!("{}{COMPLETE}", Uuid::new_v4());
+        file.put_if_absent(&staging.failures().join(&name)).await
     };
     if !matches!(
         tokio::time::timeout(WRITE_TIMEOUT, written).await,

@@ -11,21 +11,21 @@
 //! ```
 
 use loader_rows::columns::{SchemaChange, check_change_ignoring_case};
+use loader_store::ops;
 use uuid::Uuid;
 
-use super::assemble::{CompletedTasks, assemble, compose};
-use super::dataset::is_same_grouping;
-use super::latest::{exists, latest_manifest, read_manifest, write_last};
-use super::markers::mark_complete_hours;
-use super::rewind_cleanup;
-use super::staging::Staging;
-use crate::DatasetLocation;
+use super::assemble::assemble;
+use crate::commit::compose::{CompletedTasks, compose};
+use crate::commit::dataset::is_same_grouping;
+use crate::commit::latest::{exists, latest_manifest, read_manifest, write_last};
+use crate::commit::markers::mark_published;
+use crate::commit::rewind_cleanup;
+use crate::commit::staging::Staging;
 use crate::error::Error;
-use crate::failpoint;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 use crate::plan::Plan;
-use crate::store_ops;
+use crate::{DatasetLocation, failpoint};
 
 /// The maximum renames per publish. A rename is retried after a conflict with another run or a lost response.
 const MAX_RENAMES: u32 = 100;
@@ -85,10 +85,7 @@ pub async fn publish_as(
                 failpoint!("publish.after");
                 write_last(location, manifest.number).await;
                 failpoint!("publish.last_written");
-                // A table's hours are complete only once it has the run.
-                if manifest.table.is_none() {
-                    mark_complete_hours(location, &manifest).await;
-                }
+                mark_published(location, &manifest).await;
                 return Ok(Some(manifest));
             }
         }
@@ -167,7 +164,7 @@ impl Publisher<'_> {
     /// acknowledged write comes first, which orders the check after it.
     async fn resolve_unknown_outcome(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
         let directory = self.staging.paths().directory();
-        match store_ops::make_fresh_directory(&*self.location.store, directory, "settle-").await {
+        match ops::make_fresh_directory(&*self.location.store, directory, "settle-").await {
             Err(loader_store::Error::ParentMissing { .. }) => {
                 return self.check_published(number).await;
             }

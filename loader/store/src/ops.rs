@@ -1,4 +1,4 @@
-//! Store operations inside staging that retry on transient errors.
+//! Store operations that retry on transient errors. Internal to logferry.
 //!
 //! The store itself retries only requests that certainly changed nothing. This module handles the rest,
 //! relying on the fact that a path with a fresh uuid belongs to this run alone. After a lost response, a
@@ -7,14 +7,10 @@
 //!
 //! Retries are limited by [`Store::patience`]. Without a retry budget, each step is tried once.
 
-#![expect(
-    clippy::missing_errors_doc,
-    reason = "internal to logferry; any call to the store can fail"
-)]
-
 use bytes::Bytes;
-use loader_store::{Error, Result, Store, StorePath};
 use uuid::Uuid;
+
+use crate::{Error, Result, Store, StorePath};
 
 /// Retries `call` until it succeeds or the store's retry budget runs out.
 pub async fn with_retries<T, Call>(store: &dyn Store, call: impl Fn() -> Call) -> Result<T>
@@ -58,10 +54,7 @@ pub async fn make_all_directories(store: &dyn Store, path: &StorePath) -> Result
 }
 
 /// Lists a directory that may not exist.
-pub async fn list_if_any(
-    store: &dyn Store,
-    directory: &StorePath,
-) -> Result<Vec<loader_store::Entry>> {
+pub async fn list_if_any(store: &dyn Store, directory: &StorePath) -> Result<Vec<crate::Entry>> {
     match store.list(directory).await {
         Err(Error::NotFound { .. }) => Ok(Vec::new()),
         listed => listed,
@@ -78,16 +71,16 @@ pub async fn delete(store: &dyn Store, path: &StorePath) -> Result<()> {
     with_retries(store, || store.delete(path)).await.map(drop)
 }
 
-/// Writes a file into `directory` under a unique name that ends in `name`, and returns its path. Each attempt
-/// uses a new name, because a failed one may leave arbitrary content.
-pub async fn write_temp(
+/// Writes a file into `directory`, and returns its path. `name` gets a fresh uuid for each attempt, because a failed one
+/// may leave arbitrary content.
+pub async fn write_unique(
     store: &dyn Store,
     directory: &StorePath,
-    name: &str,
+    name: &(dyn Fn(Uuid) -> String + Sync),
     bytes: &Bytes,
 ) -> Result<StorePath> {
     with_retries(store, || async {
-        let path = directory.join(&format!("new-{}{name}", Uuid::new_v4()));
+        let path = directory.join(&name(Uuid::new_v4()));
         if let Err(error) = store.put(&path, bytes.clone()).await {
             // An unclosed file counts against the HDFS quota. An error here adds no information.
             drop(store.delete(&path).await);
@@ -96,6 +89,37 @@ pub async fn write_temp(
         Ok(path)
     })
     .await
+}
+
+/// A complete file under a unique temporary name. Under its final name, readers see all of it or nothing.
+#[derive(Debug)]
+pub struct PendingFile<'a> {
+    pub store: &'a dyn Store,
+    pub path: StorePath,
+}
+
+impl<'a> PendingFile<'a> {
+    /// Writes it into `directory`, under a name that ends in `suffix`.
+    pub async fn write(
+        store: &'a dyn Store,
+        directory: &StorePath,
+        suffix: &str,
+        bytes: &Bytes,
+    ) -> Result<Self> {
+        let name = |uuid| format!("new-{uuid}{suffix}");
+        let path = write_unique(store, directory, &name, bytes).await?;
+        Ok(Self { store, path })
+    }
+
+    /// Gives it a name that must be free. Of several writers, all but one get [`Error::AlreadyExists`].
+    pub async fn put_if_absent(&self, target: &StorePath) -> Result<()> {
+        rename_idempotent(self.store, &self.path, target).await
+    }
+
+    /// Puts it in the place of `target`, which may exist.
+    pub async fn put_atomic(&self, target: &StorePath) -> Result<()> {
+        self.store.rename_overwriting(&self.path, target).await
+    }
 }
 
 /// Renames a path that only this run uses. `NotFound` means that neither source nor target exists.
@@ -134,8 +158,8 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use loader_store::faulty::{Fault, FaultyStore, Rule};
-    use loader_store::{LocalStore, Operation};
+    use crate::faulty::{Fault, FaultyStore, Rule};
+    use crate::{LocalStore, Operation};
 
     use super::*;
 
@@ -163,9 +187,14 @@ mod tests {
     async fn a_document_that_could_not_be_written_gets_another_name() {
         let (_dir, store, root) = bench(PATIENCE);
         store.add(Rule::on(Operation::Put, Fault::LoseAnswer).times(2));
-        let path = write_temp(&store, &root, "x", &Bytes::from_static(b"text"))
-            .await
-            .unwrap();
+        let path = write_unique(
+            &store,
+            &root,
+            &|uuid| uuid.to_string(),
+            &Bytes::from_static(b"text"),
+        )
+        .await
+        .unwrap();
         let calls = store.calls();
         let puts = calls.iter().filter(|call| call.operation == Operation::Put);
         let names: std::collections::BTreeSet<_> = puts.map(|call| call.path.clone()).collect();
@@ -242,7 +271,7 @@ mod tests {
     async fn patience_ends() {
         let (_dir, store, root) = bench(Duration::from_millis(700));
         store.add(Rule::on(Operation::Put, Fault::LoseRequest).times(usize::MAX));
-        let error = write_temp(&store, &root, "x", &Bytes::new())
+        let error = write_unique(&store, &root, &|uuid| uuid.to_string(), &Bytes::new())
             .await
             .unwrap_err();
         assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error:?}");

@@ -3,11 +3,10 @@
 use loader_store::StorePath;
 use uuid::Uuid;
 
-use crate::DatasetLocation;
-use crate::failpoint;
+use crate::{DatasetLocation, failpoint};
 
 /// Calls [`trash`]. Errors are only logged, because the next run retries.
-pub(super) async fn trash_or_warn(location: &DatasetLocation, directory: &StorePath) {
+pub(crate) async fn trash_or_warn(location: &DatasetLocation, directory: &StorePath) {
     if let Err(error) = trash(location, directory).await {
         tracing::warn!(%error, path = %directory, "cannot move to the trash");
     }
@@ -34,7 +33,7 @@ pub async fn delete_or_warn(location: &DatasetLocation, path: &StorePath) {
 }
 
 /// Empties the trash. Its contents are already fenced, so no run can still need them.
-pub(super) async fn empty_trash(location: &DatasetLocation) {
+pub(crate) async fn empty_trash(location: &DatasetLocation) {
     let entries = match location.store.list(&location.layout.trash()).await {
         Ok(entries) => entries,
         Err(error) => {

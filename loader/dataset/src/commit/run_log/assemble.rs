@@ -1,0 +1,217 @@
+//! Assembles a run: moves the files of the winning attempts into `out-N`, writes the manifest outside it and
+//! renames it in, then compares the directory with the manifest.
+//!
+//! No file is ever opened inside `out-N`: an open file follows a rename, so a paused writer could modify a
+//! published run. Every step can be repeated after a crash, by this driver or by one that took over.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use loader_store::ops::{self, PendingFile};
+use loader_store::{EntryKind, StorePath};
+use uuid::Uuid;
+
+use crate::commit::compose::CompletedTasks;
+use crate::commit::staging::Staging;
+use crate::error::Error;
+use crate::layout::{MANIFEST, SUCCESS};
+use crate::manifest::Manifest;
+use crate::{DatasetLocation, envelope, failpoint};
+
+/// Moves everything into `out-N` for `manifest`'s number and writes the manifest.
+///
+/// # Errors
+/// [`Error::Fenced`] if the staging directory was taken over; [`Error::Inconsistent`] if a file is neither in
+/// its attempt's directory nor at its target with the right length.
+pub async fn assemble(
+    location: &DatasetLocation,
+    staging: &Staging,
+    completed: &CompletedTasks,
+    manifest: &Manifest,
+) -> Result<(), Error> {
+    let assembly = RunAssembler {
+        location,
+        staging,
+        out: staging.paths().out(manifest.number),
+    };
+    assembly.take_out_directory().await?;
+    failpoint!("assemble.out_made");
+    assembly.move_files(completed).await?;
+    failpoint!("assemble.moved");
+    assembly.write_documents(manifest).await?;
+    assembly.compare(manifest).await?;
+    failpoint!("assemble.compared");
+    Ok(())
+}
+
+struct RunAssembler<'a> {
+    location: &'a DatasetLocation,
+    staging: &'a Staging,
+    out: StorePath,
+}
+
+impl RunAssembler<'_> {
+    /// Creates `out-N`, or renames an `out-…` that was started for another run number.
+    async fn take_out_directory(&self) -> Result<(), Error> {
+        let store = &self.location.store;
+        for entry in store.list(self.staging.paths().directory()).await? {
+            let begun = crate::layout::StagingLayout::out_number(entry.path.name());
+            if begun.is_some() && entry.path != self.out {
+                ops::rename_idempotent(&**store, &entry.path, &self.out).await?;
+                return Ok(());
+            }
+        }
+        self.mkdir(&self.out).await
+    }
+
+    /// Creates one directory unless it exists.
+    async fn mkdir(&self, path: &StorePath) -> Result<(), Error> {
+        ops::make_directory(&*self.location.store, path)
+            .await
+            .map_err(|e| self.staging.fenced_if_gone(e))
+    }
+
+    async fn move_files(&self, completed: &CompletedTasks) -> Result<(), Error> {
+        let mut made = BTreeSet::new();
+        for (task, report) in &completed.reports {
+            let done = self.staging.paths().done(*task);
+            for (name, file) in &report.files {
+                self.make_directories(&file.path, &mut made).await?;
+                self.move_file(&done.join(name), &self.out.join(&file.path), file.bytes)
+                    .await?;
+                failpoint!("assemble.file_moved");
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the directories between `out-N` and a file, one by one.
+    async fn make_directories(&self, file: &str, made: &mut BTreeSet<String>) -> Result<(), Error> {
+        for (at, _) in file.match_indices('/') {
+            let directory = file.get(..at).unwrap_or_default();
+            if made.insert(directory.to_owned()) {
+                self.mkdir(&self.out.join(directory)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves a file. A missing source is accepted only if the target already exists with the right length.
+    async fn move_file(&self, from: &StorePath, to: &StorePath, length: u64) -> Result<(), Error> {
+        let store = &self.location.store;
+        let refused = match ops::rename_idempotent(&**store, from, to).await {
+            Ok(()) => return Ok(()),
+            Err(error) => error,
+        };
+        match refused {
+            loader_store::Error::NotFound { .. }
+            | loader_store::Error::AlreadyExists { .. }
+            | loader_store::Error::ParentMissing { .. } => {}
+            ref error if error.kind() == loader_store::ErrorKind::Ambiguous => {}
+            other => return Err(other.into()),
+        }
+        match store.stat(to).await? {
+            Some(entry) if entry.kind == EntryKind::File && entry.len == length => Ok(()),
+            Some(entry) => Err(Error::Inconsistent {
+                path: to.clone(),
+                problem: format!("has {} bytes, the attempt wrote {length}", entry.len),
+            }),
+            None if !self.staging.exists().await? => Err(self.staging.gone()),
+            None => Err(refused.into()),
+        }
+    }
+
+    /// Writes the manifest and `_SUCCESS` next to `out-N`, closes them, and renames them into it.
+    async fn write_documents(&self, manifest: &Manifest) -> Result<(), Error> {
+        self.write_document(MANIFEST, envelope::encode(manifest)?)
+            .await?;
+        failpoint!("assemble.manifest_in");
+        self.write_document(SUCCESS, Bytes::new()).await
+    }
+
+    async fn write_document(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        let store = &self.location.store;
+        let staging = self.staging.paths().directory();
+        let target = self.out.join(name);
+        let file = PendingFile::write(&**store, staging, name, &bytes)
+            .await
+            .map_err(|e| self.staging.fenced_if_gone(e))?;
+        failpoint!("assemble.document_beside");
+        match file.put_if_absent(&target).await {
+            Err(loader_store::Error::AlreadyExists { .. }) => {
+                // Left by an assembly for another base or by a dead driver, so move it away first.
+                let old = staging.join(&format!("old-{}{name}", Uuid::new_v4()));
+                ops::rename_idempotent(&**store, &target, &old).await?;
+                failpoint!("assemble.document_out");
+                file.put_if_absent(&target).await?;
+            }
+            renamed => renamed.map_err(|e| self.staging.fenced_if_gone(e))?,
+        }
+        Ok(())
+    }
+
+    /// Checks that the names and lengths in `out-N` match the manifest exactly.
+    async fn compare(&self, manifest: &Manifest) -> Result<(), Error> {
+        let found = list_files(self.location, &self.out).await?.files;
+        let mut expected: BTreeMap<String, Option<u64>> = manifest
+            .files
+            .iter()
+            .map(|file| (file.path.clone(), Some(file.bytes)))
+            .collect();
+        expected.insert(MANIFEST.to_owned(), None);
+        expected.insert(SUCCESS.to_owned(), Some(0));
+        for (path, length) in &found {
+            let wrong = match expected.remove(path) {
+                Some(Some(expected)) if expected != *length => {
+                    format!("has {length} bytes, the manifest says {expected}")
+                }
+                Some(_) => continue,
+                None => "is not in the manifest".to_owned(),
+            };
+            return Err(Error::Inconsistent {
+                path: self.out.join(path),
+                problem: wrong,
+            });
+        }
+        match expected.keys().next() {
+            Some(missing) => Err(Error::Inconsistent {
+                path: self.out.join(missing),
+                problem: "is in the manifest but missing".to_owned(),
+            }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The recursive contents of a directory, by relative path.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Tree {
+    /// Files with their lengths.
+    pub files: BTreeMap<String, u64>,
+    /// Directories, including empty ones.
+    pub directories: BTreeSet<String>,
+}
+
+/// Lists `directory` recursively.
+///
+/// # Errors
+/// Any store error.
+pub async fn list_files(location: &DatasetLocation, directory: &StorePath) -> Result<Tree, Error> {
+    let mut tree = Tree::default();
+    let mut open = vec![(directory.clone(), String::new())];
+    while let Some((at, prefix)) = open.pop() {
+        for entry in location.store.list(&at).await? {
+            let path = format!("{prefix}{}", entry.path.name());
+            match entry.kind {
+                EntryKind::Directory => {
+                    open.push((entry.path.clone(), format!("{path}/")));
+                    tree.directories.insert(path);
+                }
+                EntryKind::File => {
+                    tree.files.insert(path, entry.len);
+                }
+            }
+        }
+    }
+    Ok(tree)
+}

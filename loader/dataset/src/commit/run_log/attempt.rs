@@ -1,0 +1,102 @@
+//! The attempts of a task. The first that renames its directory to `done` is the task's result.
+
+use std::collections::BTreeMap;
+
+use loader_store::ops::{self, PendingFile};
+use loader_store::{Error as StoreError, ErrorKind, Store, StorePath};
+use uuid::Uuid;
+
+use crate::commit::staging::{Staging, fenced_if_gone, taken_over};
+use crate::layout::StagingLayout;
+use crate::plan::Plan;
+use crate::report::{AttemptReport, REPORT};
+use crate::{DatasetLocation, Error, envelope, failpoint};
+
+/// One attempt of a task.
+#[derive(Debug)]
+pub struct Attempt<'a> {
+    store: &'a dyn Store,
+    staging: &'a StagingLayout,
+    /// The place of its files.
+    pub directory: StorePath,
+}
+
+impl<'a> Attempt<'a> {
+    /// Creates its directory.
+    pub async fn begin(
+        location: &'a DatasetLocation,
+        staging: &'a StagingLayout,
+        task: u32,
+    ) -> Result<Self, Error> {
+        let (store, directory) = (&*location.store, staging.attempt(task, Uuid::new_v4()));
+        for path in [&staging.task(task), &directory] {
+            let made = ops::make_directory(store, path).await;
+            made.map_err(|error| fenced_if_gone(staging, error))?;
+        }
+        failpoint!("task.started");
+        Ok(Self {
+            store,
+            staging,
+            directory,
+        })
+    }
+
+    /// Stores the report, and makes this the task's result unless another attempt was first.
+    pub async fn finish(self, report: &AttemptReport) -> Result<(), Error> {
+        let (bytes, target) = (envelope::encode(report)?, self.directory.join(REPORT));
+        let reported = async {
+            let file = PendingFile::write(self.store, &self.directory, REPORT, &bytes).await?;
+            failpoint!("task.report_beside");
+            file.put_if_absent(&target).await
+        };
+        (reported.await).map_err(|error| fenced_if_gone(self.staging, error))?;
+        failpoint!("task.reported");
+        self.commit(&self.staging.done(report.task)).await?;
+        failpoint!("task.done");
+        Ok(())
+    }
+
+    async fn commit(&self, done: &StorePath) -> Result<(), Error> {
+        let mut retries = 0..2;
+        loop {
+            let error = match ops::rename_idempotent(self.store, &self.directory, done).await {
+                Ok(()) | Err(StoreError::AlreadyExists { .. }) => return Ok(()),
+                Err(error @ StoreError::NotFound { .. }) => error,
+                Err(error) if error.kind() == ErrorKind::Ambiguous => error,
+                Err(other) => return Err(fenced_if_gone(self.staging, other)),
+            };
+            // The source is gone or the outcome is unknown. Any attempt in `done` is as good as this one.
+            if self.store.stat(done).await?.is_some() {
+                return Ok(());
+            }
+            if self.store.stat(&self.directory).await?.is_none() {
+                return Err(taken_over(self.staging));
+            }
+            retries.next().ok_or(error)?;
+        }
+    }
+}
+
+/// Reads the reports of all finished tasks.
+///
+/// # Errors
+/// Fails if a `done` directory has no valid report, because an attempt writes its report before its rename.
+pub async fn finished(
+    location: &DatasetLocation,
+    staging: &Staging,
+    plan: &Plan,
+) -> Result<BTreeMap<u32, AttemptReport>, Error> {
+    let mut done = BTreeMap::new();
+    for task in &plan.tasks {
+        let path = staging.paths().done(task.task).join(REPORT);
+        let Some(report) = envelope::read::<AttemptReport>(&*location.store, &path).await? else {
+            continue;
+        };
+        if !report.is_of(task) {
+            let problem = "the attempt's ranges differ from the plan".to_owned();
+            return Err(Error::Inconsistent { path, problem });
+        }
+        done.insert(task.task, report);
+    }
+    Ok(done)
+}
