@@ -1,25 +1,19 @@
-//! Reading configuration: defaults < file < environment < flags. The only module that knows figment.
-
-mod diagnostics;
-mod file;
-mod layers;
-mod variables;
-mod wording;
+//! The configuration files of the broker and the mirror.
 
 use std::path::{Path, PathBuf};
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{SaslConfig, TlsConfig};
-use broker_registry::client::RegistrySettings;
 use broker_registry::server::{DEFAULT_LISTEN, DEFAULT_TOPIC};
 use broker_server::SecurityProtocol;
-use loader_pipeline::job::JobConfig;
+use loader_job::config::{Layers, ValidationError, extract, file};
 use serde::{Deserialize, Serialize};
 
-use self::diagnostics::{ValidationError, extract};
-use self::layers::Layers;
 use crate::failure::Failure;
 use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
+
+pub use loader_job::config::read_job_file;
+pub use logferry_common::brokers::{ClientFile, is_set_empty, read_client_file};
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::{Config, RegistrySection, Security, read_broker, read_client, read_job};
@@ -267,72 +261,6 @@ pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
         );
         Failure::usage(what).try_this(format!("set {key}, and restart the process"))
     })
-}
-
-/// Reads a job file; `LOGFERRY__JOB__SOURCE__BROKERS='["host:9092"]'` overrides it.
-///
-/// # Errors
-/// Names all mistakes, each with its key and the file or variable.
-pub fn read_job_file(file: &Path) -> Result<JobConfig, Failure> {
-    let mut layers = Layers::default();
-    layers.add_file(Some(file))?;
-    layers.add_variables("LOGFERRY__JOB__", |_| true);
-    let named = |job: &JobConfig| {
-        let mut job = job.clone();
-        if job.name.is_empty() {
-            let stem = file.file_stem().unwrap_or_default();
-            job.name = stem.to_string_lossy().into_owned();
-        }
-        job
-    };
-    let job = extract("job", &layers, |job: &JobConfig| {
-        let problems = named(job).validate().err().unwrap_or_default();
-        let wrong = problems.into_iter().map(|what| ValidationError {
-            key: String::new(),
-            what,
-        });
-        wrong.collect()
-    })?;
-    let mut job = named(&job);
-    job.schema_omits_columns =
-        job.schema.is_some() && layers.merged().find_ref("schema.columns").is_none();
-    Ok(job)
-}
-
-/// Returns true if a variable is set and empty.
-#[must_use]
-pub fn is_set_empty(variable: &str) -> bool {
-    std::env::var_os(variable).is_some_and(|value| value.is_empty())
-}
-
-/// The security settings of the small commands (`--client-config`).
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct ClientFile {
-    /// TLS to the brokers. Without the table: plaintext.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub tls: Option<TlsConfig>,
-    /// Name and password for the brokers. Without the table: none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub sasl: Option<SaslConfig>,
-    /// The source of schemas.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistrySettings>,
-    /// TLS to the ZooKeeper of `cat --zookeeper`. Without the table: plaintext.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub zookeeper_tls: Option<TlsConfig>,
-}
-
-/// Reads a client configuration; `LOGFERRY__CLIENT__SASL__PASSWORD='"…"'` overrides the file.
-///
-/// # Errors
-/// Names the key and the file or variable, never a secret.
-pub fn read_client_file(file: Option<&Path>) -> Result<ClientFile, Failure> {
-    let mut layers = Layers::default();
-    layers.add_file(file)?;
-    layers.add_variables("LOGFERRY__CLIENT__", |_| true);
-    extract("client", &layers, |_| Vec::new())
 }
 
 #[cfg(test)]

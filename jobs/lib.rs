@@ -1,11 +1,9 @@
 //! logferry's commands. This is the only crate that depends on all the others.
 //!
 //! ```text
-//! cli (one file per command) ─► config (files, environment, flags) ─► broker-server, broker-client,
-//!   │                                                                  loader-pipeline, loader-store
-//!   ├─► mirrors (in the broker, and by themselves)
-//!   ├─► shutdown (signals)   supervisor (systemd)   progress (bars on a terminal, lines elsewhere)
-//!   └─► failure (error:, caused by:, try:, exit code) ─► stderr (escaped lines)
+//! cli (one file per command: arguments and printing) ─► loader-job, loader-audit, broker-server, broker-client
+//!   ├─► config (the files of brokers and mirrors)   mirrors (in the broker, and by themselves)
+//!   └─► supervisor (systemd)   progress (bars on a terminal, lines elsewhere)   logferry-common (signals, logs)
 //! ```
 
 #![expect(
@@ -14,16 +12,14 @@
 )]
 #![expect(clippy::future_not_send, reason = "commands run on the main thread")]
 
-mod atomic_write;
 pub mod cli;
 pub mod config;
-pub mod failure;
 pub mod mirrors;
 pub mod progress;
 mod released;
-pub mod shutdown;
-mod stderr;
 pub mod supervisor;
-pub mod telemetry;
-mod text;
-mod textfile;
+
+pub use loader_job::failure;
+use loader_job::{atomic_write, text, textfile};
+use logferry_common::stderr;
+pub use logferry_common::{shutdown, telemetry};

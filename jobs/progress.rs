@@ -1,16 +1,15 @@
-//! Progress of a load or a rewrite: bars on a terminal, plain lines elsewhere, nothing with `--json`.
+//! Progress of a load: bars on a terminal, plain lines elsewhere, nothing with `--json`.
 
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::error::{Error, chain};
-use loader_pipeline::maintenance::steps::StepProgress;
 use loader_pipeline::scan::progress::{Progress, Quiet};
 
 use crate::stderr;
@@ -127,114 +126,5 @@ impl Progress for LineProgress {
     }
     fn column_changed(&self, change: &SchemaChange) {
         stderr::line(&change.to_string());
-    }
-}
-
-/// The progress of several datasets: one bar over all of them on a terminal, and a line for each unusual event.
-#[derive(Debug)]
-pub(crate) struct SideBySide {
-    bar: ProgressBar,
-    json: bool,
-}
-
-impl SideBySide {
-    pub(crate) fn new(json: bool, datasets: usize) -> Self {
-        let target = if json {
-            ProgressDrawTarget::hidden()
-        } else {
-            ProgressDrawTarget::stderr()
-        };
-        let bar = ProgressBar::with_draw_target(Some(datasets as u64), target);
-        if let Ok(style) = ProgressStyle::with_template("{bar:30} {human_pos}/{human_len} datasets")
-        {
-            bar.set_style(style);
-        }
-        bar.tick();
-        Self { bar, json }
-    }
-
-    /// Returns the listener for one dataset.
-    pub(crate) fn dataset(&self, location: &str) -> Arc<dyn Progress> {
-        match self.json {
-            true => Arc::new(Quiet),
-            false => Arc::new(OneOfSeveral {
-                bar: self.bar.clone(),
-                location: location.to_owned(),
-            }),
-        }
-    }
-
-    /// Counts a dataset as ended, and hides the bar while `report` prints.
-    pub(crate) fn ended(&self, report: impl FnOnce()) {
-        self.bar.suspend(report);
-        self.bar.inc(1);
-    }
-}
-
-#[derive(Debug)]
-struct OneOfSeveral {
-    bar: ProgressBar,
-    location: String,
-}
-
-impl OneOfSeveral {
-    fn tell(&self, text: &str) {
-        self.bar
-            .suspend(|| stderr::line(&format!("{}: {text}", self.location)));
-    }
-}
-
-impl Progress for OneOfSeveral {
-    fn planned(&self, _: &Plan, _: usize) {}
-    fn advanced(&self, _: u64, _: u64) {}
-    fn task_done(&self, _: u32) {}
-    fn task_retried(&self, task: u32, error: &Error) {
-        self.tell(&format!("retrying task {task}: {}", chain(error)));
-    }
-    fn submitted(&self, application: &str) {
-        self.tell(&format!("running as {application}"));
-    }
-    fn attempt_failed(&self, reason: &str) {
-        self.tell(reason);
-    }
-    fn assembling(&self) {}
-    fn published(&self, _: &Manifest) {}
-    fn column_changed(&self, change: &SchemaChange) {
-        self.tell(&change.to_string());
-    }
-}
-
-/// The progress of a command that rewrites files: a bar on a terminal, and nothing elsewhere.
-#[derive(Debug)]
-pub(crate) struct StepBar(ProgressBar);
-
-impl StepBar {
-    pub(crate) fn new(json: bool) -> Self {
-        let target = if json {
-            ProgressDrawTarget::hidden()
-        } else {
-            ProgressDrawTarget::stderr()
-        };
-        let bar = ProgressBar::with_draw_target(Some(0), target);
-        if let Ok(style) = ProgressStyle::with_template("{bar:30} {bytes}/{total_bytes} {msg}") {
-            bar.set_style(style);
-        }
-        Self(bar)
-    }
-
-    /// Removes the bar, so that a report can follow.
-    pub(crate) fn clear(&self) {
-        self.0.finish_and_clear();
-    }
-}
-
-impl StepProgress for StepBar {
-    fn begin(&self, step: &str, bytes: u64) {
-        self.0.reset();
-        self.0.set_length(bytes);
-        self.0.set_message(step.to_owned());
-    }
-    fn advance(&self, bytes: u64) {
-        self.0.inc(bytes);
     }
 }

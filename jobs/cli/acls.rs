@@ -10,9 +10,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::json;
 
-use super::Brokers;
 use super::change::ExecuteFlag;
-use super::out::{self, ReportFormat};
+use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 
 /// List, add or remove ACLs.
@@ -121,8 +120,9 @@ impl Acls {
             "OPERATION",
             "PERMISSION",
         ];
-        ReportFormat::new(self.json, 1)
-            .print(&json!({"acls": acls}), || out::table(titles, rows))?;
+        out::json_or(self.json, &json!({"acls": acls}), || {
+            out::table(titles, rows)
+        })?;
         Ok(None)
     }
 

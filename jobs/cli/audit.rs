@@ -12,12 +12,12 @@ use loader_audit::{Question, Scope, Summary, TopicReport, Verdict, audit};
 use loader_pipeline::error::Exit;
 use loader_pipeline::job::AuditConfig;
 use loader_pipeline::quantity::Period;
+use logferry_common::position::time_or_day;
 
 use self::json::{JsonPrinter, SavedReport};
 use self::metrics::Metrics;
 pub(super) use self::text::{print_findings, print_summary, print_topic};
 use super::Brokers;
-use super::ranges::time_or_day;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::{atomic_write, config, shutdown};
 

@@ -7,11 +7,11 @@ use clap::Args;
 use loader_pipeline::error::Error;
 use loader_pipeline::job::{IcebergConfig, JobConfig};
 use loader_pipeline::run::bench::{Round, round};
-use loader_pipeline::run::load::{open_place, store_patience};
+use loader_pipeline::run::load::{Load, open_place, store_patience};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::at_source;
 
-use super::{load, out};
+use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
 use crate::{config, shutdown};
@@ -47,11 +47,11 @@ impl Bench {
         let session = Session::new(&job, store_patience(&job.engine, &stop));
         let targets = at_source(&session).await?;
         if let Some(pattern) = targets.unmatched.first() {
-            return Err(load::unmatched(pattern));
+            return Err(loader_job::unmatched(pattern));
         }
         for target in targets.found {
             for _ in 0..self.rounds {
-                let mut load = load::load_of(&session, &target);
+                let mut load = Load::new(&job, &target, loader_pipeline::now_ms());
                 load.location = format!(
                     "{}.bench-{}",
                     target.location,

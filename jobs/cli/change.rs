@@ -1,25 +1,32 @@
-//! A change to a cluster or a dataset, which is only shown until `--execute` confirms it.
+//! `--dry-run` and `--execute`. Every destructive command accepts both; only its default differs.
 
 use std::io;
 
 use clap::Args;
 use serde::Serialize;
 
-use super::out;
+use super::out::{self, ChangeReport};
 
-/// The argument that confirms a change.
+/// The arguments of a command that only shows its change until it is confirmed.
 #[derive(Debug, Clone, Copy, Args)]
 pub(super) struct ExecuteFlag {
     /// Make the change. Without this, the command only shows what it would do.
     #[arg(long)]
     pub(super) execute: bool,
+    /// Show what would be done, which is the default.
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
 }
 
-#[derive(Serialize)]
-struct ChangeReport<T> {
-    dry_run: bool,
-    #[serde(flatten)]
-    change: T,
+/// The arguments of a command that makes its change at once.
+#[derive(Debug, Clone, Copy, Args)]
+pub(super) struct DryRunFlag {
+    /// Show what would be done, and change nothing.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Make the change, which is the default.
+    #[arg(long, conflicts_with = "dry_run")]
+    execute: bool,
 }
 
 impl ExecuteFlag {
@@ -33,7 +40,7 @@ impl ExecuteFlag {
     ) -> io::Result<()> {
         if json {
             return out::json(&ChangeReport {
-                dry_run: !self.execute,
+                dry_run: Some(!self.execute),
                 change,
             });
         }

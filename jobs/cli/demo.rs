@@ -14,24 +14,17 @@ use broker_registry::server::{DEFAULT_TOPIC, Server};
 use broker_schema::ParsedSchema;
 use broker_server::Broker;
 use clap::Args;
+use loader_job::{Job, LoadOptions};
 use loader_pipeline::error::Exit;
-use loader_pipeline::followers::iceberg;
-use loader_pipeline::job::JobConfig;
 use loader_pipeline::maintenance::maintain::Maintenance;
-use loader_pipeline::maintenance::verify::{VerifyOptions, verify};
+use loader_pipeline::maintenance::verify::VerifyOptions;
 use loader_pipeline::quantity::Period;
-use loader_pipeline::run::load::{Load, Outcome as Loaded, open_place};
-use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::at_source;
-use loader_pipeline::scan::progress::Quiet;
-use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
 use super::broker::broker_failure;
 use super::produce::Encoder;
 use super::topics::topic_name;
-use super::{columns, load, out};
-use crate::config;
+use super::{columns, out};
 use crate::failure::{Failure, Outcome};
 use crate::text::shell_quoted;
 
@@ -153,9 +146,9 @@ impl Demo {
             &job_file,
             job_text(dir, address, registry) + if self.iceberg { ICEBERG } else { "" },
         )?;
-        let job = config::read_job_file(&job_file)?;
+        let job = Job::open(&job_file)?;
         out::line(&format!("job          {}", job_file.display()))?;
-        let encoder = match &job.source.registry {
+        let encoder = match &job.config.source.registry {
             Some(registry) => Some(avro_encoder(registry).await?),
             None => None,
         };
@@ -239,38 +232,25 @@ async fn create_topic(client: &Client) -> Result<TopicName, Failure> {
     Ok(topic)
 }
 
-async fn load_once(job: &JobConfig) -> Result<(), Failure> {
-    let session = Session::new(job, Patience::default());
-    for target in at_source(&session).await?.found {
-        let mut load = Load::new(job, &target, load::now_ms());
-        load.create = true;
-        if let Loaded::Published(manifest) = load.run(&session).await? {
-            let (run, rows) = (manifest.number.directory(), manifest.counts().rows);
-            out::line(&format!(
-                "published    {run}: {rows} rows in {} files",
-                manifest.files.len()
-            ))?;
-            iceberg::follow(
-                session.iceberg(),
-                &session.locate(&target.location).await?,
-                Some(&manifest),
-            )
-            .await?;
-        }
-    }
-    Ok(())
+async fn load_once(job: &Job) -> Result<(), Failure> {
+    let mut options = LoadOptions::default();
+    options.create = true;
+    let reports = job.load(options).await?.into_iter();
+    Ok(out::lines(reports.filter_map(|report| {
+        let run = report.details.manifest?;
+        let (name, rows, files) = (run.number.directory(), run.counts().rows, run.files.len());
+        Some(format!("published    {name}: {rows} rows in {files} files"))
+    }))?)
 }
 
-async fn merge_files(job: &JobConfig) -> Result<(), Failure> {
-    let session = Session::new(job, Patience::default());
-    let place = session.locate(&job.output.dataset).await?;
-    let mut maintenance = Maintenance::new(&session, &Quiet, load::now_ms());
+async fn merge_files(job: &Job) -> Result<(), Failure> {
+    let mut maintenance = Maintenance::default();
     maintenance.snapshot_age = Some(Period::from_ms(0));
-    let report = maintenance.run(&place).await?;
-    Ok(out::line(&format!(
-        "maintained   {} files merged into {}",
-        report.merged_files, report.written_files
-    ))?)
+    let reports = job.maintain(maintenance).await?;
+    Ok(out::lines(reports.iter().map(|report| {
+        let (merged, written) = (report.details.merged_files, report.details.written_files);
+        format!("maintained   {merged} files merged into {written}")
+    }))?)
 }
 
 /// Returns a program for pyiceberg.
@@ -285,22 +265,17 @@ fn table_script(dataset: &Path) -> String {
     )
 }
 
-async fn verify_dataset(job: &JobConfig) -> Result<(), Failure> {
-    let place = open_place(job, &job.output.dataset).await?;
+async fn verify_dataset(job: &Job) -> Result<(), Failure> {
     let options = VerifyOptions {
         threads: 2,
         ..VerifyOptions::default()
     };
-    let report = verify(&place, options).await?;
-    if let Some(problem) = report.problems.first() {
-        let what = anyhow::anyhow!("{}: {}", problem.path, problem.problem);
-        return Err(Failure::new(Exit::Data, what));
-    }
-    out::line(&format!(
-        "verified     {} runs, {} rows: every offset is there once",
-        report.runs, report.counts.rows
-    ))?;
-    Ok(())
+    Ok(out::lines(job.verify(options).await?.iter().map(
+        |report| {
+            let (runs, rows) = (report.details.runs, report.details.counts.rows);
+            format!("verified     {runs} runs, {rows} rows: every offset is there once")
+        },
+    ))?)
 }
 
 async fn avro_encoder(config: &RegistrySettings) -> Result<Encoder, Failure> {

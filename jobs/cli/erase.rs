@@ -5,17 +5,12 @@ mod values;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use loader_dataset::DatasetLocation;
-use loader_pipeline::error::Exit;
 use loader_pipeline::maintenance::erase::{Erasure, ErasureReport, RetainedFiles};
-use serde::Serialize;
 
 use super::change::ExecuteFlag;
-use super::dataset::open_job;
-use super::out::{self, ReportFormat};
-use super::{dataset, load};
-use crate::failure::{Failure, Outcome, Worst};
-use crate::progress::StepBar;
+use super::job_bar::JobBar;
+use super::out;
+use crate::failure::Outcome;
 use crate::text::{counted, shell_quoted, time};
 
 /// Remove the rows of some users, or of any other values of a field, from a job's datasets.
@@ -52,77 +47,18 @@ pub(super) struct Erase {
     json: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct EraseOutput<'a> {
-    dataset: &'a str,
-    dry_run: bool,
-    #[serde(flatten)]
-    report: &'a ErasureReport,
-}
-
-/// An erasure succeeds only if it has searched and judged everything.
-fn exit_of(report: &ErasureReport, execute: bool) -> Outcome {
-    if report.missing_runs > 0 {
-        let (runs, files) = (
-            counted(report.missing_runs, "missing run"),
-            counted(report.damaged_files.len(), "missing or damaged file"),
-        );
-        return Err(Failure::new(
-            Exit::Data,
-            anyhow::anyhow!("cannot search {runs} and {files}"),
-        )
-        .try_this(
-            "the other runs were searched; restore what `logferry verify` names, or give it up with `logferry prune JOB --missing`, then erase again",
-        ));
-    }
-    if let Some(first) = report.damaged_files.first() {
-        let files = counted(report.damaged_files.len(), "missing or damaged file");
-        let error = anyhow::anyhow!("cannot search {files}, such as {first}");
-        return Err(Failure::new(Exit::Data, error).try_this(
-            "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
-        ));
-    }
-    let leaves_rows = execute && (report.unjudged > 0 || report.unfinished_loads > 0);
-    Ok((leaves_rows || report.other_secrets > 0 || report.is_unconfirmed).then_some(Exit::Partial))
-}
-
 impl Erase {
     pub(super) async fn run(self) -> Outcome {
         let values = values::read(&self.value, self.values.as_deref()).await?;
-        let (session, places) = open_job(&self.job).await?;
-        let (form, mut worst) = (
-            ReportFormat::of_job(self.json, session.job(), places.len()),
-            Worst::default(),
-        );
-        // One of several datasets may well lack a field.
-        let mut unknown = self.field.clone();
-        for (location, place) in &places {
-            let bar = StepBar::new(self.json);
-            let mut erasure = Erasure::new(&session, (&self.field, &values), &bar, load::now_ms());
-            (erasure.execute, erasure.erases_unjudged) = (self.confirmation.execute, self.unjudged);
-            erasure.earlier_secrets = &self.earlier_secret;
-            erasure.after_rollback = self.after_rollback;
-            let done = self.one(erasure, (location, place), &bar, form).await;
-            unknown.retain(|field| {
-                done.as_ref()
-                    .is_ok_and(|report| report.unknown_fields.contains(field))
-            });
-            let exit = done.and_then(|report| exit_of(&report, erasure.execute));
-            worst.add(
-                exit.map_err(|failure| {
-                    dataset::naming(failure, "erase from", location, places.len())
-                }),
-            );
-        }
-        if let Some(field) = unknown.first() {
-            let job = shell_quoted(&self.job.to_string_lossy());
-            worst.add(Err(Failure::usage(format!(
-                "no row has the field `{field}`"
-            ))
-            .try_this(format!(
-                "check --field, also its case; `logferry schema {job}` lists the columns; if the job's Protobuf schema lacks the field, see `logferry docs erasure`; if it is only rare, add it to `records.rare_fields`"
-            ))));
-        } else if !self.json && matches!(worst.exit(), None | Some(Exit::Partial)) {
+        let (job, _) = JobBar::open(&self.job, self.json)?;
+        let mut erasure = Erasure::new(&self.field, &values);
+        (erasure.dry_run, erasure.erases_unjudged) = (!self.confirmation.execute, self.unjudged);
+        erasure.earlier_secrets.clone_from(&self.earlier_secret);
+        erasure.after_rollback = self.after_rollback;
+        let form = (self.json, Some(erasure.dry_run));
+        let text = |location: &str, report: &_| self.print(location, report, values.len());
+        let exit = out::reports(job.erase(erasure), form, text).await?;
+        if !self.json {
             out::line(match self.confirmation.execute {
                 true => {
                     "not erased: the records in the topics and their mirrors, which later loads may still store; backups and HDFS snapshots; copies that readers have made"
@@ -130,28 +66,7 @@ impl Erase {
                 false => "nothing has changed; only --execute erases",
             })?;
         }
-        worst.outcome()
-    }
-
-    async fn one(
-        &self,
-        erasure: Erasure<'_>,
-        (dataset, place): (&str, &DatasetLocation),
-        bar: &StepBar,
-        form: ReportFormat,
-    ) -> Result<ErasureReport, Failure> {
-        let report = erasure.run(place).await;
-        bar.clear();
-        let report = report?;
-        form.print(
-            &EraseOutput {
-                dataset,
-                dry_run: !erasure.execute,
-                report: &report,
-            },
-            || self.print(dataset, &report, erasure.values.len()),
-        )?;
-        Ok(report)
+        Ok(exit)
     }
 
     fn print(&self, dataset: &str, report: &ErasureReport, values: usize) -> std::io::Result<()> {

@@ -1,19 +1,19 @@
 //! `logferry files`
 
 use clap::Args;
-use loader_dataset::DatasetLocation;
-use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, PublishedFile};
-use loader_dataset::removals::Removals;
+use loader_dataset::manifest::FileKind;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 
-use super::dataset::{DatasetArgs, OpenedDatasets};
+use super::dataset::DatasetArgs;
 use super::out::Out;
 use super::rewind::run_number;
 use crate::failure::{Failure, Outcome, Worst};
+
+const PASS_OVER: &str = "to continue without its files, pass it as --since-run";
 
 /// List the data files of published runs, oldest first, for a job that processes each run once.
 #[derive(Debug, Args)]
@@ -45,78 +45,49 @@ struct FileRow<'a> {
 
 impl Files {
     pub(super) async fn run(self) -> Outcome {
-        let OpenedDatasets {
-            session,
-            mut places,
-        } = self.datasets.open().await?;
-        if let Some((topic, session)) = self.topic.as_ref().zip(session) {
-            places.retain(|(location, _)| {
-                super::dataset::is_of_topic(session.job(), location, topic)
-            });
-            if places.is_empty() {
-                return Err(Failure::usage("the job has no dataset of that topic alone")
-                    .try_this("check --topic; leave it out if the topics share a dataset"));
-            }
-        }
-        if places.len() > 1 && self.since_run.is_some() {
-            return Err(Failure::usage(
-                "the job has several datasets, and each numbers its own runs",
-            )
-            .try_this("choose one with --topic"));
-        }
+        let (job, topic) = (self.datasets.open()?, self.topic.as_deref());
+        let datasets = match self.since_run {
+            Some(_) => vec![job.only_dataset(topic).await?],
+            None => job.datasets(topic).await?,
+        };
         let mut worst = Worst::default();
-        for (location, place) in places {
-            worst.add(self.one(&location, &place).await);
+        for (target, dataset) in datasets {
+            worst.add(self.one(&target.location, &dataset).await);
         }
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &DatasetLocation) -> Outcome {
+    async fn one(&self, location: &str, dataset: &OpenDataset) -> Outcome {
         let kind = if self.rejected {
             FileKind::Rejected
         } else {
             FileKind::Data
         };
-        let mut out = Out::new();
+        let (place, mut snapshot, mut out) =
+            (&dataset.place, dataset.snapshot().await?, Out::new());
         // The manifests are read a second time, so that memory holds only one of them.
-        let (runs, removals) = (
-            self.runs(location, place).await?,
-            Removals::read(place).await?,
-        );
-        for run in runs.into_iter().rev() {
-            let directory = place.store.uri(&place.layout.run(run));
-            let manifest = read_manifest(place, run).await?;
-            if manifest.table.is_some() && !self.rejected {
+        for run in self
+            .runs(location, &mut snapshot.runs)
+            .await?
+            .into_iter()
+            .rev()
+        {
+            if snapshot.is_table && !self.rejected {
                 return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
                     .try_this("read the table, or the snapshots that it has gained (see `logferry docs tables`); --rejected still lists the rejected records"));
             }
-            if self.since_run.is_some()
-                && manifest
-                    .files
-                    .iter()
-                    .any(|file| file.kind == kind && removals.is_file_pruned(&manifest, file))
-            {
-                return Err(gone(
-                    location,
-                    run,
-                    "was pruned by date",
-                    "to continue without its files, pass it as --since-run",
-                ));
+            let live = snapshot.run(run, RunState::Published).await?;
+            if self.since_run.is_some() && live.pruned.iter().any(|file| file.kind == kind) {
+                return Err(gone(location, run, "was pruned by date", PASS_OVER));
             }
-            for PublishedFile {
-                path, rows, bytes, ..
-            } in removals
-                .files(place, &manifest)
-                .await?
-                .into_iter()
-                .filter(|file| file.kind == kind)
-            {
+            let files = snapshot.stored_files(&live).await?;
+            for file in files.iter().filter(|file| file.kind == kind) {
                 let file = FileRow {
                     dataset: location,
                     run,
-                    path: format!("{directory}/{path}"),
-                    rows,
-                    bytes,
+                    path: place.store.uri(&place.file(run, &file.path)?),
+                    rows: file.rows,
+                    bytes: file.bytes,
                 };
                 let line = if self.json {
                     serde_json::to_string(&file)?
@@ -133,13 +104,9 @@ impl Files {
     }
 
     /// Returns the runs to list, newest first.
-    async fn runs(
-        &self,
-        location: &str,
-        place: &DatasetLocation,
-    ) -> Result<Vec<RunNumber>, Failure> {
+    async fn runs(&self, location: &str, runs: &mut Runs<'_>) -> Result<Vec<RunNumber>, Failure> {
         let since = self.since_run.unwrap_or(RunNumber(0));
-        let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
+        let mut listed = Vec::new();
         if since > runs.unread().last().copied().unwrap_or(RunNumber(0)) {
             return Err(
                 Failure::usage(format!("{location} has no {}", since.directory()))
@@ -152,12 +119,7 @@ impl Files {
             match state {
                 RunState::Published => listed.push(manifest.number),
                 RunState::Pruned if !manifest.files.is_empty() => {
-                    return Err(gone(
-                        location,
-                        manifest.number,
-                        "was pruned",
-                        "to continue without its files, pass it as --since-run",
-                    ));
+                    return Err(gone(location, manifest.number, "was pruned", PASS_OVER));
                 }
                 RunState::Pruned | RunState::Rewound => {}
             }

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::Brokers;
 use super::change::ExecuteFlag;
 use super::omissions::Omissions;
-use super::out::{self, ReportFormat, cell};
+use super::out::{self, cell};
 use crate::failure::{Failure, Outcome};
 use crate::text::{counted, shell_quoted};
 
@@ -83,7 +83,7 @@ async fn list(client: &Client, json: bool) -> Outcome {
         .iter()
         .map(|one| [one.group.clone(), cell(one.state.as_ref())]);
     let report = json!({"groups": groups, "incomplete": omissions});
-    ReportFormat::new(json, 1).print(&report, || out::table(["GROUP", "STATE"], rows))?;
+    out::json_or(json, &report, || out::table(["GROUP", "STATE"], rows))?;
     omissions.outcome()
 }
 

@@ -1,10 +1,11 @@
 //! `logferry history`
 
 use clap::Args;
-use loader_dataset::DatasetLocation;
-use loader_dataset::history::{RunState, Runs};
+use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, OffsetCounts};
+use loader_dataset::manifest::{OffsetCounts, bytes_in};
+use loader_pipeline::dataset::{LiveRun, OpenDataset};
+use loader_pipeline::error::chain;
 use serde::Serialize;
 
 use super::dataset::DatasetArgs;
@@ -33,6 +34,10 @@ struct RunRow<'a> {
     job: String,
     planned_at_ms: i64,
     counts: OffsetCounts,
+    /// The rows that readers see now, if that is known.
+    live_rows: Option<u64>,
+    /// The files that were pruned by date, or have expired.
+    pruned_files: usize,
     files: usize,
     bytes: u64,
     partial: bool,
@@ -46,19 +51,24 @@ struct RunRow<'a> {
 impl History {
     pub(super) async fn run(self) -> Outcome {
         let mut worst = Worst::default();
-        for (location, place) in self.datasets.open().await?.places {
-            worst.add(self.one(&location, &place).await);
+        for (target, dataset) in self.datasets.open()?.datasets(None).await? {
+            worst.add(self.one(&target.location, &dataset).await);
         }
         worst.outcome()
     }
 
-    async fn one(&self, location: &str, place: &DatasetLocation) -> Outcome {
-        let (mut runs, mut listed) = (Runs::of(place).await?, Vec::new());
-        let total = runs.unread().len();
+    async fn one(&self, location: &str, dataset: &OpenDataset) -> Outcome {
+        let (mut snapshot, mut listed) = (dataset.snapshot().await?, Vec::new());
+        if let Err(error) = snapshot.read_table().await {
+            let cause = chain(&error);
+            super::warn(&format!("expired and erased rows are unknown: {cause}"));
+        }
+        let total = snapshot.runs.unread().len();
         while self.last.is_none_or(|last| listed.len() < last)
-            && let Some((manifest, state)) = runs.next_after(RunNumber(0)).await?
+            && let Some(run) = snapshot.next_after(RunNumber(0)).await?
         {
-            listed.push(RunRow::new(location, manifest, state));
+            let live_rows = snapshot.live_rows(&run).await?;
+            listed.push(RunRow::new(location, run, live_rows));
         }
         if !self.json {
             out::line(&format!("{location}: {}", counted(total, "run")))?;
@@ -75,15 +85,18 @@ impl History {
 }
 
 impl<'a> RunRow<'a> {
-    fn new(dataset: &'a str, manifest: Manifest, state: RunState) -> Self {
+    fn new(dataset: &'a str, run: LiveRun, live_rows: Option<u64>) -> Self {
+        let manifest = run.manifest;
         Self {
             dataset,
             run: manifest.number,
-            state,
+            state: run.state,
+            live_rows,
+            pruned_files: run.pruned.len(),
             planned_at_ms: manifest.planned_at_ms,
             counts: manifest.counts(),
             files: manifest.files.len(),
-            bytes: manifest.files.iter().map(|file| file.bytes).sum(),
+            bytes: bytes_in(&manifest.files),
             partial: manifest.partial,
             left_out: manifest.left_out.len(),
             accepted_gaps: manifest.accepted_gaps.len(),
@@ -104,7 +117,14 @@ impl<'a> RunRow<'a> {
                 self.counts.rejected
             ),
         };
+        let left = self.live_rows.unwrap_or(self.counts.rows);
+        let is_reduced = self.state == RunState::Published && left < self.counts.rows;
         let notes = [
+            (
+                self.pruned_files > 0,
+                format!("{} pruned", counted(self.pruned_files, "file")),
+            ),
+            (is_reduced, format!("readers see {}", counted(left, "row"))),
             (self.partial, "cut short by the time budget".to_owned()),
             (
                 self.left_out > 0,

@@ -17,11 +17,11 @@ mod demo;
 mod docs;
 mod erase;
 mod files;
-mod formats;
 mod groups;
 mod help;
 mod history;
 mod init;
+mod job_bar;
 mod load;
 mod maintain;
 mod mirror;
@@ -35,8 +35,6 @@ mod registry;
 mod rewind;
 mod schema;
 mod splits;
-#[doc(hidden)]
-pub mod sql;
 mod status;
 mod subjects;
 mod topics;
@@ -46,20 +44,18 @@ mod users;
 mod verify;
 mod wait;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use broker_client::{Client, ClientConfig};
-use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::error::{ContextKind, ContextValue};
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use logferry_common::brokers::Brokers;
+use logferry_common::process::{raise_open_file_limit, refuse_arguments, run_to_exit};
+use logferry_common::stderr::warn;
+use logferry_common::{formats, sql};
 use tokio::runtime::Builder;
 
-use crate::config::{self, ClientFile};
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
+use crate::shutdown;
 use crate::telemetry::{self, Lines};
-use crate::text::is_visible;
-use crate::{shutdown, stderr};
 
 /// A log broker that speaks Kafka's protocol, and a loader that publishes topics to HDFS exactly once.
 #[derive(Debug, Parser)]
@@ -152,65 +148,6 @@ pub fn main() -> ExitCode {
     run_to_exit(Builder::new_multi_thread(), run(cli.command))
 }
 
-/// Runs a command on a new runtime, and reports its failure.
-fn run_to_exit(mut runtime: Builder, command: impl Future<Output = Outcome>) -> ExitCode {
-    let runtime = match runtime.enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            Failure::from(error)
-                .concerning("cannot start the runtime")
-                .print();
-            return ExitCode::FAILURE;
-        }
-    };
-    let ended = runtime.block_on(command);
-    // A call that is blocked on a hung disk or mount must not keep the process alive.
-    runtime.shutdown_background();
-    telemetry::finish();
-    match ended {
-        Ok(None) => ExitCode::SUCCESS,
-        Ok(Some(exit)) => ExitCode::from(exit.code()),
-        Err(failure) => {
-            failure.print();
-            ExitCode::from(failure.exit().code())
-        }
-    }
-}
-
-/// Exits as clap does, but escapes invisible characters in an argument that clap repeats.
-fn refuse_arguments(mut error: clap::Error) -> ExitCode {
-    let repeated = error.context().filter_map(|(_, value)| match value {
-        ContextValue::String(text) => Some(text),
-        _ => None,
-    });
-    if repeated.flat_map(|text| text.chars()).all(is_visible) || !error.use_stderr() {
-        error.exit();
-    }
-    // Without these parts, the text is one sentence and a pointer to --help.
-    for part in [ContextKind::Usage, ContextKind::Suggested] {
-        error.remove(part);
-    }
-    let text = error.to_string();
-    let (problem, pointer) = text.trim_end().rsplit_once("\n\n").unwrap_or((&text, ""));
-    stderr::lines([problem.trim_end(), "", pointer]);
-    ExitCode::from(loader_pipeline::error::Exit::Usage.code())
-}
-
-/// Writes a warning to standard error, whatever the log's filter is.
-fn warn(text: &str) {
-    stderr::line(&format!("warning: {text}"));
-}
-
-/// Raises the open-file limit to its maximum: a broker needs three files per segment, a task one per
-/// directory.
-fn raise_open_file_limit() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    // If the system refuses, the current limit still applies.
-    let _as_it_was = setrlimit(Resource::Nofile, limit);
-}
-
 async fn run(command: Command) -> Outcome {
     shutdown::outlive_large_files()?;
     match command {
@@ -248,68 +185,5 @@ async fn run(command: Command) -> Outcome {
         Command::Bench(command) => command.run().await,
         Command::Docs(command) => command.run(),
         Command::Completions(command) => command.run(),
-    }
-}
-
-/// The default of `--brokers`.
-const DEFAULT_BROKERS: &str = "127.0.0.1:9092";
-
-/// The arguments that name a cluster.
-#[derive(Debug, Args)]
-struct Brokers {
-    /// Bootstrap brokers, `host:port`, separated by commas.
-    #[arg(
-        long,
-        short,
-        env = "LOGFERRY_BROKERS",
-        default_value = DEFAULT_BROKERS,
-        global = true
-    )]
-    brokers: String,
-    /// File with `[tls]` and `[sasl]` tables for secured brokers, and `[registry]` for schemas.
-    #[arg(
-        long,
-        env = "LOGFERRY_CLIENT_CONFIG",
-        value_parser = OsStringValueParser::new().map(PathBuf::from),
-        value_name = "FILE",
-        global = true
-    )]
-    client_config: Option<PathBuf>,
-}
-
-impl Brokers {
-    async fn connect(&self) -> Result<Client, Failure> {
-        self.connect_for(ClientConfig::default().max_batch_bytes)
-            .await
-    }
-
-    /// Connects a client that accepts batches of up to `max_batch_bytes`.
-    async fn connect_for(&self, max_batch_bytes: usize) -> Result<Client, Failure> {
-        Ok(Client::connect(ClientConfig {
-            max_batch_bytes,
-            ..self.config()?
-        })
-        .await?)
-    }
-
-    fn security(&self) -> Result<ClientFile, Failure> {
-        let file = self.client_config.as_deref();
-        config::read_client_file(file.filter(|file| !file.as_os_str().is_empty()))
-    }
-
-    fn config(&self) -> Result<ClientConfig, Failure> {
-        // An empty variable counts as unset.
-        let empty = self.brokers.is_empty() && config::is_set_empty("LOGFERRY_BROKERS");
-        let brokers = if empty {
-            DEFAULT_BROKERS
-        } else {
-            &self.brokers
-        };
-        let ClientFile { tls, sasl, .. } = self.security()?;
-        Ok(ClientConfig {
-            tls,
-            sasl,
-            ..ClientConfig::new(brokers)
-        })
     }
 }

@@ -78,7 +78,7 @@ impl Omissions {
     pub(super) fn warn(&self) {
         for omission in self.0.iter().take(PRINTED) {
             super::warn(&omission.line());
-            stderr::lines(omission.remedy_lines());
+            stderr::lines(crate::failure::remedy_lines(omission.remedy()));
         }
         if self.0.len() > PRINTED {
             super::warn(&format!(

@@ -4,10 +4,10 @@
 
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 
-use loader_pipeline::job::JobConfig;
-use loader_pipeline::job::placeholders::placeholder;
+use loader_job::{Operation, Report};
 use serde::Serialize;
 
+use crate::failure::Outcome;
 use crate::text::printable;
 
 /// Buffered standard output.
@@ -113,41 +113,41 @@ pub(super) fn json(value: &impl Serialize) -> io::Result<()> {
     verbatim(&text)
 }
 
-/// The form of a command's report on each dataset.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum ReportFormat {
-    Text,
-    /// Indented JSON, for a single dataset.
-    Json,
-    /// One JSON object per line.
-    JsonLines,
+/// Prints `value` as JSON if that is wanted, or else calls `text`.
+pub(super) fn json_or(
+    is_wanted: bool,
+    value: &impl Serialize,
+    text: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    if is_wanted { json(value) } else { text() }
 }
 
-impl ReportFormat {
-    pub(super) const fn new(json: bool, datasets: usize) -> Self {
-        match (json, datasets) {
-            (false, _) => Self::Text,
-            (true, 1) => Self::Json,
-            (true, _) => Self::JsonLines,
-        }
+/// Prints a report on a dataset as JSON: indented, or on one line if there are several.
+pub(super) fn json_of<T>(report: &Report<T>, value: &impl Serialize) -> io::Result<()> {
+    match report.is_one_of_several {
+        true => json_line(value),
+        false => json(value),
     }
+}
 
-    /// [`ReportFormat::new`] for a job. With patterns the form stays the same, however many datasets they select.
-    pub(super) fn of_job(json: bool, job: &JobConfig, datasets: usize) -> Self {
-        let may_vary = job.source.has_patterns() && placeholder(job).is_some();
-        Self::new(json, if may_vary { usize::MAX } else { datasets })
-    }
+/// A report with the mode of a command that can change something.
+#[derive(Serialize)]
+pub(super) struct ChangeReport<T> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) dry_run: Option<bool>,
+    #[serde(flatten)]
+    pub(super) change: T,
+}
 
-    /// Prints `report` as JSON, or calls `text`.
-    pub(super) fn print(
-        self,
-        report: &impl Serialize,
-        text: impl FnOnce() -> io::Result<()>,
-    ) -> io::Result<()> {
-        match self {
-            Self::Text => text(),
-            Self::Json => json(report),
-            Self::JsonLines => json_line(report),
-        }
-    }
+/// Runs an operation, and prints the report on each dataset as JSON or by `text`.
+pub(super) async fn reports<'a, T: Serialize + Send + 'a>(
+    operation: Operation<'a, Report<T>>,
+    (json, dry_run): (bool, Option<bool>),
+    text: impl Fn(&str, &T) -> io::Result<()> + Send + 'a,
+) -> Outcome {
+    let print = move |report: Report<T>| match (json, &report) {
+        (true, change) => json_of(change, &ChangeReport { dry_run, change }),
+        (false, _) => text(&report.dataset, &report.details),
+    };
+    operation.for_each(print).await.outcome()
 }

@@ -1,23 +1,14 @@
 //! `logferry prune`
 
-use std::time::Duration;
-
 use clap::{ArgGroup, Args};
 use jiff::civil::Date;
-use loader_dataset::DatasetLocation;
-use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport, prune};
 use loader_dataset::layout::RunNumber;
-use loader_pipeline::followers::hive;
-use loader_pipeline::maintenance::missing_runs::{MissingRuns, RunLoss};
-use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
+use loader_job::{Keep, MissingRuns, PruneReport, PrunedFiles, RunLoss};
 use loader_pipeline::quantity::Period;
-use loader_pipeline::run::session::Session;
-use serde::Serialize;
 
-use super::dataset::DatasetArgs;
-use super::load;
-use super::out::{self, ReportFormat};
-use crate::failure::{Outcome, Worst};
+use super::dataset::{DatasetArgs, other_jobs};
+use super::out;
+use crate::failure::Outcome;
 use crate::text::counted;
 
 /// Delete the data of old runs, or of old days; the manifests stay, and loads continue as before.
@@ -50,10 +41,10 @@ pub(super) struct Prune {
     /// With --missing: a job file for another cluster from which the table was loaded; may be repeated.
     #[arg(long, value_name = "JOB", conflicts_with_all = ["keep_runs", "older_than", "before"])]
     also: Vec<std::path::PathBuf>,
-    /// Confirm --before or --missing, which otherwise only show what they would do.
-    #[arg(long, conflicts_with_all = ["keep_runs", "older_than", "dry_run"])]
+    /// Make the change, which is the default with --keep-runs and --older-than.
+    #[arg(long, conflicts_with = "dry_run")]
     execute: bool,
-    /// List the runs that would be pruned, and delete nothing.
+    /// Show what would be done, which is the default with --before and --missing.
     #[arg(long)]
     dry_run: bool,
     /// Print the result as JSON.
@@ -61,90 +52,29 @@ pub(super) struct Prune {
     json: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct PruneOutput<'a, R> {
-    dataset: &'a str,
-    dry_run: bool,
-    #[serde(flatten)]
-    report: &'a R,
-}
-
 impl Prune {
     pub(super) async fn run(self) -> Outcome {
-        let mut worst = Worst::default();
-        let opened = self.datasets.open().await?;
-        let form = opened.form(self.json);
-        for (location, place) in &opened.places {
-            worst.add(
-                self.one(opened.session.as_ref(), location, place, form)
-                    .await,
-            );
-        }
-        worst.outcome()
-    }
-
-    async fn one(
-        &self,
-        session: Option<&Session>,
-        location: &str,
-        place: &DatasetLocation,
-        form: ReportFormat,
-    ) -> Outcome {
-        if let Some(session) = session.filter(|_| self.missing) {
-            let other_jobs = self
-                .also
-                .iter()
-                .map(|file| crate::config::read_job_file(file));
-            let other_jobs = other_jobs.collect::<Result<Vec<_>, _>>()?;
-            let mut loss = RunLoss::new(session, load::now_ms());
-            loss.other_jobs = &other_jobs;
-            (loss.allow_erased, loss.execute) = (self.allow_erased, self.execute);
+        let job = self.datasets.open()?;
+        let dry_run = self.dry_run || (!self.execute && (self.missing || self.before.is_some()));
+        let form = (self.json, Some(dry_run));
+        if self.missing {
+            let mut loss = RunLoss::default();
+            loss.other_jobs = other_jobs(&self.also)?;
+            (loss.allow_erased, loss.dry_run) = (self.allow_erased, dry_run);
             (loss.accept_gap, loss.accept_table) = (self.accept_gap, self.accept_table);
-            let report = &loss.accept(place).await?;
-            let given_up = PruneOutput {
-                dataset: location,
-                dry_run: !self.execute,
-                report,
-            };
-            form.print(&given_up, || print_missing(location, report, self.execute))?;
-            return Ok(None);
+            let text = |location: &str, report: &_| print_missing(location, report, !dry_run);
+            return out::reports(job.prune_missing(loss), form, text).await;
         }
         if let Some(before) = self.before {
-            let execute_at_ms = self.execute.then(load::now_ms);
-            let report =
-                &prune_days(session.map(Session::hive), place, before, execute_at_ms).await?;
-            let pruned = PruneOutput {
-                dataset: location,
-                dry_run: !self.execute,
-                report,
-            };
-            form.print(&pruned, || {
-                print_days(location, before, report, self.execute)
-            })?;
-            return Ok(None);
+            let text = |location: &str, report: &_| print_days(location, before, report, !dry_run);
+            return out::reports(job.prune_days(before, dry_run), form, text).await;
         }
-        let runs = usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX);
-        let age = self
-            .older_than
-            .map(|period| u64::try_from(period.as_ms()).unwrap_or(0));
-        let options = PruneOptions {
-            keep: age.map_or(Keep::Runs(runs), |ms| {
-                Keep::Younger(Duration::from_millis(ms))
-            }),
-            dry_run: self.dry_run,
-            now_ms: load::now_ms(),
+        let keep = match self.older_than {
+            Some(age) => Keep::Younger(age.as_duration()),
+            None => Keep::Runs(usize::try_from(self.keep_runs.unwrap_or(1)).unwrap_or(usize::MAX)),
         };
-        let report = match session {
-            Some(session) => hive::prune(session.hive(), place, options).await?,
-            None => prune(place, options).await?,
-        };
-        let pruned = PruneOutput {
-            dataset: location,
-            dry_run: self.dry_run,
-            report: &report,
-        };
-        form.print(&pruned, || print(location, &report, self.dry_run))?;
-        Ok(None)
+        let text = |location: &str, report: &_| print(location, report, dry_run);
+        out::reports(job.prune_runs(keep, dry_run), form, text).await
     }
 }
 

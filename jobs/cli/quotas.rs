@@ -9,9 +9,8 @@ use broker_common::quantity;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::Brokers;
 use super::change::ExecuteFlag;
-use super::out::{self, ReportFormat};
+use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 
 /// List, set or remove the quotas of users and client ids.
@@ -129,7 +128,7 @@ async fn list(client: &Client, json: bool) -> Outcome {
             .iter()
             .map(|(key, value)| [in_words(&quota.entity), key.clone(), value.to_string()])
     });
-    ReportFormat::new(json, 1).print(&json!({"quotas": quotas}), || {
+    out::json_or(json, &json!({"quotas": quotas}), || {
         out::table(["ENTITY", "KEY", "LIMIT"], rows)
     })?;
     Ok(None)

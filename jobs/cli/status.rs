@@ -7,18 +7,12 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
-use loader_pipeline::error::Error;
-use loader_pipeline::job::placeholders::TOPIC;
-use loader_pipeline::maintenance::status::{Status, TableStatus, status};
-use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::{Target, at_source};
-use loader_store::Patience;
+use loader_job::Job;
+use loader_pipeline::maintenance::status::{Status, TableStatus};
 
 use self::limits::Limits;
-use super::out::{self, ReportFormat};
-use super::{columns, dataset};
-use crate::config;
-use crate::failure::{Outcome, Worst};
+use super::{columns, out};
+use crate::failure::Outcome;
 use crate::text::{counted, time};
 
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
@@ -35,53 +29,12 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let session =
-            config::read_job_file(&self.job).map(|job| Session::new(&job, Patience::default()));
+        let job = Job::open(&self.job);
         if self.limits.are_set() {
-            return self.limits.judge(session).await;
+            return self.limits.judge(job.map(|job| job.session())).await;
         }
-        let session = session?;
-        let mut targets = dataset::in_store(&session).await?;
-        // The store does not know the topics of a shared dataset. If the source is down, the status says so.
-        if !session.job().output.dataset.contains(TOPIC)
-            && let Ok(at_source) = at_source(&session).await
-        {
-            for found in at_source.found {
-                if let Some(stored) = targets
-                    .iter_mut()
-                    .find(|stored| stored.location == found.location)
-                {
-                    *stored = found;
-                }
-            }
-        }
-        let (form, mut worst) = (
-            ReportFormat::of_job(self.json, session.job(), targets.len()),
-            Worst::default(),
-        );
-        for target in &targets {
-            let printed = async {
-                let status = one(&session, target).await?;
-                form.print(&status, || print(&status))?;
-                Ok(None)
-            };
-            worst.add(printed.await);
-        }
-        worst.outcome()
+        out::reports(job?.status(), (self.json, None), |_, status| print(status)).await
     }
-}
-
-async fn one(session: &Session, target: &Target) -> Result<Status, Error> {
-    let place = session.locate(&target.location).await?;
-    let mut status = status(
-        &place,
-        session.job(),
-        &target.topics,
-        session.client().await,
-    )
-    .await?;
-    status.add_table(session.iceberg(), &place).await?;
-    Ok(status)
 }
 
 fn print(status: &Status) -> std::io::Result<()> {
@@ -101,6 +54,9 @@ fn print(status: &Status) -> std::io::Result<()> {
             ),
         },
     )?;
+    if let Some(left) = status.live_rows.filter(|rows| *rows < status.counts.rows) {
+        out::line(&format!("readers see {left} of these rows"))?;
+    }
     columns::print_untaken(&status.untaken)?;
     if status.last_load_ms > status.planned_at_ms {
         out::line(&format!(
@@ -113,6 +69,10 @@ fn print(status: &Status) -> std::io::Result<()> {
             "{} of {} runs were pruned",
             status.pruned_runs, status.runs
         ))?;
+    }
+    if status.pruned_before_ms.is_some() {
+        let before = time(status.pruned_before_ms);
+        out::line(&format!("rows from before {before} were pruned"))?;
     }
     if let Some(hour) = &status.complete {
         out::line(&format!("complete up to and including {}", hour.directory))?;

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use serde_json::json;
 
-use super::out::{self, ReportFormat, cell};
+use super::out::{self, cell};
 use super::{Brokers, formats};
 use crate::failure::{Failure, Outcome};
 
@@ -63,18 +63,20 @@ impl Subjects {
             Failure::usage("no schema registry is named")
                 .try_this("add --registry URL, or `[registry]` to the file of --client-config")
         })?;
-        let form = ReportFormat::new(self.json, 1);
+
         match self.what.unwrap_or(SubjectsSubcommand::List) {
             SubjectsSubcommand::List => {
                 let names = registry.subjects().await?;
-                form.print(&json!({"subjects": names}), || out::lines(&names))?;
+                out::json_or(self.json, &json!({"subjects": names}), || {
+                    out::lines(&names)
+                })?;
             }
             SubjectsSubcommand::Show {
                 subject,
                 schema_version,
             } => {
                 let found = registry.describe(&subject, schema_version).await?;
-                form.print(&found, || show(&found))?;
+                out::json_or(self.json, &found, || show(&found))?;
             }
             SubjectsSubcommand::Check {
                 subject,
@@ -89,7 +91,7 @@ impl Subjects {
                 let verdict = registry
                     .check(&subject, schema_version, without_bom(&schema))
                     .await?;
-                form.print(&verdict, || {
+                out::json_or(self.json, &verdict, || {
                     let is = if verdict.is_compatible {
                         "is"
                     } else {

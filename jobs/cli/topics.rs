@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use super::change::DryRunFlag;
 use super::omissions::Omissions;
 use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
@@ -72,6 +73,8 @@ enum TopicsSubcommand {
     Delete {
         /// Topic.
         topic: String,
+        #[command(flatten)]
+        change: DryRunFlag,
     },
 }
 
@@ -138,12 +141,15 @@ impl Topics {
                     &json!({"topic": topic, "action": "grown", "partition_count": partitions}),
                 )?;
             }
-            TopicsSubcommand::Delete { topic } => {
+            TopicsSubcommand::Delete { topic, change } => {
                 let name = topic_name(&topic)?;
-                client.delete_topic(&name).await?;
+                let action = match change.dry_run {
+                    true => existing(&client, &name).await.map(|_| "would be deleted")?,
+                    false => client.delete_topic(&name).await.map(|()| "deleted")?,
+                };
                 self.done(
-                    &format!("topic {name} deleted"),
-                    &json!({"topic": topic, "action": "deleted"}),
+                    &format!("topic {name} {action}"),
+                    &json!({"topic": topic, "action": action}),
                 )?;
             }
             TopicsSubcommand::Config { topic, set, unset } => {

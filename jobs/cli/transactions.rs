@@ -11,10 +11,9 @@ use clap::{Args, Subcommand};
 use futures::{StreamExt as _, stream};
 use serde_json::json;
 
-use super::Brokers;
 use super::change::ExecuteFlag;
 use super::omissions::Omissions;
-use super::out::{self, ReportFormat};
+use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 use crate::text::time;
 
@@ -117,7 +116,7 @@ async fn list(client: &Client, all: bool, json: bool) -> Outcome {
         ]
     });
     let report = json!({"transactions": found, "incomplete": omissions});
-    ReportFormat::new(json, 1).print(&report, || {
+    out::json_or(json, &report, || {
         out::table(["ID", "PRODUCER", "STATE", "STARTED", "PARTITIONS"], rows)
     })?;
     omissions.outcome()

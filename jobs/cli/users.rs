@@ -6,8 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::change::ExecuteFlag;
-use super::out::{self, ReportFormat};
-use super::{Brokers, user};
+use super::{Brokers, out, user};
 use crate::failure::{Failure, Outcome};
 
 /// List, set or delete the SCRAM users that a cluster stores.
@@ -94,7 +93,7 @@ impl Users {
                         one.iterations.to_string(),
                     ]
                 });
-                ReportFormat::new(self.json, 1).print(&as_json(&stored), || {
+                out::json_or(self.json, &as_json(&stored), || {
                     out::table(["USER", "MECHANISM", "ITERATIONS"], rows)
                 })?;
             }

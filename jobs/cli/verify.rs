@@ -1,18 +1,11 @@
 //! `logferry verify`
 
 use clap::Args;
-use loader_dataset::DatasetLocation;
-use loader_pipeline::error::Exit;
-use loader_pipeline::maintenance::verify::{
-    Problem, TableReport, VerifyOptions, VerifyReport, verify, verify_with,
-};
-use loader_pipeline::run::session::Session;
-use serde::Serialize;
+use loader_pipeline::maintenance::verify::{TableReport, VerifyOptions, VerifyReport};
 
-use super::columns;
 use super::dataset::DatasetArgs;
-use super::out::{self, ReportFormat};
-use crate::failure::{Failure, Outcome, Worst};
+use super::{columns, out};
+use crate::failure::Outcome;
 use crate::text::counted;
 
 /// Prove from the stored files that a dataset has no missing or duplicate records.
@@ -31,64 +24,16 @@ pub(super) struct Verify {
     json: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct VerifyOutput<'a> {
-    dataset: &'a str,
-    #[serde(flatten)]
-    report: &'a VerifyReport,
-}
-
 impl Verify {
     pub(super) async fn run(self) -> Outcome {
-        let mut worst = Worst::default();
-        let opened = self.datasets.open().await?;
-        let form = opened.form(self.json);
-        for (location, place) in &opened.places {
-            worst.add(
-                self.one(opened.session.as_ref(), location, place, form)
-                    .await,
-            );
-        }
-        worst.outcome()
-    }
-
-    async fn one(
-        &self,
-        session: Option<&Session>,
-        location: &str,
-        place: &DatasetLocation,
-        form: ReportFormat,
-    ) -> Outcome {
+        let job = self.datasets.open()?;
         let options = VerifyOptions {
             newest_only: self.newest,
             without_data: self.without_data,
             threads: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
         };
-        let report = match session {
-            Some(session) => verify_with(session.iceberg(), place, options).await?,
-            None => verify(place, options).await?,
-        };
-        let verified = VerifyOutput {
-            dataset: location,
-            report: &report,
-        };
-        form.print(&verified, || print(location, &report, self.newest))?;
-        if report.problems.is_empty() {
-            return Ok(None);
-        }
-        let found = counted(report.problems.len(), "problem");
-        let error = anyhow::anyhow!("{found} found in {location}");
-        // A backup would bring back the rows that an unfinished command has already removed.
-        let remedy = match report.problems.iter().all(Problem::is_unfinished_command) {
-            true => "run the commands that the problems name; nothing is damaged",
-            false if report.problems.iter().all(Problem::is_wrong_address) => {
-                "the table was not checked; follow the advice in the problem"
-            }
-            false => {
-                "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem"
-            }
-        };
-        Err(Failure::new(Exit::Data, error).try_this(remedy))
+        let text = |location: &str, report: &_| print(location, report, self.newest);
+        out::reports(job.verify(options), (self.json, None), text).await
     }
 }
 

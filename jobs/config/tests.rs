@@ -1,4 +1,3 @@
-use super::variables::strange_variables;
 use super::*;
 
 fn refused(text: &str) -> String {
@@ -62,18 +61,6 @@ fn an_invalid_toml_line_is_named_and_not_shown() {
         !message.contains("s3cr3t") && !message.contains('|'),
         "{message}"
     );
-}
-
-#[test]
-fn a_variable_that_only_looks_like_a_setting_is_reported() {
-    let names = [
-        "LOGFERRY_BROKER__DATA_DIR",
-        "LOGFERRY__BROKER__DATA_DIR",
-        "LOGFERRY_LOG",
-        "LOGFERRY_TEST_CACHE",
-        "PATH",
-    ];
-    assert_eq!(strange_variables(names.map(str::to_owned)), names[..1]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The program behind `logferry sql`. It is separate so that the main binary does not build the SQL engine.
 //!
 //! ```text
-//! jobs::cli::sql: arguments ─► settings ─► session: prompt or statement ─► loader_sql ─► output
+//! logferry_common::sql: arguments ─► settings ─► session: prompt or statement ─► loader_sql ─► output
 //! ```
 
 #![expect(
@@ -20,7 +20,7 @@ mod text;
 use std::sync::Arc;
 
 fn main() -> std::process::ExitCode {
-    jobs::cli::sql::main(async |arguments, sources| {
+    logferry_common::sql::main(async |arguments, sources| {
         let session = Arc::new(session::Session::new(arguments, sources)?);
         match session.statement() {
             Some(statement) => session.run(statement).await,

@@ -3,12 +3,12 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use jobs::cli::sql::OutputFormat;
 use loader_sql::arrow::array::{RecordBatch, StructArray};
 use loader_sql::arrow::datatypes::SchemaRef;
 use loader_sql::arrow::error::ArrowError;
 use loader_sql::arrow::ipc::writer::StreamWriter;
 use loader_sql::json;
+use logferry_common::sql::OutputFormat;
 use parquet::arrow::ArrowWriter;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::file::properties::WriterProperties;

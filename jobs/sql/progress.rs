@@ -47,6 +47,6 @@ impl Observer for Progress {
     }
 
     fn warn(&self, text: &str) {
-        self.0.suspend(|| jobs::cli::sql::warn(text));
+        self.0.suspend(|| logferry_common::stderr::warn(text));
     }
 }

@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use jobs::cli::sql::{report, warn};
-use jobs::failure::{Failure, Outcome};
+use loader_job::failure::{Failure, Outcome};
 use loader_sql::statement_end;
+use logferry_common::stderr::warn;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 
@@ -91,7 +91,7 @@ async fn interact(session: &Arc<Session>) -> Outcome {
                 history = None;
             }
             if let Err(failure) = session.run(&statement).await {
-                report(&failure);
+                failure.print();
             }
         }
     }

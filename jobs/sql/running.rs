@@ -4,8 +4,8 @@
 use std::io;
 use std::time::Duration;
 
-use jobs::cli::sql::STACK_BYTES;
-use jobs::failure::{Failure, Outcome};
+use loader_job::failure::{Failure, Outcome};
+use logferry_common::sql::STACK_BYTES;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;

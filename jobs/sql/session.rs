@@ -6,11 +6,11 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
 use futures::TryStreamExt as _;
-use jobs::cli::sql::{OutputFormat, Sources, Sql};
-use jobs::failure::{Failure, Outcome};
+use loader_job::failure::{Failure, Outcome};
 use loader_pipeline::error::Exit;
 use loader_sql::arrow::error::ArrowError;
 use loader_sql::{Engine, FollowSettings};
+use logferry_common::sql::{OutputFormat, Sources, Sql};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
@@ -74,7 +74,7 @@ impl Session {
             .clone()
             .zip(settings::destination(&self.arguments))
         {
-            let stop = jobs::shutdown::on_signal()?;
+            let stop = logferry_common::shutdown::on_signal()?;
             let mut writing = RunningStatement::start(async move {
                 let written = session
                     .engine

@@ -1,8 +1,8 @@
 //! Turns the arguments into the engine's settings.
 
-use jobs::cli::sql::{Sources, Sql, StartArgument};
-use jobs::failure::Failure;
+use loader_job::failure::Failure;
 use loader_sql::{Destination, FollowSettings, IdlePolicy, Settings, Start, Window};
+use logferry_common::sql::{Sources, Sql, StartArgument};
 
 pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
     let mut settings = Settings::new(sources.client, sources.registry);

@@ -3,7 +3,7 @@
 use std::mem::take;
 
 use console::{Alignment, measure_text_width, pad_str};
-use jobs::cli::sql::printable;
+use loader_job::text::printable;
 use loader_sql::arrow::array::{Array as _, ArrayRef, AsArray as _, RecordBatch};
 use loader_sql::arrow::compute::cast;
 use loader_sql::arrow::datatypes::{DataType, SchemaRef};

@@ -26,7 +26,7 @@ use crate::cli::audit::{outcome, print_summary, print_topic};
 use crate::cli::topics::topic_name;
 use crate::cli::{columns, out};
 use crate::failure::{Failure, Outcome, Worst};
-use crate::{config, shutdown};
+use crate::shutdown;
 
 /// The audit's window and grace, which are short to spare the wait.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -59,7 +59,7 @@ async fn work(dir: &Path, [first, second, offline]: [String; 3], events: u64) ->
     let dc2 = Datacentre::new("dc2", second, dir, &offline).await?;
     let job_file = dir.join(JOB_FILE);
     fs::write(&job_file, job_text(dir, &offline, [&dc1, &dc2]).await?)?;
-    let job = config::read_job_file(&job_file)?;
+    let job = loader_job::Job::open(&job_file)?;
     out::line(&format!("job          {}", job_file.display()))?;
     let offline = Client::connect(ClientConfig::new(&offline)).await?;
     let quarter = |index: u64| events * index / 4..events * (index + 1) / 4;
@@ -83,12 +83,14 @@ async fn work(dir: &Path, [first, second, offline]: [String; 3], events: u64) ->
     verify_dataset(&job).await?;
 
     sleep(2 * WINDOW).await;
-    let summary = audit(&Scope::for_job(&job)?, Question::default(), &mut |topic| {
-        print_topic(&topic)
-    })
+    let summary = audit(
+        &Scope::for_job(&job.config)?,
+        Question::default(),
+        &mut |topic| print_topic(&topic),
+    )
     .await?;
     print_summary(&summary)?;
-    let query = shell_double_quoted(&query("_cluster", Path::new(&job.output.dataset)));
+    let query = shell_double_quoted(&query("_cluster", Path::new(&job.config.output.dataset)));
     out::verbatim(&format!(
         "\nread it      duckdb -c {query}\nset it up    logferry docs datacentres"
     ))?;

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::ISOLATION;
 use crate::cli::omissions::Omissions;
-use crate::cli::out::{self, ReportFormat, cell};
+use crate::cli::out::{self, cell};
 use crate::cli::topics;
 use crate::failure::{Failure, Outcome};
 use crate::text::counted;
@@ -84,7 +84,7 @@ pub(super) async fn run(
         partitions,
         incomplete: omissions,
     };
-    ReportFormat::new(json, 1).print(&report, || report.print())?;
+    out::json_or(json, &report, || report.print())?;
     report.incomplete.outcome()
 }
 

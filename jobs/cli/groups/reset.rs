@@ -6,12 +6,12 @@ use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Error, OffsetSpec};
 use clap::Args;
+use logferry_common::position::Position;
 use serde_json::json;
 
 use super::{ISOLATION, lag, refuse_members, unknown};
 use crate::cli::change::ExecuteFlag;
 use crate::cli::omissions::Omissions;
-use crate::cli::ranges::Position;
 use crate::cli::warn;
 use crate::failure::{Failure, Outcome};
 

@@ -2,8 +2,9 @@
 
 use loader_dataset::manifest::AcceptedGap;
 use loader_dataset::plan::Plan;
+use loader_job::{LoadOutcome, LoadReport};
 use loader_pipeline::columns::TableSchema;
-use loader_pipeline::run::load::{Load, Outcome as Loaded};
+use loader_pipeline::job::JobConfig;
 
 use crate::cli::{columns, out};
 use crate::text::counted;
@@ -15,8 +16,8 @@ fn gap_line(gap: &AcceptedGap) -> String {
     )
 }
 
-pub(super) fn print_plan(load: &Load, plan: &Plan) -> std::io::Result<()> {
-    out::line(&format!("dataset {}", load.location))?;
+pub(super) fn print_plan(job: &JobConfig, location: &str, plan: &Plan) -> std::io::Result<()> {
+    out::line(&format!("dataset {location}"))?;
     if !plan.is_worth_publishing() {
         out::line("nothing to do")?;
     }
@@ -54,11 +55,11 @@ pub(super) fn print_plan(load: &Load, plan: &Plan) -> std::io::Result<()> {
             .collect();
         out::line(&format!("  task {}: {}", task.task, ranges.join(", ")))?;
     }
-    print_inferred(load, &plan.schema)
+    print_inferred(job, &plan.schema)
 }
 
-fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
-    if !load.job.declares_columns() {
+fn print_inferred(job: &JobConfig, schema: &TableSchema) -> std::io::Result<()> {
+    if !job.declares_columns() {
         out::line(
             "# The job declares no columns. To keep exactly these, paste them into its file:",
         )?;
@@ -67,52 +68,50 @@ fn print_inferred(load: &Load, schema: &TableSchema) -> std::io::Result<()> {
     Ok(())
 }
 
-pub(super) fn print_loaded(load: &Load, loaded: &Loaded) -> std::io::Result<()> {
-    let location = &load.location;
-    match loaded {
-        Loaded::Published(manifest) => {
-            let counts = manifest.counts();
-            out::line(&format!(
-                "{location}/{}: {} in {}, {} rejected, {} skipped{}",
-                manifest.number.directory(),
-                counted(counts.rows, "row"),
-                counted(manifest.files.len(), "file"),
-                counts.rejected,
-                counted(counts.tombstones_skipped, "tombstone"),
-                columns::filtered(counts.filtered)
-            ))?;
-            columns::print_untaken(&manifest.untaken)?;
-            for gap in &manifest.accepted_gaps {
-                out::line(&gap_line(gap))?;
-            }
-            for left in &manifest.left_out {
-                out::line(&format!(
-                    "left out {}-{}: {}",
-                    left.topic, left.partition, left.reason
-                ))?;
-            }
-            if manifest.partial {
-                out::line("the time budget ended first; the rest follows with the next run")?;
-            }
-            // The topics of a pattern cannot all paste their columns into one job file.
-            if manifest.previous.is_none() && !load.job.source.has_patterns() {
-                print_inferred(load, &manifest.schema)?;
-            }
+pub(super) fn print_loaded(
+    job: &JobConfig,
+    location: &str,
+    report: &LoadReport,
+) -> std::io::Result<()> {
+    if let Some(manifest) = &report.manifest {
+        let counts = manifest.counts();
+        out::line(&format!(
+            "{location}/{}: {} in {}, {} rejected, {} skipped{}",
+            manifest.number.directory(),
+            counted(counts.rows, "row"),
+            counted(manifest.files.len(), "file"),
+            counts.rejected,
+            counted(counts.tombstones_skipped, "tombstone"),
+            columns::filtered(counts.filtered)
+        ))?;
+        columns::print_untaken(&manifest.untaken)?;
+        for gap in &manifest.accepted_gaps {
+            out::line(&gap_line(gap))?;
         }
-        Loaded::Nothing(left_out) => {
-            out::line(&format!("{location}: nothing to do"))?;
-            for left in left_out {
-                out::line(&format!(
-                    "left out {}-{}: {}",
-                    left.topic, left.partition, left.reason
-                ))?;
-            }
+        if manifest.partial {
+            out::line("the time budget ended first; the rest follows with the next run")?;
         }
-        _ => {
-            out::line(&format!(
-                "{location}: the time budget ended before a task was done"
-            ))?;
+        // The topics of a pattern cannot all paste their columns into one job file.
+        if manifest.previous.is_none() && !job.source.has_patterns() {
+            print_inferred(job, &manifest.schema)?;
         }
+    } else if report.outcome == LoadOutcome::Nothing {
+        out::line(&format!("{location}: nothing to do"))?;
+    } else if report.outcome == LoadOutcome::OutOfTime {
+        out::line(&format!(
+            "{location}: the time budget ended before a task was done"
+        ))?;
     }
-    Ok(())
+    out::lines((report.left_out.iter()).map(|left| {
+        format!(
+            "left out {}-{}: {}",
+            left.topic, left.partition, left.reason
+        )
+    }))?;
+    if let Some(hive) = (report.tables.hive.as_ref()).filter(|hive| hive.added + hive.dropped > 0) {
+        let (table, added) = (&hive.table, counted(hive.added, "partition"));
+        out::line(&format!("{table}: {added} added, {} dropped", hive.dropped))?;
+    }
+    let tables = report.tables.iceberg.iter();
+    out::lines(tables.map(|one| format!("table {} has {}", one.table, one.run.directory())))
 }

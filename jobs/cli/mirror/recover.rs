@@ -6,6 +6,7 @@ use loader_pipeline::error::Exit;
 use mirror::{LARGEST_BATCH, Recovery, RecoveryError};
 
 use super::source::SourceArgs;
+use crate::cli::change::DryRunFlag;
 use crate::cli::topics::{existing, topic_name};
 use crate::cli::{Brokers, out, warn};
 use crate::failure::{Failure, Outcome};
@@ -29,9 +30,8 @@ pub(super) struct Recover {
     /// Also append the records at offsets that the copy has deleted, although it may have had them.
     #[arg(long)]
     allow_duplicates: bool,
-    /// Count the records, and append nothing.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    change: DryRunFlag,
 }
 
 fn start(text: &str) -> Result<(i32, i64), &'static str> {
@@ -101,7 +101,7 @@ impl Recover {
                 .iter()
                 .find(|(of, _)| *of == partition)
                 .map(|(_, offset)| *offset);
-            let (recovered, verb) = match self.dry_run {
+            let (recovered, verb) = match self.change.dry_run {
                 true => (recovery.count(partition, from).await, "would recover"),
                 false => (recovery.append(partition, from).await, "recovered"),
             };

@@ -1,13 +1,16 @@
 //! `logferry status` as a plugin of Nagios and its relatives: a verdict in the first line and in the exit code.
 
 use clap::Args;
+use loader_job::unmatched;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::maintenance::status::{Status, first_lag};
+use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
-use crate::cli::{load, out};
+use crate::cli::out;
 use crate::failure::{Failure, Outcome};
 use crate::text::{counted, time};
 
@@ -32,7 +35,7 @@ impl Limits {
 
     /// Judges the datasets that the next load would fill, and prints the verdict.
     pub(super) async fn judge(&self, session: Result<Session, Failure>) -> Outcome {
-        let mut verdict = LimitsVerdict::new(self, load::now_ms());
+        let mut verdict = LimitsVerdict::new(self, now_ms());
         if let Err(failure) = async { verdict.add_job(&session?).await }.await {
             verdict.problems.push(failure.line());
         }
@@ -69,7 +72,7 @@ impl<'a> LimitsVerdict<'a> {
             targets
                 .unmatched
                 .iter()
-                .map(|pattern| load::unmatched(pattern).line()),
+                .map(|pattern| unmatched(pattern).line()),
         );
         for target in targets.found {
             self.datasets += 1;
@@ -92,7 +95,8 @@ impl<'a> LimitsVerdict<'a> {
         session: &Session,
         target: &Target,
     ) -> Result<[Option<String>; 2], Error> {
-        match super::one(session, target).await {
+        let dataset = OpenDataset::open(session, &target.location).await?;
+        match Box::pin(dataset.status(&target.topics, session.client().await)).await {
             // A new topic has no age before its first load.
             Err(Error::NoDataset { .. })
                 if target.is_from_pattern(session.job()) && has_begun(session).await? =>

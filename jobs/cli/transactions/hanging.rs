@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::{TOGETHER, coordinated};
 use crate::cli::change::ExecuteFlag;
 use crate::cli::omissions::Omissions;
-use crate::cli::out::{self, ReportFormat};
+use crate::cli::out;
 use crate::cli::topics::existing;
 use crate::failure::{Failure, Outcome};
 use crate::text::shell_quoted;
@@ -141,7 +141,7 @@ pub(super) async fn list(client: &Client, topics: &[TopicName], json: bool) -> O
     let lines = lines.chain(is_well.then(|| "no transaction hangs".to_owned()));
     let report =
         json!({"hanging": Value::from_iter(hanging.iter().map(as_json)), "incomplete": omissions});
-    ReportFormat::new(json, 1).print(&report, || out::lines(lines))?;
+    out::json_or(json, &report, || out::lines(lines))?;
     omissions.warn();
     Ok((!is_well).then_some(Exit::Partial))
 }

@@ -7,6 +7,7 @@ use broker_common::causes::in_full;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::PublishedFile;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::job::placeholders::{ORIGINAL, placeholder};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::location;
@@ -140,11 +141,14 @@ impl AuditContext {
         let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
         let place = session.locate(location).await.map_err(failed)?;
         let mut digest: DatasetDigest = self.state.read(file)?;
-        let (dataset, settings) = (place.clone(), self.settings.clone());
+        let (dataset, settings) = (
+            OpenDataset::new(session, place.clone()),
+            self.settings.clone(),
+        );
         let update = Box::pin(async move { (digest.update(&dataset, &settings).await, digest) });
         let updated = batch_reads(&*place.store, place.layout.root(), update).await;
         let (has_changed, digest) = updated.map_err(|error| failed(error.into()))?;
-        if has_changed.map_err(|error| failed(error.into()))? {
+        if has_changed.map_err(failed)? {
             self.state.overwrite(file, &digest)?;
         }
         Ok(digest)

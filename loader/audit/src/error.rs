@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use loader_job::{Exit, Failure};
+
 /// A failure of the whole audit, or of one cluster, dataset or topic in it.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -116,5 +118,36 @@ impl Error {
             location: location.to_owned(),
             source: Box::new(source),
         }
+    }
+}
+
+impl From<Error> for Failure {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others have no remedy")]
+    fn from(error: Error) -> Self {
+        let text = error.to_string();
+        let (exit, remedy) = match error {
+            Error::Cluster { source, .. } => return Self::from(*source).concerning(text),
+            Error::Dataset { source, .. } => return Self::from(*source).concerning(text),
+            Error::Usage { problem, remedy } => return Self::usage(problem).try_this(remedy),
+            Error::State { .. } => (
+                Exit::Unavailable,
+                "set `audit.state` or --state to a directory that this user may write to",
+            ),
+            Error::Busy { .. } => (
+                Exit::Unavailable,
+                "wait for it or stop it, or use another --state",
+            ),
+            Error::Stale { .. } => (Exit::Unavailable, "run the audit again"),
+            Error::TooLarge { .. } => (
+                Exit::Data,
+                "let each process keep one server name and number its records without gaps, or lower `audit.keep`",
+            ),
+            Error::Diverged { .. } => (
+                Exit::Data,
+                "see `logferry mirror status` and `logferry mirror verify`",
+            ),
+            _ => return Self::new(Exit::Failed, error),
+        };
+        Self::new(exit, error).try_this(remedy)
     }
 }

@@ -63,7 +63,7 @@ pub enum Cause {
     Lost,
     /// A tier skipped records.
     Dropped,
-    /// The dataset's run with these records was pruned.
+    /// The dataset's run or day with these records was pruned, or has expired.
     Pruned,
     /// Records have no count.
     Uncounted,
@@ -284,7 +284,7 @@ impl Finding {
         match self.cause {
             Cause::Lost => format!("{records} never reached {tier}, last seen at the producer"),
             Cause::Dropped => format!("{records} will not reach {tier}, last seen in {last_seen}"),
-            Cause::Pruned => format!("pruning a run deleted {records}, last seen in {tier}"),
+            Cause::Pruned => format!("pruning or expiry deleted {records}, last seen in {tier}"),
             Cause::Uncounted => format!("no count covers {records}"),
             Cause::Unmarked => {
                 format!(
@@ -302,7 +302,7 @@ impl Finding {
                 "records or counts were deleted or skipped before the audit read them, or are unreadable".to_owned()
             }
             Cause::Uncertain => {
-                format!("{tier} may lack {records}, because the log was compacted, truncated or replaced")
+                format!("{tier} may lack {records}, because the log was compacted, truncated or replaced, or their run partly pruned")
             }
             Cause::Replaced if self.records == 0 => {
                 "a log was truncated or replaced after a load, and may have lost records together with their counts".to_owned()

@@ -1,19 +1,21 @@
-//! The digest of a dataset: the offsets of its recent runs, and their rejected records. Each manifest is read once.
+//! The digest of a dataset: the offsets of its recent runs, and their rejected records. A manifest is read once,
+//! and again after a prune by date.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use broker_client::protocol::ids::TopicId;
 use loader_dataset::DatasetLocation;
-use loader_dataset::Error;
-use loader_dataset::commit::markers::read_followed;
-use loader_dataset::history::{Rejected, RunState, Runs, fold_rejected};
+use loader_dataset::history::{Rejected, RunState, fold_rejected};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, GapReason, LoadedRange, Manifest, PartitionState};
+use loader_pipeline::dataset::{LiveRun, OpenDataset, Snapshot};
+use loader_pipeline::error::Error;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::number_set::NumberSet;
+use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
 use crate::{DAY_MS, unsigned};
 
@@ -49,12 +51,41 @@ pub(crate) struct DatasetDigest {
     /// The positions in the newest manifest, by topic.
     #[serde(skip)]
     pub(crate) positions: BTreeMap<String, Vec<PartitionState>>,
+    /// The effect of prunes by date, by the run's uuid.
+    #[serde(deserialize_with = "crate::state::appended")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) pruned: BTreeMap<Uuid, PrunedSpans>,
+}
+
+/// The offsets that a run's data files span, where some of those files were pruned by date.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PrunedSpans {
+    pub(crate) before_ms: i64,
+    /// The spans of the pruned files and of the others, by topic and partition. Late events make them overlap.
+    pub(crate) spans: BTreeMap<(String, i32), (RangeSet, RangeSet)>,
+}
+
+impl PrunedSpans {
+    fn of(run: &LiveRun, before_ms: i64) -> Self {
+        let mut spans = BTreeMap::<_, (RangeSet, RangeSet)>::new();
+        for (files, is_pruned) in [(&run.pruned, true), (&run.files, false)] {
+            let data = files.iter().filter(|file| file.kind == FileKind::Data);
+            for range in data.flat_map(|file| &file.ranges) {
+                let key = (range.topic.to_string(), range.partition);
+                let (pruned, kept) = spans.entry(key).or_default();
+                let set = if is_pruned { pruned } else { kept };
+                set.add(unsigned(range.start)..unsigned(range.end));
+            }
+        }
+        spans.retain(|_, (pruned, _)| !pruned.is_empty());
+        Self { before_ms, spans }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RunDigest {
     pub(crate) number: u64,
-    uuid: Uuid,
+    pub(crate) uuid: Uuid,
     pub(crate) planned_ms: i64,
     /// By the store's clock.
     pub(crate) published_ms: i64,
@@ -101,24 +132,28 @@ impl DatasetDigest {
     /// Reads the runs that are new, and notes prunes and rewinds. Returns true if the stored part changed.
     pub(crate) async fn update(
         &mut self,
-        place: &DatasetLocation,
+        dataset: &OpenDataset,
         settings: &AuditSettings,
     ) -> Result<bool, Error> {
-        let mut runs = match Runs::of(place).await {
-            Err(Error::NoDataset { .. }) => return Ok(!std::mem::take(self).runs.is_empty()),
-            runs => runs?,
-        };
         // Records up to a day ahead of the clock are in windows.
         let oldest_ms = settings.since_ms - DAY_MS;
+        let mut snapshot = match dataset.snapshot_since(oldest_ms).await {
+            Err(Error::NoDataset { .. }) => return Ok(!std::mem::take(self).runs.is_empty()),
+            snapshot => snapshot?,
+        };
+        // Only expiry makes the audit depend on a catalog.
+        let config = dataset.session.job().iceberg.as_ref();
+        if config.is_some_and(|config| config.keep.is_some()) {
+            snapshot.read_table().await?;
+        }
         let (mut new, mut known, mut is_newest) = (Vec::new(), 0, true);
-        while let Some((manifest, state)) = runs.next_after(RunNumber(0)).await? {
-            // The readers of a table do not see a run before the table has it.
-            if manifest.table.is_some() && is_newest && manifest.number > read_followed(place).await
-            {
+        while let Some(live) = snapshot.next_after(RunNumber(0)).await? {
+            let (manifest, state) = (&live.manifest, live.state);
+            if is_newest && snapshot.is_pending(manifest.number).await {
                 continue;
             }
             if std::mem::take(&mut is_newest) {
-                self.note_positions(&manifest);
+                self.note_positions(manifest);
             }
             let mut digested = self.runs.iter_mut().enumerate();
             let found = digested.rfind(|(_, run)| run.uuid == manifest.uuid);
@@ -130,10 +165,10 @@ impl DatasetDigest {
                 break;
             }
             if state != RunState::Rewound {
-                new.push(RunDigest::read(place, &manifest, state, settings).await?);
+                new.push(RunDigest::read(&dataset.place, &live, settings).await?);
             }
         }
-        let before = self.runs.len();
+        let (before, runs) = (self.runs.len(), &snapshot.runs);
         self.runs.truncate(known);
         let newest_known = self.runs.last().map(|run| run.number);
         let is_listed = |number| {
@@ -146,6 +181,26 @@ impl DatasetDigest {
         }
         let has_changed = self.runs.len() < before || !new.is_empty();
         self.runs.extend(new.into_iter().rev());
+        Ok(self.note_prunes(&snapshot).await? || has_changed)
+    }
+
+    /// Reads the runs again whose boundary has moved. Returns true if there was one.
+    async fn note_prunes(&mut self, snapshot: &Snapshot<'_>) -> Result<bool, Error> {
+        let (mut known, mut has_changed) = (std::mem::take(&mut self.pruned), false);
+        for run in self.runs.iter().filter(|run| !run.is_pruned) {
+            let number = RunNumber(run.number);
+            let Some(before_ms) = snapshot.pruned_before_ms(number, run.planned_ms) else {
+                continue;
+            };
+            let pruned = match known.remove(&run.uuid) {
+                Some(pruned) if pruned.before_ms == before_ms => pruned,
+                _ => {
+                    has_changed = true;
+                    PrunedSpans::of(&snapshot.run(number, RunState::Published).await?, before_ms)
+                }
+            };
+            self.pruned.insert(run.uuid, pruned);
+        }
         Ok(has_changed)
     }
 
@@ -178,17 +233,13 @@ impl DatasetDigest {
 impl RunDigest {
     async fn read(
         place: &DatasetLocation,
-        manifest: &Manifest,
-        state: RunState,
+        run: &LiveRun,
         settings: &AuditSettings,
     ) -> Result<Self, Error> {
-        let (is_pruned, counts) = (state == RunState::Pruned, manifest.counts());
+        let (manifest, counts) = (&run.manifest, run.manifest.counts());
         let mut folded = (topics_of(manifest), settings.clone());
-        let rejected = manifest
-            .files
-            .iter()
-            .filter(|file| file.kind == FileKind::Rejected);
-        for file in rejected.filter(|_| !is_pruned) {
+        let files = run.files.iter();
+        for file in files.filter(|file| file.kind == FileKind::Rejected) {
             folded = fold_rejected(place, (manifest.number, file), folded, add_rejected).await?;
         }
         let (mut topics, _) = folded;
@@ -209,7 +260,7 @@ impl RunDigest {
             uuid: manifest.uuid,
             planned_ms: manifest.planned_at_ms,
             published_ms: written.map_or(manifest.planned_at_ms, |file| file.modified_ms),
-            is_pruned,
+            is_pruned: run.state == RunState::Pruned,
             cluster_id: manifest.cluster_id.clone(),
             rows: counts.rows,
             rejected: counts.rejected,

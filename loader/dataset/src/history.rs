@@ -1,4 +1,4 @@
-//! `logferry history` and `logferry files`: the published runs, from their manifests.
+//! The published runs, from their manifests.
 
 mod contents;
 mod rejects;
@@ -41,6 +41,8 @@ pub struct Runs<'a> {
     /// The runs that were not read yet, oldest first.
     left: Vec<RunNumber>,
     pruned: usize,
+    /// The manifest of the last of them, if it was read ahead.
+    peeked: Option<Manifest>,
     /// The oldest target of the rewinds read so far. All runs after it were taken back.
     rewound_to: Option<RunNumber>,
 }
@@ -71,6 +73,7 @@ impl<'a> Runs<'a> {
             pruned: count_pruned(location, &left).await?,
             left,
             rewound_to: None,
+            peeked: None,
         })
     }
 
@@ -102,6 +105,15 @@ impl<'a> Runs<'a> {
         self.left.len() <= self.pruned
     }
 
+    /// Reads the manifest that [`Self::next_after`] returns next.
+    #[doc(hidden)]
+    pub async fn peek(&mut self) -> Result<Option<Manifest>, Error> {
+        if let Some(number) = self.left.last() {
+            self.peeked = Some(read_manifest(self.location, *number).await?);
+        }
+        Ok(self.peeked.clone())
+    }
+
     /// Reads the next older run, if its number is above `limit`.
     ///
     /// # Errors
@@ -114,7 +126,10 @@ impl<'a> Runs<'a> {
             let Some(number) = self.left.pop_if(|number| *number > limit) else {
                 return Ok(None);
             };
-            let manifest = read_manifest(self.location, number).await?;
+            let manifest = match self.peeked.take() {
+                Some(manifest) => manifest,
+                None => read_manifest(self.location, number).await?,
+            };
             let state = self.pass(
                 number,
                 manifest.rewind.as_ref(),

@@ -3,16 +3,16 @@
 //! The newest manifest alone is the state of a dataset. It lists every partition that was ever loaded
 //! into it, whether or not this run moved it.
 
+use std::ops::Range;
+
 use arrow_schema::SchemaRef;
+use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::encode::parquet::Compatibility;
 use loader_rows::partitioner::Grouping;
 use loader_rows::rejected::rejected_schema;
 use loader_rows::untaken::{Kind, Untaken};
-use std::ops::Range;
-
-use broker_protocol::ids::{TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -262,6 +262,19 @@ impl PublishedFile {
             ranges: Vec::new(),
         }
     }
+}
+
+/// Counts the rows in the files of one kind.
+#[doc(hidden)]
+pub fn rows_in(files: &[PublishedFile], kind: FileKind) -> u64 {
+    let of_kind = files.iter().filter(|file| file.kind == kind);
+    of_kind.map(|file| file.rows).sum()
+}
+
+/// Sums the lengths of files.
+#[doc(hidden)]
+pub fn bytes_in(files: &[PublishedFile]) -> u64 {
+    files.iter().map(|file| file.bytes).sum()
 }
 
 /// The format of a dataset's data files. Rejected records are always Parquet.

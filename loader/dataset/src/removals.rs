@@ -13,9 +13,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use loader_store::ops::{self, PendingFile};
-use loader_store::{Error as StoreError, StorePath};
+use loader_store::{Entry, Error as StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::commit::latest::read_manifest;
 use crate::commit::run_log::trash::trash;
 use crate::data_file::{RowScope, checksum_of};
 use crate::envelope::{self, Document};
@@ -106,6 +107,16 @@ impl PrunedDays {
     pub const fn new(through: RunNumber, before_ms: i64) -> Self {
         Self { through, before_ms }
     }
+
+    /// Stores its record.
+    pub async fn record(self, location: &DatasetLocation, at_ms: i64) -> Result<u64, Error> {
+        let removal = Removal {
+            at_ms,
+            pruned: Some(self),
+            ..Removal::default()
+        };
+        removal.record(location).await
+    }
 }
 
 impl Removal {
@@ -127,15 +138,16 @@ impl Removal {
 }
 
 /// Lists the records by their numbers.
-async fn records(location: &DatasetLocation) -> Result<BTreeMap<u64, StorePath>, Error> {
+async fn records(location: &DatasetLocation) -> Result<BTreeMap<u64, Entry>, Error> {
     let entries = ops::list_if_any(&*location.store, &location.layout.removals()).await?;
-    let numbered = |entry: loader_store::Entry| {
-        Some((
-            entry.name().strip_suffix(".json")?.parse().ok()?,
-            entry.path,
-        ))
-    };
+    let numbered = |entry: Entry| Some((entry.name().strip_suffix(".json")?.parse().ok()?, entry));
     Ok(entries.into_iter().filter_map(numbered).collect())
+}
+
+/// Returns true if a time is known, and before the boundary of a prune.
+#[must_use]
+pub fn is_before(time_ms: Option<i64>, boundary_ms: Option<i64>) -> bool {
+    time_ms.is_some() && time_ms < boundary_ms
 }
 
 /// All records of a dataset.
@@ -158,17 +170,19 @@ struct ErasureHeader {
 impl Removals {
     /// Reads the records, without the erased offsets.
     pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
-        Self::read_visiting(location, &mut |_, _| {}).await
+        Self::read_since(location, i64::MIN, &mut |_, _| {}).await
     }
 
-    /// Reads the records, and passes the erased rows to `visit` with the number of their record. An erasure that was
-    /// repeated lists them again.
-    pub async fn read_visiting(
+    /// Reads the records that were stored since a time, and passes the erased rows to `visit` with the number of their
+    /// record. An erasure that was repeated lists them again.
+    pub async fn read_since(
         location: &DatasetLocation,
+        since_ms: i64,
         visit: &mut (dyn FnMut(u64, ErasedRows) + Send),
     ) -> Result<Self, Error> {
-        let mut all = Self::default();
-        for (number, path) in records(location).await? {
+        let (mut all, mut records) = (Self::default(), records(location).await?);
+        records.retain(|_, entry| entry.modified_ms >= since_ms);
+        for (number, Entry { path, .. }) in records {
             let removal: Removal = envelope::read(&*location.store, &path)
                 .await?
                 .unwrap_or_default();
@@ -231,14 +245,11 @@ impl Removals {
         self.pruned.push(days);
     }
 
-    /// Returns true if a prune by date has taken the data file of a run that has this latest event time.
+    /// Returns the latest boundary of the prunes by date that concern a run.
     #[must_use]
-    pub fn is_pruned(&self, run: RunNumber, max_event_time_ms: Option<i64>) -> bool {
-        max_event_time_ms.is_some_and(|ms| {
-            self.pruned
-                .iter()
-                .any(|days| run <= days.through && ms < days.before_ms)
-        })
+    pub fn pruned_before_ms(&self, run: RunNumber) -> Option<i64> {
+        let prunes = self.pruned.iter().filter(|days| run <= days.through);
+        prunes.map(|days| days.before_ms).max()
     }
 
     /// The files that erasures have written in place of one, newest last. A killed erasure may not have put it there.
@@ -267,50 +278,30 @@ impl Removals {
             .rfind(|version| Some(version.bytes) == length))
     }
 
-    /// Returns the files of a run as they are now, judged by their lengths.
-    pub async fn files(
-        &self,
-        location: &DatasetLocation,
-        run: &Manifest,
-    ) -> Result<Vec<PublishedFile>, Error> {
-        let mut files = Vec::new();
-        for file in run
-            .files
-            .iter()
-            .filter(|file| !self.is_file_pruned(run, file))
-        {
-            files.push(
-                self.replacement(location, run.number, &file.path)
-                    .await?
-                    .unwrap_or(file)
-                    .clone(),
-            );
-        }
-        Ok(files)
-    }
-
     /// Returns true if a prune by date has taken a file. A table expires its own rows, so there a prune takes the rejected
     /// records instead, by the time of their run.
     #[must_use]
     pub fn is_file_pruned(&self, run: &Manifest, file: &PublishedFile) -> bool {
-        match (file.kind, &run.table) {
-            (FileKind::Data, None) => self.is_pruned(run.number, file.max_event_time_ms),
-            (FileKind::Rejected, Some(_)) => self.is_pruned(run.number, Some(run.planned_at_ms)),
-            _ => false,
-        }
+        let time_ms = match (file.kind, &run.table) {
+            (FileKind::Data, None) => file.max_event_time_ms,
+            (FileKind::Rejected, Some(_)) => Some(run.planned_at_ms),
+            _ => None,
+        };
+        is_before(time_ms, self.pruned_before_ms(run.number))
     }
 
     /// Deletes the files of a run that prunes by date have taken, each with the largest directory that has no other.
     pub async fn delete_pruned(
         &self,
         location: &DatasetLocation,
-        run: &Manifest,
+        number: RunNumber,
     ) -> Result<(), Error> {
         fn prefixes(path: &str) -> impl Iterator<Item = &str> {
             path.match_indices('/')
                 .filter_map(|(at, _)| path.get(..at))
                 .chain([path])
         }
+        let run = &read_manifest(location, number).await?;
         let (taken, kept): (Vec<_>, Vec<_>) = run
             .files
             .iter()

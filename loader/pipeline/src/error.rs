@@ -495,6 +495,15 @@ impl Error {
         matches!(self.exit(), Exit::Unavailable | Exit::Stopped)
     }
 
+    /// Reports the failure of a step after the commit as a partial success.
+    pub(crate) fn after_commit(self, problem: &str, outlook: &str) -> Self {
+        Self::Table {
+            exit: Exit::Partial,
+            problem: format!("{problem}: {}", chain(&self)),
+            remedy: format!("{}; {outlook}", self.remedy().unwrap_or_default()),
+        }
+    }
+
     /// Describes the error for a report that goes on, with the remedy if the user has to act.
     pub(crate) fn as_finding(&self) -> String {
         match self.remedy().filter(|_| self.exit() == Exit::Usage) {
@@ -728,6 +737,14 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
 pub(crate) fn config(problem: String) -> Error {
     Error::Config {
         problems: vec![problem],
+    }
+}
+
+/// Fails with [`Error::Config`] if there are problems.
+pub(crate) fn require_none(problems: Vec<String>) -> Result<(), Error> {
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Error::Config { problems }),
     }
 }
 

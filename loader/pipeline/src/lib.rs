@@ -9,6 +9,7 @@
 //! - [`source`] queries the cluster and the registry, and infers columns;
 //! - [`followers`] keep tables in step with a dataset;
 //! - [`run`] plans a run, executes its tasks here or on YARN, and publishes it;
+//! - [`dataset`] is an open dataset, and the snapshot of it that all readers share;
 //! - [`tail`] reads the records that no run holds yet, for queries;
 //! - [`maintenance`] verifies, reports on and rewinds a dataset.
 //!
@@ -26,6 +27,8 @@
     reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
+#[doc(hidden)]
+pub mod dataset;
 pub mod error;
 pub mod followers;
 pub mod job;
@@ -47,6 +50,13 @@ pub use released::{
     plan, progress, report, rewind, schema, sealed, session, skip, snapshot, status, targets, task,
     verify,
 };
+
+/// Returns the time in milliseconds since the epoch.
+#[doc(hidden)]
+#[must_use]
+pub fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
 
 /// Spawns a background task that is aborted when its handle is dropped. The crate's only `tokio::task::spawn`.
 #[expect(clippy::disallowed_methods, reason = "the handle aborts it on drop")]

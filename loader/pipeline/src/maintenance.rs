@@ -1,6 +1,6 @@
 //! The commands that work on a dataset between its loads.
 //!
-//! [`convert`], [`erase`], [`maintain`], [`missing_runs`], [`prune_days`] and [`steps`] are internal to logferry and
+//! [`convert`], [`erase`], [`maintain`], [`missing_runs`] and [`prune_days`] are internal to logferry and
 //! may change in any release.
 
 #[cfg_attr(doc, doc(hidden))]
@@ -16,8 +16,6 @@ pub mod missing_runs;
 pub mod prune_days;
 pub mod rewind;
 pub mod status;
-#[cfg_attr(doc, doc(hidden))]
-pub mod steps;
 #[cfg(test)]
 mod tests;
 pub mod verify;

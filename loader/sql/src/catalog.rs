@@ -8,6 +8,7 @@ use broker_client::Client;
 use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::commit::latest::latest_number;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::job::{JobConfig, OutputConfig, RecordFormat};
@@ -18,11 +19,10 @@ use loader_rows::columns::REST;
 use loader_rows::decode::ValueFormat;
 
 use crate::error::{Error, Retry, nearest, quoted};
-use crate::now_ms;
 use crate::observer::Omissions;
 use crate::settings::Settings;
-use crate::statement;
 use crate::table::{Archive, Table};
+use crate::{now_ms, statement};
 
 /// The number of times that a read starts, if a dataset changes under it.
 const MAX_ATTEMPTS: u32 = 9;
@@ -204,8 +204,8 @@ impl Catalog {
         session: &Session,
         target: &Target,
     ) -> Result<Table, Error> {
-        let place = session.locate(&target.location).await?;
-        let archive = Archive::open(name, (session.iceberg(), &place), &self.omissions).await?;
+        let dataset = OpenDataset::open(session, &target.location).await?;
+        let archive = Box::pin(Archive::open(name, &dataset, &self.omissions)).await?;
         let newest = archive.newest.as_ref();
         if newest.is_none() {
             let problem = format!("{name}: no run is published at {}", target.location);
@@ -226,7 +226,7 @@ impl Catalog {
             // A load may have taken the missing offsets since the manifests were read.
             Err(error)
                 if error.exit() == Exit::OffsetsGone
-                    && latest_number(&place).await? != newest.map(|run| run.number) =>
+                    && latest_number(&dataset.place).await? != newest.map(|run| run.number) =>
             {
                 return Err(Error::from(error).with_retry(Retry::Reopen));
             }

@@ -44,7 +44,4 @@ pub use observer::Observer;
 pub use settings::{Destination, FollowSettings, IdlePolicy, Settings, Start, Window};
 pub use statement::statement_end;
 
-/// Returns the time in milliseconds since 1970.
-fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
-}
+use loader_pipeline::now_ms;

@@ -7,11 +7,13 @@
 //! | `faults` | logs that are rewritten, clusters that are down or unrelated, damaged state, wrong arguments |
 //! | `evidence` | counts and records that are forbidden, unreadable, late, rolled back or compacted |
 //! | `property` | seeded sequences of those: complete means loaded, and the state changes no verdict |
+//! | `agreement` | SQL, `files`, `status`, `history` and the audit see the same rows |
 //! | `datacentres` | three live clusters to HDFS, with planted loss, doubles, delays and rejects |
 //! | `renamed` | one topic name in several datacentres, also under faults |
 //! | `examples` | the producers in Java, Python and Go |
 //! | `page` | the web page in Chromium |
 
+mod agreement;
 mod datacentres;
 mod datasets;
 mod evidence;

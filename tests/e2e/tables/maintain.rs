@@ -335,3 +335,31 @@ fn a_plain_dataset_is_told_its_ways_out() {
         .expect(2)
         .says(&["logferry convert JOB --from"]);
 }
+
+#[test]
+fn every_destructive_command_takes_both_modes() {
+    for (settings, line) in [
+        ("", "prune --keep-runs 1"),
+        ("", "prune --older-than 0s"),
+        ("", "prune --before 2200-01-01"),
+        ("", "rewind --to 1"),
+        ("", "erase --field n --value 1"),
+        (TABLE, "maintain --snapshot-age 0s"),
+    ] {
+        let mut data = Fixture::new(settings);
+        data.load_runs(2);
+        let words: Vec<_> = line.split(' ').collect();
+        let run = |modes: &[&str]| data.run(words[0], &[&words[1..], modes].concat());
+        let state = || (data.stored_files(), data.stored_numbers());
+        let before = state();
+        run(&["--dry-run", "--execute"]).expect(2);
+        assert_eq!(run(&["--dry-run"]).expect(0).json["dry_run"], true);
+        assert_eq!(state(), before, "{line}");
+        assert_eq!(run(&["--execute"]).expect(0).json["dry_run"], false);
+        assert_ne!(state(), before, "{line}");
+        for (mode, code) in [("--dry-run", 0), ("--execute", 0), ("--dry-run", 2)] {
+            let deleted = data.broker.topics(&["delete", "t", mode]);
+            assert_eq!(deleted.status.code(), Some(code), "{mode}");
+        }
+    }
+}

@@ -8,6 +8,7 @@ mod erase;
 mod follow;
 pub(crate) mod identity;
 mod imported_files;
+mod library;
 mod maintain;
 mod missing_runs;
 mod readers;

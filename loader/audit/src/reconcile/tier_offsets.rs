@@ -1,6 +1,8 @@
 //! Finds the offsets that each tier holds, still expects, or has skipped.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::PartitionState;
@@ -8,8 +10,9 @@ use uuid::Uuid;
 
 use super::TopicFacts;
 use crate::ledger::EndOffsetHistory;
+use crate::number_set::NumberSet;
 use crate::ranges::{END, RangeSet};
-use crate::runs::{DatasetRuns, LoadedTopic, Rejects, RunDigest, topic_ids};
+use crate::runs::{DatasetRuns, LoadedTopic, PrunedSpans, Rejects, RunDigest, topic_ids};
 use crate::scope::{DATASET, PRODUCERS};
 use crate::settings::AuditSettings;
 use crate::{report, unsigned};
@@ -33,19 +36,51 @@ pub(crate) struct DatasetTopic<'a> {
     pub(crate) runs_of_earlier_topic: Vec<(&'a RunDigest, &'a LoadedTopic)>,
     /// The windows of the records that were lost with a truncated or replaced log.
     pub(crate) replaced: RangeSet,
+    pruned: &'a BTreeMap<Uuid, PrunedSpans>,
 }
 
 /// The offsets of one partition in one tier. All others are lost to it.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct TierOffsets {
     pub(super) held: RangeSet,
     pub(super) pending: RangeSet,
     /// The held offsets that may stand for other records than the log's.
     pub(super) rewritten: RangeSet,
-    /// The held offsets of which some had no record any more.
+    /// The held offsets of which some have no record any more.
     pub(super) compacted: RangeSet,
     pub(super) pruned: RangeSet,
+    /// The held offsets of which some were pruned, by the event time that divides them.
+    pub(super) mixed: BTreeMap<i64, RangeSet>,
     pub(super) observations: EndOffsetHistory,
+}
+
+impl TierOffsets {
+    /// Decides the `mixed` offsets for one window, if it has any. That takes windows of event time.
+    pub(super) fn for_window(
+        &self,
+        start_ms: i64,
+        offsets: &NumberSet,
+        settings: &AuditSettings,
+    ) -> Cow<'_, Self> {
+        let mut own = Cow::Borrowed(self);
+        for (before_ms, mixed) in &self.mixed {
+            if offsets.count_in(mixed) == 0 {
+                continue;
+            }
+            let Self {
+                held,
+                pruned,
+                compacted,
+                ..
+            } = own.to_mut();
+            if !settings.fields.event_time.is_counted {
+                *compacted = take(compacted).with(mixed);
+            } else if start_ms < *before_ms {
+                (*held, *pruned) = (take(held).without(mixed), take(pruned).with(mixed));
+            }
+        }
+        own
+    }
 }
 
 pub(super) struct OffsetsByTier<'a> {
@@ -115,6 +150,7 @@ impl<'a> DatasetTopic<'a> {
             runs_of_earlier_topic,
             names,
             replaced: RangeSet::default(),
+            pruned: &digest.pruned,
             positions: positions.collect(),
             rewritten_from: BTreeMap::new(),
         }
@@ -172,6 +208,21 @@ impl<'a> DatasetTopic<'a> {
                     holding
                         .observations
                         .add(previous_ms, taken.offsets.start, settings);
+                }
+            }
+            if let Some(PrunedSpans { before_ms, spans }) = self.pruned.get(&run.uuid) {
+                for ((_, partition), (pruned, kept)) in spans
+                    .iter()
+                    .filter(|((topic, _), _)| self.names.contains(&**topic))
+                {
+                    let (own, gone) = (
+                        holdings.entry(*partition).or_default(),
+                        pruned.clone().without(kept),
+                    );
+                    own.held = take(&mut own.held).without(&gone);
+                    own.pruned = take(&mut own.pruned).with(&gone);
+                    let mixed = own.mixed.entry(*before_ms).or_default();
+                    *mixed = take(mixed).with(pruned).without(&gone);
                 }
             }
             previous_ms = Some(run.planned_ms);
@@ -259,7 +310,7 @@ impl<'a> OffsetsByTier<'a> {
                 later = RangeSet::of(0..END);
             }
             holding.held = later.with(&holding.held);
-            holding.pending = std::mem::take(&mut holding.pending).without(&holding.held);
+            holding.pending = take(&mut holding.pending).without(&holding.held);
             later = holding.held.clone().with(&holding.pruned);
         }
     }

@@ -42,8 +42,9 @@ pub(super) fn check_window(
             };
             let late = holding.observations.end_after(deadline_ms).min(late_from)..late_from;
             late_from = late.start;
-            if !count(part, holding, late_from, numbers) {
-                for (cause, offsets) in new_faults(holding, before, late) {
+            let own = holding.for_window(sum.time.start, &part.firsts, facts.settings);
+            if !count(part, &own, late_from, numbers) {
+                for (cause, offsets) in new_faults(&own, before, late) {
                     if part.firsts.count_in(&offsets) > 0 {
                         suspects
                             .entry((index, cause))

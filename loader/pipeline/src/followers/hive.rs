@@ -11,11 +11,12 @@ mod avro_schema;
 mod columns;
 pub mod ddl;
 pub(crate) mod evolution;
-pub(crate) mod hive3;
+mod hive3;
 mod shape;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use async_trait::async_trait;
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::{latest_if_any, read_manifest};
 use loader_dataset::commit::prune::{Catalog, PruneOptions, PruneReport, prune_listed};
@@ -23,6 +24,7 @@ use loader_dataset::commit::run_removal::{self, is_removed};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_hive::{Metastore, Partition, Table, partition_values};
@@ -30,7 +32,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::shape::Shape;
 use self::shape::is_same_location;
-use crate::error::Error;
+use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
+use crate::error::{Error, chain};
 use crate::job::JobConfig;
 
 /// A job, and the client of its Metastore if it has one.
@@ -39,6 +42,51 @@ use crate::job::JobConfig;
 pub struct HiveContext<'a> {
     pub(crate) job: &'a JobConfig,
     pub(crate) metastore: Option<&'a Metastore>,
+}
+
+#[async_trait]
+impl Follower for HiveContext<'_> {
+    fn kind(&self) -> &'static str {
+        "Hive"
+    }
+
+    async fn check(&self, at: DatasetHead<'_>, plan: &Plan) -> TableCheck {
+        let shape = Shape::of_plan(self.job, at.place, plan)?;
+        let change = shape.check(*self).await?.unwrap_or_default();
+        Ok((change, shape.hive3_warnings(*self).await?))
+    }
+
+    async fn prepare(&self, _: Planning<'_>, plan: &mut Plan) -> Result<(), Error> {
+        hive3::refuse_for_hive_4(*self, &plan.schema).await
+    }
+
+    async fn catch_up(&self, at: DatasetHead<'_>, updates: &mut TableUpdates) -> Result<(), Error> {
+        updates.hive = register(*self, at.place).await?;
+        Ok(())
+    }
+
+    async fn before_removal(&self, at: DatasetHead<'_>, runs: &[RunNumber]) -> Result<(), Error> {
+        if let Some(mut table) = RegisteredRuns::of_existing(*self, at.place, at.newest).await? {
+            for run in runs.iter().rev() {
+                table.hide(*run).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn after_rewind(
+        &self,
+        at: DatasetHead<'_>,
+        failure: Option<&Error>,
+    ) -> Result<(), Error> {
+        // A failed rewind may have hidden runs that stay, and a load may have shown runs that went.
+        if !matches!(failure, Some(Error::Hive(_) | Error::Store(_)))
+            && let (Err(error), None) = (register(*self, at.place).await, failure)
+        {
+            tracing::warn!("{}; the next load repairs the table", chain(&error));
+        }
+        Ok(())
+    }
 }
 
 /// The changes that [`register`] made.
@@ -89,20 +137,11 @@ pub fn prune<'a>(
 ) -> BoxFuture<'a, Result<PruneReport, Error>> {
     Box::pin(async move {
         let mut shown = None;
-        if !options.dry_run
-            && context.metastore.is_some()
-            && let Some(newest) = latest_if_any(place).await?
-        {
-            shown = RegisteredRuns::of_existing(context, place, &newest).await?;
+        if !options.dry_run && context.metastore.is_some() {
+            let newest = latest_if_any(place).await?;
+            shown = RegisteredRuns::of_existing(context, place, newest.as_ref()).await?;
         }
-        prune_listed(
-            place,
-            options,
-            shown
-                .as_mut()
-                .map(|shown| shown as &mut dyn Catalog<Error = Error>),
-        )
-        .await
+        prune_listed(place, options, shown.as_mut().map(|shown| shown as _)).await
     })
 }
 
@@ -122,7 +161,7 @@ struct LastComparison {
 const FAILED: usize = usize::MAX;
 
 /// A table and the names of its partitions.
-pub(crate) struct RegisteredRuns {
+struct RegisteredRuns {
     metastore: Metastore,
     table: Table,
     names: BTreeMap<RunNumber, Vec<String>>,
@@ -145,12 +184,12 @@ impl Catalog for RegisteredRuns {
 
 impl RegisteredRuns {
     /// Reads the job's table. Returns `None` unless it exists and shows this dataset.
-    pub(crate) async fn of_existing(
+    async fn of_existing(
         context: HiveContext<'_>,
         place: &DatasetLocation,
-        newest: &Manifest,
+        newest: Option<&Manifest>,
     ) -> Result<Option<Self>, Error> {
-        let Some(metastore) = context.metastore else {
+        let Some((metastore, newest)) = context.metastore.zip(newest) else {
             return Ok(None);
         };
         let shape = Shape::of_run(context.job, place, newest)?;

@@ -26,22 +26,21 @@ mod rollback;
 pub(crate) mod rows;
 pub(crate) mod run_column;
 
-use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
-use loader_dataset::commit::latest::latest_if_any;
+use async_trait::async_trait;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
+use loader_dataset::plan::Plan;
 use serde::Serialize;
 
-pub use self::columns::check;
-pub(crate) use self::columns::{TablePlanning, planned_pin};
-pub use self::contents::{TableContents, TableEntry, contents};
+pub use self::contents::{TableContents, TableEntry};
 pub use self::context::IcebergContext;
-use self::follower::Access;
+use self::rewound::RewoundRows;
 pub use self::rows::TableFile;
-use crate::error::Error;
+use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
+use crate::error::{Error, refused};
+use crate::followers::Access;
 
-/// The state of a table after [`follow`].
+/// The state of a table after a load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Followed {
@@ -51,42 +50,63 @@ pub struct Followed {
     pub run: RunNumber,
 }
 
-/// Adds all published runs to the dataset's table. `published` is a run that the caller has just published. Returns `None`
-/// for a plain dataset. It can be cancelled at any point, repeated, and run concurrently.
-pub fn follow<'a>(
-    context: &'a IcebergContext,
-    place: &'a DatasetLocation,
-    published: Option<&'a Manifest>,
-) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
-    follow_with(context, place, published, Access::Write)
-}
+#[async_trait]
+impl Follower for &IcebergContext {
+    fn kind(&self) -> &'static str {
+        "Iceberg"
+    }
 
-/// Follows a rewind, and leaves the rewound rows that cannot be found to the user (`--accept-table`).
-pub fn follow_untraceable<'a>(
-    context: &'a IcebergContext,
-    place: &'a DatasetLocation,
-) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
-    follow_with(context, place, None, Access::AcceptUntraceable)
-}
+    async fn check(&self, at: DatasetHead<'_>, plan: &Plan) -> TableCheck {
+        Ok((columns::check(self, at, plan).await?, Vec::new()))
+    }
 
-fn follow_with<'a>(
-    context: &'a IcebergContext,
-    place: &'a DatasetLocation,
-    published: Option<&'a Manifest>,
-    access: Access,
-) -> BoxFuture<'a, Result<Option<Followed>, Error>> {
-    Box::pin(async move {
-        let newest = match published {
-            Some(run) => Some(run.clone()),
-            None => latest_if_any(place).await?,
+    async fn prepare(&self, planning: Planning<'_>, plan: &mut Plan) -> Result<(), Error> {
+        plan.table = Some(columns::pin(self, planning, plan).await?);
+        Ok(())
+    }
+
+    async fn catch_up(&self, at: DatasetHead<'_>, updates: &mut TableUpdates) -> Result<(), Error> {
+        if let Some(follower) = self.follower(at).await? {
+            let (table, run) = (follower.name(), follower.catch_up().await?.position.run);
+            updates.iceberg = Some(Followed { table, run });
+        }
+        Ok(())
+    }
+
+    async fn check_rewind(&self, at: DatasetHead<'_>, manifest: &Manifest) -> Result<(), Error> {
+        let follower = self
+            .follower(at)
+            .await?
+            .filter(|_| at.access != Access::Accept);
+        let (Some(follower), Some(rewind)) = (follower, &manifest.rewind) else {
+            return Ok(());
         };
-        let Some(follower) = context.follower(place, newest.as_ref(), access).await? else {
-            return Ok(None);
-        };
-        let state = follower.catch_up().await?;
-        Ok(Some(Followed {
-            table: follower.name(),
-            run: state.position.run,
-        }))
+        let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
+        if let Some((run, uri)) = rows.oldest_sharing_a_lost_file(&follower).await? {
+            tracing::warn!(
+                "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
+                run.directory()
+            );
+        }
+        if at.access != Access::Read {
+            return Ok(());
+        }
+        rows.obstacle().map_or(Ok(()), |obstacle| {
+        Err(refused(
+            format!("the table may have rows of these runs that cannot be told from others: {obstacle}"),
+            "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; or delete the rows of these runs with that writer, then add --accept-table; nothing was changed",
+        ))
     })
+    }
+
+    async fn after_rewind(
+        &self,
+        at: DatasetHead<'_>,
+        failure: Option<&Error>,
+    ) -> Result<(), Error> {
+        match failure {
+            Some(_) => Ok(()),
+            None => self.catch_up(at, &mut TableUpdates::default()).await,
+        }
+    }
 }

@@ -16,15 +16,14 @@ use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::{latest_if_any, latest_manifest};
+use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::StoredFile;
-use loader_dataset::history::{RunState, Runs};
+use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest};
+use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
 use loader_dataset::plan::{Plan, PlannedSource};
-use loader_dataset::removals::Removals;
 use loader_dataset::report::AttemptReport;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::ops;
@@ -32,14 +31,15 @@ use serde::Serialize;
 
 use self::span::Span;
 use super::maintain::Maintenance;
-use super::steps::StepProgress;
-use crate::error::{Error, config, refused};
-use crate::followers::iceberg::{TablePlanning, follow};
+use crate::dataset::{OpenDataset, Snapshot};
+use crate::error::{Error, config, refused, require_none};
+use crate::followers::{Access, DatasetHead, Planning};
 use crate::job::JobConfig;
+use crate::now_ms;
 use crate::quantity::Period;
 use crate::run::load::lease_timeout;
+use crate::run::load::planning::shape_problems;
 use crate::run::memory::TaskMemory;
-use crate::run::session::Session;
 use crate::run::task::files::{FileContext, TaskFiles};
 use crate::scan::ScanSink as _;
 use crate::transform::{Chunk, Regrouping};
@@ -50,24 +50,19 @@ const START_OVER: &str = "delete the new dataset and any table of it in a catalo
 
 /// The conversion of one dataset.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Conversion<'a> {
-    /// The session of the new dataset's job.
-    pub session: &'a Session,
     /// The plain dataset.
-    pub from: &'a DatasetLocation,
+    pub from: &'a OpenDataset,
     /// The new dataset.
-    pub to: &'a DatasetLocation,
-    /// The receiver of progress reports.
-    pub progress: &'a dyn StepProgress,
-    /// The time, in milliseconds since the epoch.
-    pub now_ms: i64,
+    pub to: &'a OpenDataset,
 }
 
 /// The effect of a conversion.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ConversionReport {
+    /// The location of the plain dataset.
+    pub from: String,
     /// The table.
     pub table: Option<String>,
     /// The old runs that it has copied.
@@ -79,10 +74,10 @@ pub struct ConversionReport {
 }
 
 /// The plain dataset as it was when the command began.
-struct OldDataset {
+struct OldDataset<'a> {
     dataset: Dataset,
     newest: Manifest,
-    removals: Removals,
+    snapshot: Snapshot<'a>,
 }
 
 /// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
@@ -128,23 +123,6 @@ fn unhidden_fields<'a>(job: &'a JobConfig, old: &Manifest) -> Vec<&'a str> {
 }
 
 impl<'a> Conversion<'a> {
-    /// Returns the conversion of `from` into the job's dataset `to`.
-    #[must_use]
-    pub const fn new(
-        session: &'a Session,
-        [from, to]: [&'a DatasetLocation; 2],
-        progress: &'a dyn StepProgress,
-        now_ms: i64,
-    ) -> Self {
-        Self {
-            session,
-            from,
-            to,
-            progress,
-            now_ms,
-        }
-    }
-
     /// Copies the runs that the new dataset lacks.
     ///
     /// # Errors
@@ -153,14 +131,14 @@ impl<'a> Conversion<'a> {
     #[must_use]
     pub fn run(self) -> BoxFuture<'a, Result<ConversionReport, Error>> {
         Box::pin(async move {
-            let (job, old) = (self.session.job(), self.read_old().await?);
-            let mut newest = latest_if_any(self.to).await?;
+            let (job, mut old) = (self.to.session.job(), self.read_old().await?);
+            let mut newest = latest_if_any(&self.to.place).await?;
             let mut report = ConversionReport {
                 through: self.converted_through(&old, newest.as_ref())?,
                 ..ConversionReport::default()
             };
-            let (left, bytes) = self.runs_left(newest.as_ref()).await?;
-            let dataset = match Dataset::read(self.to).await? {
+            let (left, bytes) = self.runs_left(&mut old.snapshot, report.through).await?;
+            let dataset = match Dataset::read(&self.to.place).await? {
                 Some(dataset) => dataset,
                 None => {
                     let mut new = Dataset::new(
@@ -168,19 +146,20 @@ impl<'a> Conversion<'a> {
                         &old.dataset.cluster_id,
                         old.newest.schema.clone(),
                         job.grouping.clone(),
-                        self.now_ms,
+                        now_ms(),
                     );
                     new.schema_inferred = old.dataset.schema_inferred;
-                    new.make(self.to).await?
+                    new.make(&self.to.place).await?
                 }
             };
-            let mut maintenance =
-                Maintenance::new(self.session, &crate::scan::progress::Quiet, self.now_ms);
-            maintenance.min_age = Some(Period::from_ms(0));
-            self.progress.begin("copying", bytes);
+            let maintenance = Maintenance {
+                min_age: Some(Period::from_ms(0)),
+                ..Maintenance::default()
+            };
+            self.to.progress.begin("copying", bytes);
             let (mut left, mut published) = (left.into_iter().peekable(), 0);
-            while let Some(span) = Span::read(self.from, &old.removals, &mut left).await? {
-                let staging = Staging::without_plan(self.to, lease_timeout(job)).await?;
+            while let Some(span) = Span::read(&old.snapshot, &mut left).await? {
+                let staging = Staging::without_plan(&self.to.place, lease_timeout(job)).await?;
                 let copied =
                     Box::pin(self.copy(&span, &old, (&dataset, newest.as_ref()), &staging)).await;
                 staging.discard().await;
@@ -190,34 +169,34 @@ impl<'a> Conversion<'a> {
                     report.runs + span.runs.len(),
                     span.runs.last().map(|run| run.number),
                 );
-                report.rows += run
-                    .files
-                    .iter()
-                    .filter(|file| file.kind == FileKind::Data)
-                    .map(|file| file.rows)
-                    .sum::<u64>();
-                follow(self.session.iceberg(), self.to, Some(run)).await?;
+                report.rows += rows_in(&run.files, FileKind::Data);
+                let at = DatasetHead::new(&self.to.place, Some(run), Access::Write);
+                self.to.session.catch_up(at).await?;
                 published += 1;
                 if published % RUNS_PER_MAINTENANCE == 0 {
-                    maintenance.run(self.to).await?;
+                    let quiet = OpenDataset::new(&self.to.session, self.to.place.clone());
+                    maintenance.run(&quiet).await?;
                 }
             }
             // An erasure during the copy may have missed rows that were already read.
             self.converted_through(&self.read_old().await?, newest.as_ref())?;
-            maintenance.progress = self.progress;
+
             report.table = maintenance.run(self.to).await?.table;
             Ok(report)
         })
     }
 
-    async fn read_old(self) -> Result<OldDataset, Error> {
-        let from = self.from.uri();
-        if self.session.job().iceberg.is_none() {
+    async fn read_old(self) -> Result<OldDataset<'a>, Error> {
+        let from = self.from.place.uri();
+        if self.to.session.job().iceberg.is_none() {
             return Err(config(
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
         }
-        let (old, new) = (canonical_root(self.from), canonical_root(self.to));
+        let (old, new) = (
+            canonical_root(&self.from.place),
+            canonical_root(&self.to.place),
+        );
         if old.starts_with(&new) || new.starts_with(&old) {
             return Err(refused(
                 format!(
@@ -228,24 +207,24 @@ impl<'a> Conversion<'a> {
                 "set `output.dataset` to a new directory beside the old one",
             ));
         }
-        let dataset = Dataset::read(self.from)
+        let dataset = Dataset::read(&self.from.place)
             .await?
             .ok_or_else(|| refused(format!("there is no dataset at {from}"), "check --from"))?;
-        let removals = Removals::read(self.from).await?;
-        let newest = latest_manifest(self.from).await?.filter(Manifest::pins);
+        let snapshot = self.from.snapshot().await?;
+        let newest = snapshot.newest.clone().filter(Manifest::pins);
         let newest = newest.ok_or_else(|| {
             refused(
                 format!("{from} has no run to convert"),
                 "run `logferry load JOB --create` instead",
             )
         })?;
-        if newest.table.is_some() {
+        if snapshot.is_table {
             return Err(refused(
                 format!("{from} already belongs to a table"),
                 "name a plain dataset with --from",
             ));
         }
-        if let Some(path) = unhidden_fields(self.session.job(), &newest).first() {
+        if let Some(path) = unhidden_fields(self.to.session.job(), &newest).first() {
             return Err(refused(
                 format!(
                     "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
@@ -256,14 +235,14 @@ impl<'a> Conversion<'a> {
         Ok(OldDataset {
             dataset,
             newest,
-            removals,
+            snapshot,
         })
     }
 
     /// Returns the last old run that the new dataset has.
     fn converted_through(
         self,
-        old: &OldDataset,
+        old: &OldDataset<'_>,
         newest: Option<&Manifest>,
     ) -> Result<Option<RunNumber>, Error> {
         let Some(newest) = newest else {
@@ -281,7 +260,7 @@ impl<'a> Conversion<'a> {
                 "the new dataset was converted from another dataset",
                 "check --from",
             )),
-            Some(origin) if origin.erasures != old.removals.erasures() => Err(refused(
+            Some(origin) if origin.erasures != old.snapshot.removals.erasures() => Err(refused(
                 "rows were erased from the old dataset since the conversion began",
                 START_OVER,
             )),
@@ -292,22 +271,20 @@ impl<'a> Conversion<'a> {
     /// Returns the old runs after the converted ones, oldest first, and their size.
     async fn runs_left(
         self,
-        newest: Option<&Manifest>,
+        old: &mut Snapshot<'_>,
+        through: Option<RunNumber>,
     ) -> Result<(Vec<(RunNumber, RunState)>, u64), Error> {
-        let through = newest
-            .and_then(|run| run.converted.as_ref())
-            .map(|origin| origin.through.number);
-        let (mut runs, mut left, mut bytes) = (Runs::of(self.from).await?, Vec::new(), 0);
-        if runs.missing() > 0 {
+        if old.runs.missing() > 0 {
             return Err(refused(
                 "runs of the old dataset are missing; `logferry verify` names them",
                 "restore them, or give them up with `logferry prune OLD_JOB --missing`",
             ));
         }
-        let mut warned = BTreeSet::new();
-        while let Some((run, state)) = runs.next_after(through.unwrap_or(RunNumber(0))).await? {
-            let has_rows = state == RunState::Published && run.counts().rows > 0;
-            let unhidden = unhidden_fields(self.session.job(), &run).into_iter();
+        let (mut left, mut bytes, mut warned) = (Vec::new(), 0, BTreeSet::new());
+        while let Some(live) = old.next_after(through.unwrap_or(RunNumber(0))).await? {
+            let (run, state) = (live.manifest, live.state);
+            let has_rows = rows_in(&live.files, FileKind::Data) > 0;
+            let unhidden = unhidden_fields(self.to.session.job(), &run).into_iter();
             for path in unhidden.filter(|path| has_rows && warned.insert(*path)) {
                 tracing::warn!(
                     "{} was loaded before `[privacy]` hid `{path}`; `convert` copies that field unchanged from this run and from older runs",
@@ -316,15 +293,10 @@ impl<'a> Conversion<'a> {
             }
             if state != RunState::Rewound && run.pins() {
                 left.push((run.number, state));
-                bytes += run
-                    .files
-                    .iter()
-                    .filter(|_| state == RunState::Published)
-                    .map(|file| file.bytes)
-                    .sum::<u64>();
+                bytes += bytes_in(&live.files);
             }
         }
-        if through.is_some_and(|through| runs.is_rewound(through)) {
+        if through.is_some_and(|through| old.runs.is_rewound(through)) {
             return Err(refused(
                 "the old dataset was rewound since the conversion began",
                 START_OVER,
@@ -338,30 +310,16 @@ impl<'a> Conversion<'a> {
     async fn copy(
         self,
         span: &Span,
-        old: &OldDataset,
+        old: &OldDataset<'_>,
         (dataset, newest): (&Dataset, Option<&Manifest>),
         staging: &Staging,
     ) -> Result<Manifest, Error> {
-        let (job, mut manifest) = (self.session.job(), span.manifest(newest, staging.run()));
+        let (job, mut manifest) = (self.to.session.job(), span.manifest(newest, staging.run()));
         let mut plan = Plan::new(&job.name, PlannedSource::default(), manifest.planned_at_ms);
         plan.schema = manifest.schema.clone().widened_to(&old.newest.schema);
         (plan.grouping, plan.parquet, plan.limits.max_groups) =
             (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
-        let problems = [
-            plan.schema
-                .validate(job.path_keys())
-                .err()
-                .map(|found| found.to_string()),
-            plan.grouping
-                .check(&plan.schema)
-                .err()
-                .map(|found| found.to_string()),
-        ];
-        if problems.iter().any(Option::is_some) {
-            return Err(Error::Config {
-                problems: problems.into_iter().flatten().collect(),
-            });
-        }
+        require_none(shape_problems(job, &plan.schema))?;
         if newest.is_some_and(|run| {
             !loader_dataset::commit::dataset::is_same_grouping(&run.grouping, &plan.grouping)
         }) {
@@ -370,17 +328,17 @@ impl<'a> Conversion<'a> {
                 "restore the `grouping` that it began with",
             ));
         }
-        let planning = TablePlanning {
-            context: self.session.iceberg(),
-            place: self.to,
-            staging: staging.paths(),
+        let planning = Planning {
+            at: DatasetHead::new(&self.to.place, newest, Access::Write),
             dataset: dataset.uuid,
-            newest,
-            accepts: false,
+            staging: Some(staging.paths()),
+            has_work: true,
         };
-        let pin = planning.pin(&plan, true).await?;
-        let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &pin.field_ids)?;
-        plan.table = Some(pin);
+        for follower in self.to.session.followers(planning.at) {
+            follower.prepare(planning, &mut plan).await?;
+        }
+        let ids = plan.table.clone().unwrap_or_default().field_ids;
+        let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &ids)?;
         let report = self
             .write_files(span, &plan, &mut regrouping, staging)
             .await?;
@@ -388,30 +346,21 @@ impl<'a> Conversion<'a> {
         let mut origin = ConversionOrigin::new(
             old.dataset.uuid,
             span.last().run_ref(),
-            old.removals.erasures(),
+            old.snapshot.removals.erasures(),
         );
         manifest.files = report.files.values().cloned().collect();
         manifest
             .files
             .sort_by(|one, other| one.path.cmp(&other.path));
-        let (counts, rows) = (manifest.counts(), |kind| {
-            manifest
-                .files
-                .iter()
-                .filter(|file| file.kind == kind)
-                .map(|file| file.rows)
-                .sum::<u64>()
-        });
-        (origin.removed_rows, origin.removed_rejected) = (
-            counts.rows.saturating_sub(rows(FileKind::Data)),
-            counts.rejected.saturating_sub(rows(FileKind::Rejected)),
-        );
+        let (counts, rows) = (manifest.counts(), |kind| rows_in(&manifest.files, kind));
+        origin.removed_rows = counts.rows.saturating_sub(rows(FileKind::Data));
+        origin.removed_rejected = counts.rejected.saturating_sub(rows(FileKind::Rejected));
         (manifest.schema, manifest.grouping, manifest.table) =
             (plan.schema, plan.grouping, plan.table);
         (manifest.event_time_from, manifest.converted) = (regrouping.event_time_from, Some(origin));
         let mut completed = CompletedTasks::default();
         completed.reports.insert(0, report);
-        let published = publish_as(self.to, staging, &completed, manifest).await?;
+        let published = publish_as(&self.to.place, staging, &completed, manifest).await?;
         published.ok_or_else(|| Error::Fenced {
             what: "another conversion or load has published into the new dataset".to_owned(),
         })
@@ -424,14 +373,17 @@ impl<'a> Conversion<'a> {
         regrouping: &mut Regrouping,
         staging: &Staging,
     ) -> Result<AttemptReport, Error> {
-        let (paths, store) = (staging.paths(), &self.to.store);
+        let (paths, store) = (staging.paths(), &self.to.place.store);
         for directory in [paths.tasks(), paths.task(0), paths.done(0)] {
             ops::make_directory(&**store, &directory)
                 .await
                 .map_err(|error| staging.fenced_if_gone(error))?;
         }
-        let memory =
-            TaskMemory::for_tasks(&self.session.job().engine, 1, plan.parquet.row_group_bytes);
+        let memory = TaskMemory::for_tasks(
+            &self.to.session.job().engine,
+            1,
+            plan.parquet.row_group_bytes,
+        );
         let context = FileContext {
             store,
             staging: paths,
@@ -444,9 +396,9 @@ impl<'a> Conversion<'a> {
         );
         for run in &span.runs {
             for file in &run.files {
-                let path = self.from.file(run.number, &file.path)?;
+                let path = self.from.place.file(run.number, &file.path)?;
                 // A copy with a new checksum must not cover up damage.
-                if loader_dataset::data_file::checksum_of(&*self.from.store, &path).await?
+                if loader_dataset::data_file::checksum_of(&*self.from.place.store, &path).await?
                     != file.checksum
                 {
                     return Err(Error::Inconsistent {
@@ -454,7 +406,7 @@ impl<'a> Conversion<'a> {
                         problem: "does not have the checksum of its manifest".to_owned(),
                     });
                 }
-                let stored = StoredFile::new(Arc::clone(&self.from.store), path, file.bytes);
+                let stored = StoredFile::new(Arc::clone(&self.from.place.store), path, file.bytes);
                 let mut batches = stored
                     .rows(run.format_of(file.kind), run.file_schema(file.kind), None)
                     .await?;
@@ -471,7 +423,7 @@ impl<'a> Conversion<'a> {
                     };
                     files.write(chunk).await?;
                 }
-                self.progress.advance(file.bytes);
+                self.to.progress.advance(file.bytes);
             }
         }
         let mut report = AttemptReport::default();

@@ -13,7 +13,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use arrow_schema::Fields;
-use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::staging::Staging;
@@ -23,40 +22,33 @@ use loader_store::ops;
 use serde::Serialize;
 
 use self::search::Search;
-use super::steps::StepProgress;
+use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
-use crate::followers::iceberg::follower::Access;
+use crate::followers::Access;
 use crate::run::load::lease_timeout;
-use crate::run::session::Session;
 
 /// Marks the staging directory of an erasure.
 const MARKER: &str = "erasing";
 
 /// One erasure of a job's datasets.
-#[derive(Clone, Copy)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
-pub struct Erasure<'a> {
-    /// The job's session.
-    pub session: &'a Session,
+pub struct Erasure {
     /// Columns, keys of records and paths; `_key` is the record's key.
-    pub fields: &'a [String],
+    pub fields: Vec<String>,
     /// The values whose rows go.
-    pub values: &'a [String],
+    pub values: Vec<String>,
     /// The files with the secrets that `[privacy]` had before its present one.
-    pub earlier_secrets: &'a [PathBuf],
+    pub earlier_secrets: Vec<PathBuf>,
     /// Also removes the rows and rejected records that cannot be judged.
     pub erases_unjudged: bool,
     /// Confirms that the user has repeated all erasures that a rollback of the table may have undone.
     pub after_rollback: bool,
-    /// False to count only.
-    pub execute: bool,
-    /// The receiver of progress reports.
-    pub progress: &'a dyn StepProgress,
-    /// The time, in milliseconds since the epoch.
-    pub now_ms: i64,
+    /// Counts only.
+    pub dry_run: bool,
 }
 
-impl std::fmt::Debug for Erasure<'_> {
+impl std::fmt::Debug for Erasure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Erasure")
             .field("fields", &self.fields)
@@ -117,64 +109,46 @@ pub struct RetainedFiles {
     pub refs: Vec<String>,
 }
 
-impl<'a> Erasure<'a> {
-    /// Returns an erasure that only counts.
+impl Erasure {
+    /// Returns an erasure of the rows that have one of these values in one of these fields.
     #[must_use]
-    pub const fn new(
-        session: &'a Session,
-        (fields, values): (&'a [String], &'a [String]),
-        progress: &'a dyn StepProgress,
-        now_ms: i64,
-    ) -> Self {
+    pub fn new(fields: &[impl ToString], values: &[impl ToString]) -> Self {
         Self {
-            session,
-            fields,
-            values,
-            earlier_secrets: &[],
-            erases_unjudged: false,
-            after_rollback: false,
-            execute: false,
-            progress,
-            now_ms,
+            fields: fields.iter().map(ToString::to_string).collect(),
+            values: values.iter().map(ToString::to_string).collect(),
+            ..Self::default()
         }
     }
 
     /// Erases from one dataset. It can be killed at any point and repeated.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] for a field that cannot be erased by; [`Error::Table`] while another erasure is at work.
-    #[must_use]
-    pub fn run(self, place: &'a DatasetLocation) -> BoxFuture<'a, Result<ErasureReport, Error>> {
-        Box::pin(async move {
-            if self.values.is_empty() {
-                return Err(refused(
-                    "the list of values is empty",
-                    "give at least one value",
-                ));
-            }
-            Dataset::require(place).await?;
-            if !self.execute {
-                return self.steps(place, None).await;
-            }
-            let staging = exclude_others(place, lease_timeout(self.session.job())).await?;
-            let erased = self.steps(place, Some(&staging)).await;
-            let is_fenced = erased.is_err() && matches!(staging.exists().await, Ok(false));
-            let erased = if is_fenced {
-                Err(staging.gone().into())
-            } else {
-                erased
-            };
-            staging.discard().await;
-            erased
-        })
+    #[doc(hidden)]
+    pub async fn run(&self, dataset: &OpenDataset) -> Result<ErasureReport, Error> {
+        if self.values.is_empty() {
+            return Err(refused(
+                "the list of values is empty",
+                "give at least one value",
+            ));
+        }
+        Dataset::require(&dataset.place).await?;
+        if self.dry_run {
+            return Box::pin(self.steps(dataset, None)).await;
+        }
+        let staging = exclude_others(&dataset.place, lease_timeout(dataset.session.job())).await?;
+        let erased = match Box::pin(self.steps(dataset, Some(&staging))).await {
+            Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
+            erased => erased,
+        };
+        staging.discard().await;
+        erased
     }
 
     /// Without `staging` it only counts.
     async fn steps(
-        self,
-        place: &DatasetLocation,
+        &self,
+        dataset: &OpenDataset,
         staging: Option<&Staging>,
     ) -> Result<ErasureReport, Error> {
+        let place = &dataset.place;
         // The finished tasks of a load may have the values.
         if let Some(staging) = staging {
             staging.remove_dead_runs().await?;
@@ -187,46 +161,24 @@ impl<'a> Erasure<'a> {
                 ..ErasureReport::default()
             });
         };
-        let access = if self.execute {
-            Access::Write
-        } else {
-            Access::Read
+        let access = Access::Write.or_if(self.dry_run, Access::Read);
+        let Some(follower) = &dataset.table(&newest, access).await? else {
+            let mut search = Search::new(self, dataset, &newest, Fields::empty()).await?;
+            search.report.unfinished_loads = unfinished_loads;
+            Box::pin(runs::erase(dataset, RunNumber(0), &mut search, staging)).await?;
+            return Ok(search.into_report(&self.values));
         };
-        let iceberg = self.session.iceberg();
-        let follower = iceberg.follower(place, Some(&newest), access).await?;
-        let table_columns = match &follower {
-            Some(follower) => follower
-                .open()
-                .await?
-                .metadata()
-                .schema()?
-                .to_arrow()
-                .fields()
-                .clone(),
-            None => Fields::empty(),
-        };
-        let mut search = Search::new(self, place, &newest, table_columns).await?;
+        let columns = follower.open().await?.metadata().schema()?.to_arrow();
+        let mut search = Search::new(self, dataset, &newest, columns.fields().clone()).await?;
         search.report.unfinished_loads = unfinished_loads;
-        let position = match &follower {
-            Some(follower) => {
-                Some(Box::pin(table::erase(self, follower, &mut search, staging)).await?)
-            }
-            None => None,
-        };
-        let in_table = position.as_ref().map_or(RunNumber(0), |table| table.run);
-        Box::pin(runs::erase(self, (place, in_table), &mut search, staging)).await?;
-        let mut report = search.into_report(self.values);
-        if self.execute
-            && self.after_rollback
-            && let Some((follower, position)) = follower.zip(position)
-            && position.erasures.current.in_doubt.is_some()
-        {
+        let position = Box::pin(table::erase(dataset, follower, &mut search, staging)).await?;
+        // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
+        let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));
+        Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
+        let (mut report, erasures) = (search.into_report(&self.values), position.erasures.current);
+        if !self.dry_run && self.after_rollback && erasures.in_doubt.is_some() {
             report.is_unconfirmed = !report.has_searched_all()
-                || !Box::pin(table::confirm_repeated(
-                    &follower,
-                    position.erasures.current,
-                ))
-                .await?;
+                || !Box::pin(table::confirm_repeated(follower, erasures)).await?;
         }
         Ok(report)
     }
@@ -235,13 +187,8 @@ impl<'a> Erasure<'a> {
 async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error> {
     let mut loads = 0;
     for other in ops::list_if_any(&*place.store, &place.layout.all_staging()).await? {
-        loads += usize::from(
-            place
-                .store
-                .stat(&StagingLayout::at(other.path).plan())
-                .await?
-                .is_some(),
-        );
+        let plan = StagingLayout::at(other.path).plan();
+        loads += usize::from(place.store.stat(&plan).await?.is_some());
     }
     Ok(loads)
 }

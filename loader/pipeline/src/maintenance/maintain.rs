@@ -11,25 +11,21 @@ mod sort;
 mod sweep;
 
 use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
-use loader_dataset::manifest::Manifest;
 use serde::Serialize;
 
-use super::steps::StepProgress;
+use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit, refused};
-use crate::followers::iceberg::follower::{Access, Follower};
+use crate::followers::Access;
+use crate::now_ms;
 use crate::quantity::Period;
-use crate::run::session::Session;
 
 /// The maintenance of a job's tables.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
-pub struct Maintenance<'a> {
-    /// The job's session.
-    pub session: &'a Session,
+pub struct Maintenance {
     /// Report, and change nothing.
     pub dry_run: bool,
     /// Overrides the age at which the table's snapshots expire.
@@ -38,10 +34,6 @@ pub struct Maintenance<'a> {
     pub min_age: Option<Period>,
     /// Also rewrites the files of version 0.8.0 that some readers refuse.
     pub upgrades_files: bool,
-    /// The receiver of progress reports.
-    pub progress: &'a dyn StepProgress,
-    /// The time from which ages count, in milliseconds since the epoch.
-    pub now_ms: i64,
 }
 
 /// The effect of a maintenance.
@@ -68,78 +60,40 @@ pub struct MaintenanceReport {
     pub deleted_files: usize,
 }
 
-impl<'a> Maintenance<'a> {
-    /// Returns a maintenance by the job's and the table's settings.
-    #[must_use]
-    pub const fn new(session: &'a Session, progress: &'a dyn StepProgress, now_ms: i64) -> Self {
-        Self {
-            session,
-            dry_run: false,
-            snapshot_age: None,
-            min_age: None,
-            upgrades_files: false,
-            progress,
-            now_ms,
-        }
-    }
-
+impl Maintenance {
     /// Returns true if `iceberg.maintain_every` asks a load to maintain the dataset now.
-    pub async fn is_due(&self, place: &DatasetLocation) -> bool {
-        let Some(every) = self
-            .session
-            .job()
-            .iceberg
-            .as_ref()
-            .and_then(|iceberg| iceberg.maintain_every)
-        else {
+    #[doc(hidden)]
+    pub async fn is_due(OpenDataset { session, place, .. }: &OpenDataset) -> bool {
+        let config = session.job().iceberg.as_ref();
+        let Some(every) = config.and_then(|config| config.maintain_every) else {
             return false;
         };
         let last_ms = read_number(place, &place.layout.maintained()).await;
-        last_ms.is_none_or(|last_ms| self.now_ms.abs_diff(last_ms) >= every.as_ms().unsigned_abs())
+        last_ms.is_none_or(|last_ms| now_ms().abs_diff(last_ms) >= every.as_ms().unsigned_abs())
     }
 
     /// Maintains the table of one dataset.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] for a plain dataset; any error of the catalog or the store.
-    #[must_use]
-    pub fn run(
-        self,
-        place: &'a DatasetLocation,
-    ) -> BoxFuture<'a, Result<MaintenanceReport, Error>> {
-        Box::pin(async move {
-            Dataset::require(place).await?;
-            let Some(newest) = latest_manifest(place).await? else {
-                return Ok(MaintenanceReport::default());
-            };
-            let access = if self.dry_run {
-                Access::Read
-            } else {
-                Access::Write
-            };
-            let Some(follower) = self
-                .session
-                .iceberg()
-                .follower(place, Some(&newest), access)
-                .await?
-            else {
-                return Err(refused(
-                    format!(
-                        "{} is a plain dataset, whose files cannot be merged while others read them",
-                        place.uri()
-                    ),
-                    "`logferry convert` copies it into a table; `logferry prune --before DATE` deletes its old days",
-                ));
-            };
-            self.steps(&follower, &newest).await
-        })
+    #[doc(hidden)]
+    pub fn run(self, dataset: &OpenDataset) -> BoxFuture<'_, Result<MaintenanceReport, Error>> {
+        Box::pin(self.steps(dataset))
     }
 
-    async fn steps(
-        self,
-        follower: &Follower,
-        newest: &Manifest,
-    ) -> Result<MaintenanceReport, Error> {
+    async fn steps(self, dataset: &OpenDataset) -> Result<MaintenanceReport, Error> {
+        let (place, started_ms) = (&dataset.place, now_ms());
+        Dataset::require(place).await?;
+        let Some(newest) = &latest_manifest(place).await? else {
+            return Ok(MaintenanceReport::default());
+        };
+        let access = Access::Write.or_if(self.dry_run, Access::Read);
+        let Some(follower) = &dataset.table(newest, access).await? else {
+            return Err(refused(
+                format!(
+                    "{} is a plain dataset, whose files cannot be merged while others read them",
+                    place.uri()
+                ),
+                "`logferry convert` copies it into a table; `logferry prune --before DATE` deletes its old days",
+            ));
+        };
         let mut report = MaintenanceReport {
             table: Some(follower.name()),
             ..MaintenanceReport::default()
@@ -150,14 +104,9 @@ impl<'a> Maintenance<'a> {
         let mut rows = expiry::ExpireRows::new(follower, newest, self);
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
-        let merged = match Box::pin(merge::merge_files(
-            follower,
-            self,
-            rows.before_ms,
-            &mut report,
-        ))
-        .await
-        {
+        let progress = &*dataset.progress;
+        let merging = merge::merge_files(follower, self, rows.before_ms, progress, &mut report);
+        let merged = match Box::pin(merging).await {
             Err(error) if error.exit() != Exit::Data => return Err(error),
             // A damaged file fails the command only after the other steps.
             merged => merged,
@@ -170,12 +119,7 @@ impl<'a> Maintenance<'a> {
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
-            write_number(
-                &follower.place,
-                &follower.place.layout.maintained(),
-                self.now_ms,
-            )
-            .await;
+            write_number(place, &place.layout.maintained(), started_ms).await;
         }
         merged.map(|()| report)
     }

@@ -9,8 +9,6 @@ mod placeholders;
 
 use std::collections::BTreeSet;
 
-use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{read_last, read_manifest, run_numbers};
 use loader_dataset::commit::markers::unmark_runs;
@@ -22,12 +20,12 @@ use serde::Serialize;
 
 use self::placeholders::RunReferences;
 use super::rewind::history::RewindHistory;
-use super::rewind::{RewindSource, prove_reloadable, refuse_erased, refuse_untraceable};
+use super::rewind::{RewindSource, prove_reloadable, refuse_erased};
+use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit, refused};
-use crate::followers::hive::RegisteredRuns;
-use crate::followers::iceberg::follower::Access;
 use crate::followers::iceberg::lost_runs::LostFileRemoval;
 use crate::followers::iceberg::position::Position;
+use crate::followers::{Access, DatasetHead};
 use crate::job::JobConfig;
 use crate::run::session::Session;
 
@@ -35,23 +33,19 @@ use crate::run::session::Session;
 const MAX_MISSING_RUNS: u64 = 100_000;
 
 /// The acceptance that a dataset has lost runs.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
-pub struct RunLoss<'a> {
-    /// The job's session.
-    pub session: &'a Session,
+pub struct RunLoss {
     /// Jobs that reach the other clusters from which a table was loaded.
-    pub other_jobs: &'a [JobConfig],
+    pub other_jobs: Vec<JobConfig>,
     /// Lets the next load store rows again that were erased from the newest runs.
     pub allow_erased: bool,
     /// Lets a table drop its rows of the newest runs even if the source lacks them.
     pub accept_gap: bool,
     /// Accepts a table's rollback, a lost file, and rows of the newest runs that cannot be found, which the user deletes.
     pub accept_table: bool,
-    /// False to check and list only.
-    pub execute: bool,
-    /// The time, in milliseconds since the epoch.
-    pub now_ms: i64,
+    /// Checks and lists only.
+    pub dry_run: bool,
 }
 
 /// The runs that a dataset lacks.
@@ -64,91 +58,66 @@ pub struct MissingRuns {
     pub continues_from: Option<RunNumber>,
 }
 
-impl<'a> RunLoss<'a> {
-    /// Returns one that only lists the runs.
-    #[must_use]
-    pub const fn new(session: &'a Session, now_ms: i64) -> Self {
-        Self {
-            session,
-            other_jobs: &[],
-            allow_erased: false,
-            accept_gap: false,
-            accept_table: false,
-            execute: false,
-            now_ms,
-        }
-    }
-
+impl RunLoss {
     /// Gives up the missing runs. It can be killed at any point and repeated.
     ///
     /// # Errors
     /// [`Error::Refused`] if no run is left, or erased rows would return; [`Error::Table`] if a table would lose rows;
     /// [`Error::Fenced`] if a run appears meanwhile.
-    #[must_use]
-    pub fn accept(self, place: &'a DatasetLocation) -> BoxFuture<'a, Result<MissingRuns, Error>> {
-        Box::pin(async move {
-            Dataset::require(place).await?;
-            // Read these before listing again, or a run published in between would appear to be missing.
-            let table = self.table_position(place).await?;
-            let last = read_last(place)
-                .await?
-                .max(table.as_ref().map(|position| position.run));
-            let existing = run_numbers(place).await?;
-            let references = RunReferences::read(place, &existing).await?;
-            let last = last.max(references.uuids.keys().last().copied());
-            let mut missing = MissingRuns {
-                runs: missing_numbers(&existing, last)?,
-                continues_from: None,
-            };
-            if let Some((last, newest)) = missing.runs.last().zip(existing.last())
-                && last > newest
-            {
-                let (kept, newest) = (
-                    references.newest_kept.clone(),
-                    read_manifest(place, *newest).await?,
-                );
-                missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
-                let history = RewindHistory::of_lost_runs(kept, &newest, *last);
-                Box::pin(self.check_reload(place, &history, &newest, table.as_ref())).await?;
-            }
-            if self.execute {
-                Box::pin(self.publish_placeholders(place, &missing, &references)).await?;
-                Box::pin(finish(self.session, place, self.access_or(Access::Write))).await?;
-            }
-            Ok(missing)
-        })
+    #[doc(hidden)]
+    pub async fn accept(&self, dataset: &OpenDataset) -> Result<MissingRuns, Error> {
+        let place = &dataset.place;
+        Dataset::require(place).await?;
+        // Read these before listing again, or a run published in between would appear to be missing.
+        let table = self.table_position(dataset).await?;
+        let last = read_last(place)
+            .await?
+            .max(table.as_ref().map(|position| position.run));
+        let existing = run_numbers(place).await?;
+        let references = RunReferences::read(place, &existing).await?;
+        let last = last.max(references.uuids.keys().last().copied());
+        let mut missing = MissingRuns {
+            runs: missing_numbers(&existing, last)?,
+            continues_from: None,
+        };
+        if let Some((last, newest)) = missing.runs.last().zip(existing.last())
+            && last > newest
+        {
+            let (kept, newest) = (
+                references.newest_kept.clone(),
+                read_manifest(place, *newest).await?,
+            );
+            missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
+            let history = RewindHistory::of_lost_runs(kept, &newest, *last);
+            Box::pin(self.check_reload(dataset, &history, &newest, table.as_ref())).await?;
+        }
+        if !self.dry_run {
+            Box::pin(placeholders::publish_all(dataset, &missing, &references)).await?;
+            Box::pin(finish(dataset, self.access_or(Access::Write))).await?;
+        }
+        Ok(missing)
     }
 
-    const fn access_or(self, usual: Access) -> Access {
-        match self.accept_table {
-            true => Access::Accept,
-            false => usual,
-        }
+    const fn access_or(&self, usual: Access) -> Access {
+        usual.or_if(self.accept_table, Access::Accept)
     }
 
     /// Returns the position of the dataset's table, if it has one.
-    async fn table_position(self, place: &DatasetLocation) -> Result<Option<Position>, Error> {
-        let Some(number) = run_numbers(place).await?.pop() else {
+    async fn table_position(&self, dataset: &OpenDataset) -> Result<Option<Position>, Error> {
+        let Some(number) = run_numbers(&dataset.place).await?.pop() else {
             return Ok(None);
         };
-        let newest = read_manifest(place, number).await?;
-        Ok(
-            match self
-                .session
-                .iceberg()
-                .follower(place, Some(&newest), self.access_or(Access::Read))
-                .await?
-            {
-                Some(follower) => Some(follower.open().await?.position),
-                None => None,
-            },
-        )
+        let newest = read_manifest(&dataset.place, number).await?;
+        match dataset.table(&newest, self.access_or(Access::Read)).await? {
+            Some(follower) => Ok(Some(follower.open().await?.position)),
+            None => Ok(None),
+        }
     }
 
     /// Makes the checks of a rewind for the newest runs.
     async fn check_reload(
-        self,
-        place: &DatasetLocation,
+        &self,
+        OpenDataset { session, place, .. }: &OpenDataset,
         history: &RewindHistory,
         newest: &Manifest,
         table: Option<&Position>,
@@ -158,21 +127,19 @@ impl<'a> RunLoss<'a> {
         }
         let rewind = history.manifest(newest, false);
         if let Some(table) = table.filter(|_| !self.accept_gap) {
-            self.check_sources(history, &rewind, table).await?;
+            self.check_sources(session, history, &rewind, table).await?;
         }
-        refuse_untraceable(
-            self.session.iceberg(),
-            place,
-            newest,
-            &rewind,
-            self.access_or(Access::Read),
-        )
-        .await
+        let at = DatasetHead::new(place, Some(newest), self.access_or(Access::Read));
+        for follower in session.followers(at) {
+            follower.check_rewind(at, &rewind).await?;
+        }
+        Ok(())
     }
 
     /// Checks that the rows which a table drops can be loaded again.
     async fn check_sources(
-        self,
+        &self,
+        session: &Session,
         history: &RewindHistory,
         rewind: &Manifest,
         table: &Position,
@@ -184,8 +151,8 @@ impl<'a> RunLoss<'a> {
                 run.directory()
             )));
         }
-        let own = RewindSource::connect(self.session.job()).await?;
-        match prove_reloadable(&own, self.other_jobs, history, rewind, &rewind.partitions).await {
+        let own = RewindSource::connect(session.job()).await?;
+        match prove_reloadable(&own, &self.other_jobs, history, rewind, &rewind.partitions).await {
             Err(Error::Refused { problem, remedy }) => Err(refused(
                 problem,
                 format!("{remedy}; if that cluster is gone, add --accept-gap"),
@@ -234,7 +201,8 @@ fn missing_numbers(
 }
 
 /// Gives all placeholders the markers that their runs had, and takes their files out of the tables.
-async fn finish(session: &Session, place: &DatasetLocation, access: Access) -> Result<(), Error> {
+async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
+    let place = &dataset.place;
     let (mut placeholders, mut newest, mut rewinds) = (BTreeSet::new(), None, Vec::new());
     let mut is_pruned = false;
     for number in run_numbers(place).await?.into_iter().rev() {
@@ -253,10 +221,12 @@ async fn finish(session: &Session, place: &DatasetLocation, access: Access) -> R
     let Some(newest) = newest.filter(|_| !placeholders.is_empty()) else {
         return Ok(());
     };
-    if let Some(mut table) = RegisteredRuns::of_existing(session.hive(), place, &newest).await? {
-        for run in &placeholders {
-            table.hide(*run).await?;
-        }
+    let (at, lost) = (
+        DatasetHead::new(place, Some(&newest), access),
+        Vec::from_iter(placeholders.clone()),
+    );
+    for follower in dataset.session.followers(at) {
+        follower.before_removal(at, &lost).await?;
     }
     unmark_runs(place, &placeholders).await?;
     for span in rewinds {
@@ -264,11 +234,7 @@ async fn finish(session: &Session, place: &DatasetLocation, access: Access) -> R
             rewind_cleanup::finish(place, &read_manifest(place, *span.end()).await?).await?;
         }
     }
-    if let Some(follower) = session
-        .iceberg()
-        .follower(place, Some(&newest), access)
-        .await?
-    {
+    if let Some(follower) = dataset.table(&newest, access).await? {
         follower.catch_up().await?;
         follower.apply(&mut LostFileRemoval(placeholders)).await?;
     }

@@ -4,18 +4,19 @@
 //! record the boundary ─► drop the Hive partitions ─► each directory to the trash, by one rename
 //! ```
 
-use futures::future::BoxFuture;
 use jiff::civil::Date;
 use loader_dataset::commit::dataset::make_directories;
 use loader_dataset::commit::prune::refuse_table;
-use loader_dataset::history::{RunState, Runs};
+use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::removals::{PrunedDays, Removal, Removals};
-use loader_dataset::{DatasetLocation, failpoint};
+use loader_dataset::manifest::{FileKind, bytes_in, rows_in};
+use loader_dataset::removals::PrunedDays;
 use serde::Serialize;
 
+use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
-use crate::followers::hive::{self, HiveContext};
+use crate::followers::{Access, DatasetHead};
+use crate::now_ms;
 
 /// The effect of a prune by date.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -29,80 +30,62 @@ pub struct PrunedFiles {
     pub bytes: u64,
 }
 
-/// Prunes the days before `before`, in the grouping's zone. With `execute_at_ms` unset, it only counts. It can be killed at
-/// any point and repeated.
+/// Prunes the days before `before`, in the grouping's zone. It can be killed at any point and repeated.
 ///
 /// # Errors
 /// [`Error::Refused`] for a table, or a dataset without a time in its paths; any error of the store or the Metastore.
-#[must_use]
-pub fn prune_days<'a>(
-    hive: Option<HiveContext<'a>>,
-    place: &'a DatasetLocation,
+pub async fn prune_days(
+    dataset: &OpenDataset,
     before: Date,
-    execute_at_ms: Option<i64>,
-) -> BoxFuture<'a, Result<PrunedFiles, Error>> {
-    Box::pin(async move {
-        let (mut report, mut runs) = (PrunedFiles::default(), Runs::of(place).await?);
-        let Some((newest, _)) = runs.next_after(RunNumber(0)).await? else {
-            return Ok(report);
-        };
-        refuse_table(place, &newest)?;
-        if newest.grouping.keys.iter().all(|key| key.time.is_none()) {
-            return Err(refused(
-                "the dataset's files are not grouped by time, so they have no days",
-                "prune whole runs with --older-than",
-            ));
-        }
-        let midnight = newest
-            .grouping
-            .time_zone()
-            .and_then(|zone| zone.to_ambiguous_timestamp(before.into()).compatible().ok());
-        let midnight = midnight.ok_or_else(|| {
-            refused(
-                format!("{before} is not a day in {}", newest.grouping.zone),
-                "name another date",
-            )
-        })?;
-        let days = PrunedDays::new(newest.number, midnight.as_millisecond());
-        let earlier = Removals::read(place).await?;
-        let (mut removals, mut affected) = (earlier.clone(), Vec::new());
-        removals.add_prune(days);
-        let mut runs = Runs::of(place).await?;
-        while !runs.are_all_pruned()
-            && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
-        {
-            let taken = run
-                .files
-                .iter()
-                .filter(|file| state == RunState::Published && removals.is_file_pruned(&run, file));
-            for file in taken {
-                affected.extend((affected.last() != Some(&run.number)).then_some(run.number));
-                if !earlier.is_file_pruned(&run, file) {
-                    (report.files, report.rows, report.bytes) = (
-                        report.files + 1,
-                        report.rows + file.rows,
-                        report.bytes + file.bytes,
-                    );
-                }
-            }
-        }
-        let Some(at_ms) = execute_at_ms else {
-            return Ok(report);
-        };
-        make_directories(place).await?;
-        if report.files > 0 {
-            let mut removal = Removal::default();
-            (removal.at_ms, removal.pruned) = (at_ms, Some(days));
-            removal.record(place).await?;
-            failpoint!("prune.days_recorded");
-        }
-        if let Some(context) = hive {
-            hive::register(context, place).await?;
-        }
-        for number in affected {
-            let run = loader_dataset::commit::latest::read_manifest(place, number).await?;
-            removals.delete_pruned(place, &run).await?;
-        }
-        Ok(report)
-    })
+    dry_run: bool,
+) -> Result<PrunedFiles, Error> {
+    let (place, mut report) = (&dataset.place, PrunedFiles::default());
+    let mut snapshot = dataset.snapshot().await?;
+    let Some(newest) = snapshot.newest.clone() else {
+        return Ok(report);
+    };
+    refuse_table(place, &newest)?;
+    if newest.grouping.keys.iter().all(|key| key.time.is_none()) {
+        return Err(refused(
+            "the dataset's files are not grouped by time, so they have no days",
+            "prune whole runs with --older-than",
+        ));
+    }
+    let midnight = newest
+        .grouping
+        .time_zone()
+        .and_then(|zone| zone.to_ambiguous_timestamp(before.into()).compatible().ok());
+    let midnight = midnight.ok_or_else(|| {
+        refused(
+            format!("{before} is not a day in {}", newest.grouping.zone),
+            "name another date",
+        )
+    })?;
+    let days = PrunedDays::new(newest.number, midnight.as_millisecond());
+    let (earlier, mut affected) = (snapshot.removals.clone(), Vec::new());
+    snapshot.removals.add_prune(days);
+    while !snapshot.runs.are_all_pruned()
+        && let Some(mut run) = snapshot.next_after(RunNumber(0)).await?
+    {
+        affected.extend(run.pruned.first().map(|_| run.manifest.number));
+        run.pruned
+            .retain(|file| !earlier.is_file_pruned(&run.manifest, file));
+        report.files += run.pruned.len();
+        report.rows += rows_in(&run.pruned, FileKind::Data);
+        report.bytes += bytes_in(&run.pruned);
+    }
+    if dry_run {
+        return Ok(report);
+    }
+    make_directories(place).await?;
+    if report.files > 0 {
+        days.record(place, now_ms()).await?;
+        failpoint!("prune.days_recorded");
+    }
+    let at = DatasetHead::new(place, Some(&newest), Access::Write);
+    dataset.session.catch_up(at).await?;
+    for number in affected {
+        snapshot.removals.delete_pruned(place, number).await?;
+    }
+    Ok(report)
 }

@@ -23,11 +23,11 @@ use loader_dataset::{DatasetLocation, failpoint};
 use serde::Serialize;
 
 use self::history::RewindHistory;
-pub(super) use self::removed_rows::{refuse_erased, refuse_untraceable};
+pub(super) use self::removed_rows::refuse_erased;
 pub(super) use self::source::{RewindSource, prove_reloadable};
+use crate::dataset::OpenDataset;
 use crate::error::Error;
-use crate::followers::hive::RegisteredRuns;
-use crate::followers::iceberg::follower::Access;
+use crate::followers::{Access, DatasetHead};
 use crate::job::JobConfig;
 use crate::quantity::Period;
 use crate::run::load::{export_offsets, lease_timeout};
@@ -96,78 +96,94 @@ impl Rewind {
         }
     }
 
-    /// Rewinds the runs. It can be killed at any point and repeated.
+    /// Rewinds the runs, and takes them out of the dataset's table. It can be killed at any point and repeated.
     ///
     /// # Errors
     /// [`Error::Refused`] if the target is missing or rewound; [`Error::NotReloadable`] if the source lacks
-    /// records of these runs; [`Error::Fenced`] if another run was published meanwhile.
+    /// records of these runs; [`Error::Fenced`] if another run was published meanwhile. If only the table lags, the
+    /// status is [`Partial`](crate::error::Exit::Partial).
     pub fn run<'a>(
         &'a self,
         place: &'a DatasetLocation,
     ) -> BoxFuture<'a, Result<RewindReport, Error>> {
         Box::pin(async move {
-            Dataset::require(place).await?;
-            let newest = latest_manifest(place).await?;
-            let last = newest.as_ref().map_or(RunNumber(0), |run| run.number);
-            let history = RewindHistory::read(place, last, self.to).await?;
-            let Some(newest) = newest else {
-                return Ok(RewindReport::default());
-            };
-            if !self.dry_run {
-                make_directories(place).await?;
-                rewind_cleanup::finish(place, &newest).await?;
-            }
-            let mut manifest = history.manifest(&newest, self.forget);
-            (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
-            let mut report = report(&history, &newest, &manifest);
-            if report.partitions.is_empty()
-                && history.taken_back.iter().all(|run| run.rewind.is_some())
-            {
-                return Ok(RewindReport::default());
-            }
             let session = Session::new(&self.job, place.store.patience());
-            if !self.allow_erased {
-                refuse_erased(place, &history).await?;
-            }
-            let own = RewindSource::connect(&self.job).await?;
-            prove_reloadable(
-                &own,
-                &self.other_jobs,
-                &history,
-                &newest,
-                &manifest.partitions,
-            )
-            .await?;
-            let access = match self.accept_table {
-                true => Access::AcceptUntraceable,
-                false => Access::Read,
-            };
-            refuse_untraceable(session.iceberg(), place, &newest, &manifest, access).await?;
-            self.warn_of_old_rows(&history);
-            if self.dry_run {
-                return Ok(report);
-            }
-            failpoint!("rewind.checked");
-            if let Some(mut table) =
-                RegisteredRuns::of_existing(session.hive(), place, &newest).await?
-            {
-                for run in report.taken_back.iter().rev() {
-                    table.hide(*run).await?;
-                }
-            }
-            manifest.cluster_id.clone_from(&own.cluster_id);
-            let manifest = self.publish(place, manifest).await?;
-            rewind_cleanup::finish(place, &manifest).await?;
-            export_offsets(
-                &own.client,
-                &self.job,
-                &own.topics(&manifest.partitions),
-                &manifest,
-            )
-            .await;
-            report.published = Some(manifest.number);
-            Ok(report)
+            let (report, lag) = self
+                .run_on(&OpenDataset::new(&session, place.clone()))
+                .await?;
+            lag.map_or(Ok(report), Err)
         })
+    }
+
+    /// Like [`Self::run`], but returns the error of a table that lags beside the report.
+    #[doc(hidden)]
+    pub async fn run_on(
+        &self,
+        dataset: &OpenDataset,
+    ) -> Result<(RewindReport, Option<Error>), Error> {
+        let OpenDataset { session, place, .. } = dataset;
+        Dataset::require(place).await?;
+        let newest = latest_manifest(place).await?;
+        let at = |usual: Access| {
+            let access = usual.or_if(self.accept_table, Access::AcceptUntraceable);
+            DatasetHead::new(place, newest.as_ref(), access)
+        };
+        let report = Box::pin(self.undo(session, at(Access::Read))).await;
+        let (at, mut lag) = (at(Access::Write), None);
+        // Even with nothing to undo, an earlier rewind may have left a table behind.
+        for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
+            if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {
+                lag = Some(error.after_commit(
+                    &format!("the {} table still has the rewound rows", follower.kind()),
+                    "the next load tries again to remove the rewound rows",
+                ));
+            }
+        }
+        Ok((report?, lag))
+    }
+
+    async fn undo(&self, session: &Session, at: DatasetHead<'_>) -> Result<RewindReport, Error> {
+        let DatasetHead { place, newest, .. } = at;
+        let last = newest.map_or(RunNumber(0), |run| run.number);
+        let history = RewindHistory::read(place, last, self.to).await?;
+        let Some(newest) = newest else {
+            return Ok(RewindReport::default());
+        };
+        if !self.dry_run {
+            make_directories(place).await?;
+            rewind_cleanup::finish(place, newest).await?;
+        }
+        let mut manifest = history.manifest(newest, self.forget);
+        (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
+        let mut report = report(&history, newest, &manifest);
+        if report.partitions.is_empty() && history.taken_back.iter().all(|run| run.rewind.is_some())
+        {
+            return Ok(RewindReport::default());
+        }
+        if !self.allow_erased {
+            refuse_erased(place, &history).await?;
+        }
+        let own = RewindSource::connect(&self.job).await?;
+        let others = &self.other_jobs;
+        prove_reloadable(&own, others, &history, newest, &manifest.partitions).await?;
+        for follower in session.followers(at) {
+            follower.check_rewind(at, &manifest).await?;
+        }
+        self.warn_of_old_rows(&history);
+        if self.dry_run {
+            return Ok(report);
+        }
+        failpoint!("rewind.checked");
+        for follower in session.followers(at) {
+            follower.before_removal(at, &report.taken_back).await?;
+        }
+        manifest.cluster_id.clone_from(&own.cluster_id);
+        let manifest = self.publish(place, manifest).await?;
+        rewind_cleanup::finish(place, &manifest).await?;
+        let topics = own.topics(&manifest.partitions);
+        export_offsets(&own.client, &self.job, &topics, &manifest).await;
+        report.published = Some(manifest.number);
+        Ok(report)
     }
 
     fn warn_of_old_rows(&self, history: &RewindHistory) {

@@ -8,10 +8,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, OffsetSpec};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::{checked_run_numbers, read_manifest};
 use loader_dataset::commit::markers::read_last_checked;
-use loader_dataset::commit::prune::count_pruned;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
     CompleteHour, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
@@ -19,9 +16,11 @@ use loader_dataset::manifest::{
 use serde::Serialize;
 
 pub use self::files::{SmallFiles, TableStatus};
-use crate::error::Error;
+use crate::dataset::OpenDataset;
+use crate::error::{Error, chain};
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
+use crate::run::session::Session;
 use crate::source::snapshot::{self, SourceSnapshot};
 use crate::untaken::Untaken;
 
@@ -35,6 +34,8 @@ pub struct Status {
     pub runs: usize,
     /// The number of pruned runs, which are always the oldest.
     pub pruned_runs: usize,
+    /// The latest event time before which rows were pruned or have expired, in milliseconds since the epoch.
+    pub pruned_before_ms: Option<i64>,
     /// Newest run.
     pub newest_run: Option<RunNumber>,
     /// Its plan time, milliseconds since the epoch.
@@ -47,6 +48,8 @@ pub struct Status {
     pub rewind: Option<Rewound>,
     /// The offsets that the newest run loaded.
     pub counts: OffsetCounts,
+    /// Its rows that readers see now, if that is known.
+    pub live_rows: Option<u64>,
     /// Files it published.
     pub files: usize,
     /// Partitions it had to leave out.
@@ -64,7 +67,7 @@ pub struct Status {
     /// Set if so many files are small that they slow queries down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub small_files: Option<SmallFiles>,
-    /// The dataset's Iceberg table, once [`Status::add_table`] has read it.
+    /// The dataset's Iceberg table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<TableStatus>,
 }
@@ -109,58 +112,58 @@ pub fn status<'a>(
     topics: &'a [TopicName],
     client: Result<Client, broker_client::Error>,
 ) -> BoxFuture<'a, Result<Status, Error>> {
-    Box::pin(async move {
-        let location = place.uri();
-        Dataset::require(place).await?;
-        let numbers = checked_run_numbers(place).await?;
-        let manifest = match numbers.last() {
-            Some(newest) => Some(read_manifest(place, *newest).await?),
-            None => None,
-        };
+    let dataset = OpenDataset::new(&Session::new(job, place.store.patience()), place.clone());
+    Box::pin(async move { dataset.status(topics, client).await })
+}
+
+impl OpenDataset {
+    /// See [`status`].
+    #[doc(hidden)]
+    pub async fn status(
+        &self,
+        topics: &[TopicName],
+        client: Result<Client, broker_client::Error>,
+    ) -> Result<Status, Error> {
+        let (place, job, mut held) = (&self.place, self.session.job(), self.snapshot().await?);
         let source = match client {
-            Ok(client) => up_to_high_watermarks(&client, job, topics, manifest.as_ref()).await,
+            Ok(client) => up_to_high_watermarks(&client, job, topics, held.newest.as_ref()).await,
             Err(error) => Err(error.into()),
         };
         let continued = job.source.continues_cluster.as_deref();
-        let states = manifest.as_ref().map_or(&[][..], |m| &m.partitions);
-        let partitions = partitions(states, source.as_ref().ok(), continued);
-        let pruned_runs = count_pruned(place, &numbers).await?;
-        let unpruned = numbers.get(pruned_runs..).unwrap_or_default();
-        Ok(Status {
-            small_files: files::small_files(place, unpruned).await?,
-            table: None,
-            location,
-            runs: numbers.len(),
-            pruned_runs,
-            newest_run: manifest.as_ref().map(|m| m.number),
-            planned_at_ms: manifest.as_ref().map(|m| m.planned_at_ms),
-            last_load_ms: read_last_checked(place)
-                .await
-                .max(manifest.as_ref().map(|m| m.planned_at_ms)),
-            untaken: manifest
-                .as_ref()
-                .map(|m| m.untaken.clone())
-                .unwrap_or_default(),
-            rewind: manifest.as_ref().and_then(|m| m.rewind.clone()),
-            counts: manifest.as_ref().map(|m| m.counts()).unwrap_or_default(),
-            files: manifest.as_ref().map_or(0, |m| m.files.len()),
-            left_out: manifest
-                .as_ref()
-                .map(|m| m.left_out.clone())
-                .unwrap_or_default(),
-            complete: manifest.as_ref().and_then(completeness::newest),
-            partitions,
-            unavailable: source
-                .iter()
-                .flat_map(|source| unavailable(states, source, continued))
-                .collect(),
+        let states = held.newest.as_ref().map_or(&[][..], |run| &run.partitions);
+        let stuck = |source| unavailable(states, source, continued);
+        let status = Status {
+            location: place.uri(),
+            runs: held.runs.unread().len(),
+            pruned_runs: held.runs.pruned(),
+            last_load_ms: read_last_checked(place).await,
+            partitions: partitions(states, source.as_ref().ok(), continued),
+            unavailable: source.iter().flat_map(stuck).collect(),
             staging: staging(place).await?,
-            source_error: source
-                .as_ref()
-                .err()
-                .map(|error| crate::error::chain(error)),
+            source_error: source.as_ref().err().map(|error| chain(error)),
+            small_files: files::small_files(&held).await,
+            table: Box::pin(TableStatus::of(&mut held)).await?,
+            pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
+            ..Status::default()
+        };
+        let Some(newest) = held.next_after(RunNumber(0)).await? else {
+            return Ok(status);
+        };
+        let (live_rows, run) = (held.live_rows(&newest).await?, newest.manifest);
+        Ok(Status {
+            newest_run: Some(run.number),
+            planned_at_ms: Some(run.planned_at_ms),
+            last_load_ms: status.last_load_ms.max(Some(run.planned_at_ms)),
+            counts: run.counts(),
+            live_rows,
+            files: run.files.len(),
+            complete: completeness::newest(&run),
+            untaken: run.untaken,
+            rewind: run.rewind,
+            left_out: run.left_out,
+            ..status
         })
-    })
+    }
 }
 
 /// Takes a snapshot whose logs end at their high watermarks, so that the lag includes the records that wait behind an

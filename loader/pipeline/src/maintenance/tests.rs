@@ -92,7 +92,11 @@ async fn status_reads_one_manifest_and_looks_at_few_runs() {
     let looks = calls.iter().filter(|call| call.path.name() == PRUNED);
     assert!(looks.count() <= 6, "{calls:?}");
     let lists = calls.iter().filter(|c| c.operation == Operation::List);
-    assert_eq!(lists.count(), 2, "the dataset and staging: {calls:?}");
+    assert_eq!(
+        lists.count(),
+        3,
+        "the dataset, removals and staging: {calls:?}"
+    );
 }
 
 #[tokio::test]

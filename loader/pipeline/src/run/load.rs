@@ -29,7 +29,8 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::single_task::SingleTask;
 use crate::columns::check_change_ignoring_case;
-use crate::error::{Error, config};
+use crate::error::{Error, config, refused};
+use crate::followers::{Access, DatasetHead, TableUpdates};
 use crate::job::{EngineConfig, JobConfig};
 use crate::run::engine::Engine;
 use crate::run::limits::{check_rejected, check_untaken};
@@ -123,14 +124,67 @@ impl Load {
         session.locate(&self.location).await
     }
 
-    /// Performs one run on the connections and threads of a session of the same job.
+    /// Performs one run on the connections and threads of a session of the same job, and adds it to the job's Iceberg
+    /// table. A Hive table is left to [`register`](crate::followers::hive::register).
     ///
     /// Cancel safety: dropping the future at any point publishes either nothing or one whole run. The next
     /// run takes over or removes the staging directory.
     ///
     /// # Errors
-    /// See [`Error::exit`]; nothing was published then, unless the error says otherwise.
+    /// See [`Error::exit`]; nothing was published then, unless the error says otherwise. If only the table lags, the
+    /// status is [`Partial`](crate::error::Exit::Partial).
     pub fn run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Outcome, Error>> {
+        Box::pin(async move {
+            let loaded = self.publish(session).await;
+            if self.job.hive.is_none() {
+                self.update_tables(session, &loaded).await?;
+            }
+            loaded
+        })
+    }
+
+    /// Brings the job's tables up to date after [`Self::publish`]. They can catch up while the source is down.
+    #[doc(hidden)]
+    pub async fn update_tables(
+        &self,
+        session: &Session,
+        loaded: &Result<Outcome, Error>,
+    ) -> Result<TableUpdates, Error> {
+        if let Err(
+            Error::Stopped
+            | Error::Store(_)
+            | Error::NoDataset { .. }
+            | Error::PublishUnknown { .. },
+        ) = loaded
+        {
+            return Ok(TableUpdates::default());
+        }
+        let place = session.locate(&self.location).await?;
+        let at = DatasetHead::new(&place, None, Access::Write);
+        let Some(kind) = session.followers(at).first().map(|one| one.kind()) else {
+            return Ok(TableUpdates::default());
+        };
+        let update = async {
+            let newest = match loaded {
+                Ok(Outcome::Published(run)) => Some((**run).clone()),
+                _ => latest_if_any(&place).await?,
+            };
+            let newest = newest.as_ref();
+            session.catch_up(DatasetHead { newest, ..at }).await
+        };
+        let updated = self.stop.run_until_cancelled(update).await;
+        match updated.unwrap_or_else(|| Err(refused("a signal stopped the update", "load again"))) {
+            Err(error) if loaded.is_ok() => Err(error.after_commit(
+                &format!("the {kind} table of {} is not up to date", self.location),
+                "the published runs are safe, and the next load registers them",
+            )),
+            updated => Ok(updated.unwrap_or_default()),
+        }
+    }
+
+    /// Performs one run, and leaves the tables behind.
+    #[doc(hidden)]
+    pub fn publish<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Outcome, Error>> {
         Box::pin(async move {
             let run = async {
                 let (driver, staging) = self.begin(session).await?;

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::error::{Error, config};
 use crate::followers::hive::HiveContext;
 use crate::followers::iceberg::IcebergContext;
+use crate::followers::{DatasetHead, Follower, TableUpdates};
 use crate::job::JobConfig;
 use crate::job::clients::{client_config, metastore, store_config};
 use crate::quantity::in_bytes;
@@ -157,6 +158,23 @@ impl Session {
     #[must_use]
     pub fn iceberg(&self) -> &IcebergContext {
         &self.shared.iceberg
+    }
+
+    /// Returns the followers of a dataset: those of the job, and the table that already owns its files.
+    pub(crate) fn followers(&self, at: DatasetHead<'_>) -> Vec<Box<dyn Follower + '_>> {
+        let has_table = self.job().iceberg.is_some() || at.pin().is_some();
+        let hive = self.job().hive.as_ref().map(|_| Box::new(self.hive()) as _);
+        let iceberg = has_table.then(|| Box::new(self.iceberg()) as _);
+        hive.into_iter().chain(iceberg).collect()
+    }
+
+    /// Gives the followers of a dataset all its published runs.
+    pub(crate) async fn catch_up(&self, at: DatasetHead<'_>) -> Result<TableUpdates, Error> {
+        let mut updates = TableUpdates::default();
+        for follower in self.followers(at) {
+            follower.catch_up(at, &mut updates).await?;
+        }
+        Ok(updates)
     }
 
     pub(crate) fn memory(&self) -> TaskMemory {

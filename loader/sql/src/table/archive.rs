@@ -6,13 +6,11 @@ use std::sync::Arc;
 use datafusion::arrow::array::StringArray;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit as Resolution};
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::read_manifest;
-use loader_dataset::history::{RunContents, Runs};
-use loader_dataset::manifest::{FileKind, Manifest, OffsetCounts};
+use loader_dataset::history::RunContents;
+use loader_dataset::manifest::{Manifest, OffsetCounts};
 use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
-use loader_pipeline::followers::iceberg::{self, IcebergContext, TableContents};
+use loader_pipeline::dataset::{OpenDataset, TableContents};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
@@ -97,31 +95,31 @@ impl Archive {
     /// Reads the manifests, and counts the records that they have no rows for.
     pub(crate) async fn open(
         table: &str,
-        (context, place): (&IcebergContext, &DatasetLocation),
+        dataset: &OpenDataset,
         omissions: &Omissions,
     ) -> Result<Self, Error> {
         let mut archive = Self {
-            place: place.clone(),
+            place: dataset.place.clone(),
             newest: None,
             files: Vec::new(),
             schemas: Vec::new(),
             removals: Removals::default(),
             is_table: false,
         };
-        if Dataset::read(place).await?.is_none() {
-            return Ok(archive);
-        }
-        archive.removals = Removals::read(place).await?;
-        let runs = Runs::of(place).await?;
+        let snapshot = match dataset.snapshot().await {
+            Err(loader_pipeline::error::Error::NoDataset { .. }) => return Ok(archive),
+            snapshot => snapshot?,
+        };
+        let contents = snapshot.table_contents().await?;
+        (archive.newest, archive.removals) = (snapshot.newest.clone(), snapshot.removals.clone());
         let mut absent = Absences {
-            pruned_runs: runs.pruned() as u64,
-            missing_runs: runs.missing(),
+            pruned_runs: snapshot.runs.pruned() as u64,
+            missing_runs: snapshot.runs.missing(),
             ..Absences::default()
         };
-        let (mut newest, mut topics, mut has_unknown_times) = (None, BTreeSet::new(), false);
+        let (mut topics, mut has_unknown_times) = (BTreeSet::new(), false);
         let (mut columns, mut with_ids): (Option<(TableSchema, SchemaRef)>, _) = (None, Vec::new());
-        runs.visit_published(|run| {
-            newest.get_or_insert(run.number);
+        let visit = |run: RunContents<'_>| {
             absent.counts.add(&run.counts);
             absent.given_up_runs += u64::from(run.given_up);
             absent.gaps += run.accepted_gaps as u64;
@@ -140,27 +138,13 @@ impl Archive {
                 (run.schema.clone(), schema)
             });
             has_unknown_times |= run.event_time_from.iter().skip(1).any(|rows| *rows > 0);
-            if run.table.is_none() {
-                let known = archive.files.len();
-                archive
-                    .files
-                    .extend(data_files(&run, schema, &archive.removals, &mut topics).rev());
-                absent.pruned_files += (run
-                    .files
-                    .iter()
-                    .filter(|file| file.kind == FileKind::Data)
-                    .count()
-                    - (archive.files.len() - known)) as u64;
-            }
-        })
-        .await?;
+            let files = data_files(&run, schema, &archive.removals, &mut topics);
+            archive.files.extend(files.rev());
+        };
+        absent.pruned_files = snapshot.visit_published(visit).await? as u64;
         archive.files.reverse();
-        if let Some(newest) = newest {
-            let newest = read_manifest(place, newest).await?;
-            match iceberg::contents(context, place, &newest).await? {
-                Some(contents) => archive.take_table(contents, with_ids, has_unknown_times),
-                None => archive.newest = Some(newest),
-            }
+        if let Some(contents) = contents {
+            archive.take_table(contents, with_ids, has_unknown_times);
         }
         absent.report(table, omissions);
         Ok(archive)
@@ -173,7 +157,7 @@ impl Archive {
         with_ids: Vec<SchemaRef>,
         has_unknown_times: bool,
     ) {
-        // The table may have gained a run since the manifests were read.
+        // The table may have gained a run since the runs were listed.
         let last = contents
             .last_run
             .iter()
@@ -274,10 +258,7 @@ fn data_files(
         is_bounded(run.grouping, has_unknown_times),
         run.number.directory(),
     );
-    let files = run.files.iter().filter(|file| {
-        file.kind == FileKind::Data && !removals.is_pruned(run.number, file.max_event_time_ms)
-    });
-    files.map(move |file| DataFile {
+    run.files.iter().map(move |file| DataFile {
         owner: FileOwner::Run {
             number: run.number,
             format: run.file_format,

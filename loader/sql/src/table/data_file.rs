@@ -10,8 +10,8 @@ use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
 use loader_dataset::manifest::FileFormat;
 use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, Error as DatasetError};
+use loader_pipeline::dataset::TableFile;
 use loader_pipeline::error::{Error as LoadError, Exit};
-use loader_pipeline::followers::iceberg::TableFile;
 use loader_rows::conform::position_by_name;
 
 use super::parquet_file;

@@ -15,18 +15,19 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::follower::{Access, Follower, TableChange, TableState};
+use super::follower::{TableChange, TableFollower, TableState};
 use super::partitions::PartitionLayout;
 use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::{Error, Exit, chain, refused};
+use crate::followers::Access;
 
 /// The footers that are read at once.
 const OPEN_FILES: usize = 16;
 /// A snapshot's summary leaves out longer lists of offsets, because every metadata file repeats it.
 const MAX_OFFSETS_BYTES: usize = 2_048;
 
-impl Follower {
+impl TableFollower {
     /// Gives the table every published run, then marks their hours as complete.
     pub(crate) async fn catch_up(&self) -> Result<TableState, Error> {
         let state = self.apply(&mut CatchUp::default()).await?;
@@ -79,7 +80,7 @@ impl CatchUp {
     /// Returns the oldest pending rewind that takes back the next run or an earlier one, or else the next run.
     async fn next_run(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         position: RunNumber,
     ) -> Result<Option<Manifest>, Error> {
         let (place, mut number, mut first) = (&follower.place, position.next(), None);
@@ -109,7 +110,7 @@ impl CatchUp {
 impl TableChange for CatchUp {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let sequence_number = state.position.sequence_number;
@@ -189,7 +190,7 @@ impl TableChange for CatchUp {
 
 /// Reads a file's footer, which also proves that it exists.
 async fn describe(
-    follower: &Follower,
+    follower: &TableFollower,
     run: &Manifest,
     layout: &PartitionLayout,
     file: &PublishedFile,
@@ -227,7 +228,7 @@ async fn describe(
     ))
 }
 
-fn unusable(follower: &Follower, run: &Manifest, cause: &str) -> Error {
+fn unusable(follower: &TableFollower, run: &Manifest, cause: &str) -> Error {
     Error::Table {
         exit: Exit::Failed,
         problem: format!(

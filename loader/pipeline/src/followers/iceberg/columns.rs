@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::commit::latest::{latest_if_any, latest_number};
+use loader_dataset::commit::latest::latest_number;
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::manifest::{FileKind, Manifest, TablePin};
 use loader_dataset::plan::Plan;
@@ -13,139 +12,91 @@ use loader_iceberg::catalog::CommitOutcome;
 use loader_iceberg::commit::{Commit, NewTable};
 use loader_iceberg::evolution::{FittedColumns, fit};
 use loader_iceberg::schema::{Field, Schema};
-use uuid::Uuid;
 
 use super::context::IcebergContext;
-use super::follower::{Access, Follower, TableChange, TableState, now_ms};
+use super::follower::{TableChange, TableFollower, TableState};
 use super::partitions::PartitionLayout;
 use super::position::Position;
 use crate::columns::TableSchema;
 use crate::error::{Error, Exit, chain, refused};
+use crate::followers::{Access, DatasetHead, Planning};
+use crate::now_ms;
 use crate::partitioner::Grouping;
 
 /// The earlier metadata files that a new table keeps. Each repeats all snapshots.
 const METADATA_VERSIONS: (&str, &str) = ("write.metadata.previous-versions-max", "10");
 
-/// A run that is being planned.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct TablePlanning<'a> {
-    pub(crate) context: &'a IcebergContext,
-    pub(crate) place: &'a DatasetLocation,
-    pub(crate) staging: &'a StagingLayout,
-    pub(crate) dataset: Uuid,
-    pub(crate) newest: Option<&'a Manifest>,
-    /// `--accept-table`
-    pub(crate) accepts: bool,
-}
-
-/// Returns the pin for a plan that is never executed, without asking the catalog.
-pub(crate) fn planned_pin(
-    newest: Option<&Manifest>,
-    schema: &TableSchema,
+/// Lets the table catch up, gives it the plan's columns, and returns the plan's pin. If the table cannot be reached, a
+/// run with the same columns as the last can still be planned, unless there is a change to accept.
+pub(super) async fn pin(
+    context: &IcebergContext,
+    planning: Planning<'_>,
+    plan: &Plan,
 ) -> Result<TablePin, Error> {
-    in_iceberg(schema, &[])?;
-    Ok(newest.and_then(|run| run.table.clone()).unwrap_or_default())
+    let at = planning.at;
+    let mut change = FitColumns::new(plan, at.newest)?;
+    let mut pin = at.pin().cloned().unwrap_or_default();
+    let Some(staging) = planning.staging else {
+        return Ok(pin);
+    };
+    let follower = context.follower_of(at, planning.dataset).await?;
+    let prepared = async {
+        match at.pin() {
+            Some(_) => drop(follower.catch_up().await?),
+            None if planning.has_work => change.create(&follower).await?,
+            None => {}
+        }
+        if planning.has_work {
+            change.may_replace = change.earlier.is_empty() && is_alone(at, staging).await?;
+            pin.uuid = follower.apply(&mut change).await?.metadata().table_uuid;
+            pin.field_ids = change.field_ids;
+            pin.catalog.clone_from(&follower.config.catalog);
+            pin.name.clone_from(&follower.config.table);
+        }
+        Ok::<_, Error>(())
+    };
+    let has_columns =
+        |run: &Manifest| run.pins() && run.schema.to_arrow() == plan.schema.to_arrow();
+    let may_go_on = at.newest.is_some_and(has_columns) && at.access != Access::Accept;
+    match prepared.await {
+        Err(error) if may_go_on && error.exit() != Exit::Usage => tracing::info!(
+            error = chain(&error),
+            "cannot prepare the table; planning with the columns of the last run"
+        ),
+        prepared => prepared?,
+    }
+    Ok(pin)
 }
 
-impl TablePlanning<'_> {
-    /// Lets the table catch up, gives it the plan's columns, and returns the plan's pin. If the table cannot be reached, a
-    /// run with the same columns as the last can still be planned, unless there is a change to accept.
-    pub(crate) async fn pin(self, plan: &Plan, has_work: bool) -> Result<TablePin, Error> {
-        let last_pin = self.newest.and_then(|run| run.table.as_ref());
-        let access = if self.accepts {
-            Access::Accept
-        } else {
-            Access::Write
-        };
-        let follower = self
-            .context
-            .follower_of(self.place, self.dataset, last_pin, access)
-            .await?;
-        let mut change = FitColumns::new(plan, self.newest)?;
-        let prepared = async {
-            if last_pin.is_some() {
-                follower.catch_up().await?;
-            }
-            if !has_work {
-                return planned_pin(self.newest, &plan.schema);
-            }
-            if last_pin.is_none() {
-                change.create(&follower).await?;
-            }
-            change.may_replace = change.earlier.is_empty() && self.is_alone().await?;
-            let state = follower.apply(&mut change).await?;
-            let mut pin = TablePin::default();
-            (pin.catalog, pin.name) = (
-                follower.config.catalog.clone(),
-                follower.config.table.clone(),
-            );
-            (pin.uuid, pin.field_ids) = (state.metadata().table_uuid, change.field_ids);
-            Ok(pin)
-        };
-        let same_columns = self
-            .newest
-            .filter(|run| run.pins() && run.schema.to_arrow() == plan.schema.to_arrow());
-        match (prepared.await, same_columns.and(last_pin)) {
-            (Err(error), Some(pin)) if error.exit() != Exit::Usage && !self.accepts => {
-                tracing::info!(
-                    error = chain(&error),
-                    "cannot prepare the table; planning with the columns of the last run"
-                );
-                Ok(pin.clone())
-            }
-            (prepared, _) => prepared,
-        }
-    }
-
-    /// Returns true if no other load has been given ids that no run pins yet.
-    async fn is_alone(self) -> Result<bool, Error> {
-        let all = self
-            .place
-            .store
-            .list(&self.place.layout.all_staging())
-            .await?;
-        Ok(all
-            .iter()
-            .all(|entry| entry.path == *self.staging.directory())
-            && latest_number(self.place).await? == self.newest.map(|run| run.number))
-    }
+/// Returns true if no other load has been given ids that no run pins yet.
+async fn is_alone(at: DatasetHead<'_>, staging: &StagingLayout) -> Result<bool, Error> {
+    let all = at.place.store.list(&at.place.layout.all_staging()).await?;
+    Ok(all.iter().all(|entry| entry.path == *staging.directory())
+        && latest_number(at.place).await? == at.newest.map(|run| run.number))
 }
 
-/// Checks, without a change, that the table can take a planned run. Returns a description, or `None` for a plain dataset.
-pub fn check<'a>(
-    context: &'a IcebergContext,
-    place: &'a DatasetLocation,
-    plan: &'a Plan,
-) -> BoxFuture<'a, Result<Option<String>, Error>> {
-    Box::pin(async move {
-        if plan.table.is_none() {
-            return Ok(None);
-        }
-        let dataset = Dataset::read(place)
-            .await?
-            .map_or_else(Uuid::nil, |dataset| dataset.uuid);
-        let newest = latest_if_any(place).await?;
-        let pin = newest.as_ref().and_then(|run| run.table.as_ref());
-        let follower = context
-            .follower_of(place, dataset, pin, Access::Read)
-            .await?;
-        let state = match pin {
-            Some(_) => Some(follower.open().await?),
-            None => follower.open_if_any().await?,
-        };
-        let Some(state) = state else {
-            return Ok(Some(format!("the first load creates {}", follower.name())));
-        };
-        let mut change = FitColumns::new(plan, newest.as_ref())?;
-        change.may_replace = change.earlier.is_empty();
-        let is_same = change.fit(&follower, &state)?.table == *state.metadata().schema()?;
-        let columns = if is_same {
-            "has the job's columns"
-        } else {
-            "gets new columns with the next load"
-        };
-        Ok(Some(format!("{} {columns}", follower.name())))
-    })
+/// Checks, without a change, that the table can take a planned run. Returns a description.
+pub(super) async fn check(
+    context: &IcebergContext,
+    at: DatasetHead<'_>,
+    plan: &Plan,
+) -> Result<String, Error> {
+    let dataset = Dataset::read(at.place).await?.map(|dataset| dataset.uuid);
+    let follower = context.follower_of(at, dataset.unwrap_or_default()).await?;
+    let state = match at.pin() {
+        Some(_) => Some(follower.open().await?),
+        None => follower.open_if_any().await?,
+    };
+    let Some(state) = state else {
+        return Ok(format!("the first load creates {}", follower.name()));
+    };
+    let mut change = FitColumns::new(plan, at.newest)?;
+    change.may_replace = change.earlier.is_empty();
+    let columns = match change.fit(&follower, &state)?.table == *state.metadata().schema()? {
+        true => "has the job's columns",
+        false => "gets new columns with the next load",
+    };
+    Ok(format!("{} {columns}", follower.name()))
 }
 
 fn in_iceberg(schema: &TableSchema, field_ids: &[i32]) -> Result<Schema, Error> {
@@ -189,7 +140,7 @@ impl<'a> FitColumns<'a> {
     }
 
     /// Creates the table unless it exists.
-    async fn create(&self, follower: &Follower) -> Result<(), Error> {
+    async fn create(&self, follower: &TableFollower) -> Result<(), Error> {
         if follower.open_if_any().await?.is_some() {
             return Ok(());
         }
@@ -239,7 +190,7 @@ impl<'a> FitColumns<'a> {
         }
     }
 
-    fn fit(&self, follower: &Follower, state: &TableState) -> Result<FittedColumns, Error> {
+    fn fit(&self, follower: &TableFollower, state: &TableState) -> Result<FittedColumns, Error> {
         let table = state.metadata();
         let may_replace = self.may_replace && state.has_position && is_empty(state);
         fit(
@@ -260,7 +211,7 @@ fn is_empty(state: &TableState) -> bool {
     })
 }
 
-fn misfit(follower: &Follower, problem: &str) -> Error {
+fn misfit(follower: &TableFollower, problem: &str) -> Error {
     refused(
         format!(
             "the job's columns do not fit the table {}: {problem}",
@@ -273,7 +224,7 @@ fn misfit(follower: &Follower, problem: &str) -> Error {
 impl TableChange for FitColumns<'_> {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let (table, fitted, mut commit) =

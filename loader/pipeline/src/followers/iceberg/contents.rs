@@ -2,12 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
 use loader_dataset::manifest::Manifest;
 
-use super::context::IcebergContext;
-use super::follower::Access;
+use super::follower::TableFollower;
 use super::partitions::PartitionLayout;
 use super::rows::TableFile;
 use crate::error::Error;
@@ -38,40 +35,27 @@ pub struct TableEntry {
     pub event_time_ms: Option<(i64, i64)>,
 }
 
-/// Lists the table of a dataset whose newest run is given. Returns `None` for a plain dataset.
-pub fn contents<'a>(
-    context: &'a IcebergContext,
-    place: &'a DatasetLocation,
-    newest: &'a Manifest,
-) -> BoxFuture<'a, Result<Option<TableContents>, Error>> {
-    Box::pin(async move {
-        let (Some(pin), Some(follower)) = (
-            &newest.table,
-            context.follower(place, Some(newest), Access::Read).await?,
-        ) else {
-            return Ok(None);
-        };
-        let (state, live) = follower.open_listed().await?;
-        let layout = PartitionLayout::new(&newest.grouping, &newest.schema, &pin.field_ids);
+impl TableFollower {
+    /// Lists the table of a dataset whose newest run is given.
+    pub(crate) async fn contents(&self, newest: &Manifest) -> Result<TableContents, Error> {
+        let (state, live) = self.open_listed().await?;
+        let ids = self.pinned.as_ref().map_or(&[][..], |pin| &pin.field_ids);
+        let layout = PartitionLayout::new(&newest.grouping, &newest.schema, ids);
         let (table, mut files) = (state.metadata(), Vec::new());
         for file in live.data.values() {
             files.push(TableEntry {
-                file: TableFile::of(&follower, &live, file).await?,
+                file: TableFile::of(self, &live, file).await?,
                 directory: layout.directory(table.spec(file.spec_id)?, &file.partition),
                 rows: file.rows,
                 event_time_ms: file.bounds_ms(),
             });
         }
         files.sort_by_key(|entry| entry.event_time_ms);
-        Ok(Some(TableContents {
-            last_run: follower.last_run(&state).await?,
-            column_ids: table
-                .schema()?
-                .fields
-                .iter()
-                .map(|field| field.id)
-                .collect(),
+        let columns = table.schema()?.fields.iter();
+        Ok(TableContents {
+            last_run: self.last_run(&state).await?,
+            column_ids: columns.map(|field| field.id).collect(),
             files,
-        }))
-    })
+        })
+    }
 }

@@ -6,7 +6,6 @@ use broker_client::SecretSource;
 use broker_registry::client::http_client;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
-use loader_dataset::manifest::{Manifest, TablePin};
 use loader_hive::Metastore;
 use loader_iceberg::catalog::{
     CatalogEntry, Credentials, HiveEntry, PathEntry, RestCatalog, RestEntry, RestSettings,
@@ -17,9 +16,10 @@ use loader_store::Stores;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
-use super::follower::{Access, Follower};
+use super::follower::TableFollower;
 use super::identity::LastCommit;
 use crate::error::{Error, config, refused};
+use crate::followers::{Access, DatasetHead};
 use crate::job::clients::metastore_at;
 use crate::job::placeholders::{name_in, placeholder};
 use crate::job::{IcebergConfig, JobConfig};
@@ -50,30 +50,25 @@ impl IcebergContext {
         }
     }
 
-    /// Returns the follower of a dataset whose newest run is given; `None` unless that run belongs to a table.
+    /// Returns the follower of a dataset's table; `None` for a plain dataset.
     pub(crate) async fn follower(
         &self,
-        place: &DatasetLocation,
-        newest: Option<&Manifest>,
-        access: Access,
-    ) -> Result<Option<Follower>, Error> {
-        let Some(pin) = newest.and_then(|run| run.table.as_ref()) else {
+        at: DatasetHead<'_>,
+    ) -> Result<Option<TableFollower>, Error> {
+        if at.pin().is_none() {
             return Ok(None);
-        };
-        let dataset = Dataset::require(place).await?.uuid;
-        Ok(Some(
-            self.follower_of(place, dataset, Some(pin), access).await?,
-        ))
+        }
+        let dataset = Dataset::require(at.place).await?.uuid;
+        self.follower_of(at, dataset).await.map(Some)
     }
 
     /// Returns the follower of a dataset whose table may not exist yet.
     pub(super) async fn follower_of(
         &self,
-        place: &DatasetLocation,
+        at: DatasetHead<'_>,
         dataset: Uuid,
-        pin: Option<&TablePin>,
-        access: Access,
-    ) -> Result<Follower, Error> {
+    ) -> Result<TableFollower, Error> {
+        let (place, pin, access) = (at.place, at.pin(), at.access);
         let (config, catalog) = if let Some(config) = self.settings(place) {
             let catalog = self
                 .catalog
@@ -115,7 +110,7 @@ impl IcebergContext {
             .and_then(|pin| pin.field_ids.last().copied())
             .unwrap_or(0);
         let job = self.job.as_ref();
-        Ok(Follower {
+        Ok(TableFollower {
             place: place.clone(),
             dataset,
             pinned: pin.cloned(),

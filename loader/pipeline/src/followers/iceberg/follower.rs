@@ -25,7 +25,9 @@ use super::identity::{LastCommit, URI_KEY};
 use super::position::{Descent, Position};
 use crate::encode::parquet::ParquetSettings;
 use crate::error::{Error, Exit, refused};
+use crate::followers::Access;
 use crate::job::{EngineConfig, IcebergConfig};
+use crate::now_ms;
 
 /// The attempts of one commit that others may win.
 const MAX_CONFLICTS: usize = 50;
@@ -34,20 +36,9 @@ const MAX_UNKNOWN: u32 = 3;
 /// The end of the advice for a table that was rolled back.
 pub(crate) const ACCEPT_ROLLBACK: &str = "to go on from its present state, without the rows that it has lost, run `logferry load JOB --accept-table` once, or give that option to `prune --missing` if runs are lost too";
 
-/// The things that a command may do to a table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Access {
-    Read,
-    Write,
-    /// It also follows a rewind whose rows cannot all be found, and leaves those to the user.
-    AcceptUntraceable,
-    /// It also accepts rewound rows that cannot be found, a rollback or a replacement, and the loss of a merged file.
-    Accept,
-}
-
 /// A dataset and its table.
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub(crate) struct TableFollower {
     pub(crate) place: DatasetLocation,
     pub(super) dataset: Uuid,
     /// The table that the dataset's runs belong to; `None` before the first.
@@ -113,17 +104,12 @@ pub(crate) trait TableChange: Send {
     /// Returns the next commit, or `None` if the table needs none.
     fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> impl Future<Output = Result<Option<Commit>, Error>> + Send;
 }
 
-/// The time of a commit.
-pub(crate) fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
-}
-
-impl Follower {
+impl TableFollower {
     pub(crate) fn name(&self) -> String {
         self.entry.name()
     }

@@ -12,9 +12,10 @@ use loader_store::ops::{delete, make_directory, overwrite, with_retries};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::follower::{Access, Follower, TableState};
+use super::follower::{TableFollower, TableState};
 use super::position::Position;
 use crate::error::{Error, refused};
+use crate::followers::Access;
 
 /// The advice for a copy.
 pub(crate) const USE_FIRST_PATH: &str = "Iceberg stores absolute paths, so use the dataset under its first path, or restore this copy there";
@@ -59,7 +60,7 @@ impl LastCommit {
     }
 
     /// Returns true if the job names the table differently: in another catalog, or just by another spelling.
-    pub(super) fn has_other_address(&self, follower: &Follower) -> bool {
+    pub(super) fn has_other_address(&self, follower: &TableFollower) -> bool {
         (&self.catalog, &self.table) != (&follower.config.catalog, &follower.config.table)
     }
 
@@ -77,7 +78,7 @@ fn scheme_of(uri: &str) -> &str {
     scheme.map_or("file", |(scheme, _)| scheme)
 }
 
-impl Follower {
+impl TableFollower {
     /// Fails unless the table's paths lead to this dataset.
     pub(super) async fn refuse_copy(
         &self,

@@ -6,7 +6,7 @@ use loader_dataset::layout::RunNumber;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::follower::{Follower, TableChange, TableState};
+use super::follower::{TableChange, TableFollower, TableState};
 use crate::error::Error;
 
 /// Removes the files in the directories of these runs from a table.
@@ -15,7 +15,7 @@ pub(crate) struct LostFileRemoval(pub(crate) BTreeSet<RunNumber>);
 impl TableChange for LostFileRemoval {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let is_lost = |uri: &str| {

@@ -25,12 +25,13 @@ use uuid::Uuid;
 use self::obstacle::Obstacle;
 use self::offsets::RewoundOffsets;
 use self::runs::RewoundRuns;
-use super::follower::{Access, Follower, TableState};
+use super::follower::{TableFollower, TableState};
 use super::position::Position;
 use super::rewrite::Rewriter;
 use super::rows::TableFile;
 use super::run_column;
 use crate::error::{Error, refused};
+use crate::followers::Access;
 
 /// The least and the greatest event time of some rows, in milliseconds.
 type TimeRange = (i64, i64);
@@ -86,7 +87,7 @@ fn may_hold(live: &LiveFile, (from, to): TimeRange) -> bool {
 
 /// Returns the data files of a run, each with its path in the store.
 fn data_files<'a>(
-    follower: &Follower,
+    follower: &TableFollower,
     run: &'a Manifest,
 ) -> impl Iterator<Item = (&'a PublishedFile, String)> + use<'a> {
     let directory = follower.place.layout.run(run.number);
@@ -110,7 +111,7 @@ fn shared_loss(run: RunNumber, uri: &str) -> Error {
 impl RewoundRows {
     /// Begins with the runs after `target`, of which it knows no file yet.
     async fn new(
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
         target: RunNumber,
     ) -> Result<Self, Error> {
@@ -137,7 +138,7 @@ impl RewoundRows {
     /// Finds the files and the offsets of the runs that a rewind takes back. A run whose uuid is nil is lost, and has
     /// no placeholder yet.
     pub(crate) async fn find(
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
         manifest: &Manifest,
         rewind: &Rewound,
@@ -157,7 +158,7 @@ impl RewoundRows {
 
     /// Finds the rows of the rewinds that are in doubt.
     pub(super) async fn find_returned(
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Self, Error> {
         let position = &state.position;
@@ -183,7 +184,7 @@ impl RewoundRows {
     /// Adds a run that `rewind` takes back, with its manifest unless that is lost.
     fn add_run(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
         (number, stored): (RunNumber, Option<Manifest>),
         rewind: &Manifest,
@@ -226,13 +227,13 @@ impl RewoundRows {
     }
 
     /// Returns the files that the rewound runs have written themselves.
-    fn files_of_runs(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+    fn files_of_runs(&self, follower: &TableFollower) -> impl Iterator<Item = &Arc<LiveFile>> {
         (self.files.data.values())
             .filter(|live| (follower.run_of(&live.uri)).is_some_and(|run| self.runs.contains(run)))
     }
 
     /// Returns the merged and rewritten files that may have some of the rows.
-    fn candidates(&self, follower: &Follower) -> impl Iterator<Item = &Arc<LiveFile>> {
+    fn candidates(&self, follower: &TableFollower) -> impl Iterator<Item = &Arc<LiveFile>> {
         self.files.data.values().filter(move |live| {
             follower.run_of(&live.uri).is_none()
                 && ((self.updated_after).is_some_and(|after| live.sequence_number > after)
@@ -243,7 +244,7 @@ impl RewoundRows {
     /// Sets `updated_after`, `lost` and `obstacle`, and completes `moved_rows`. Call it after all runs are added.
     async fn inspect_files(
         mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Self, Error> {
         self.updated_after =
@@ -260,7 +261,7 @@ impl RewoundRows {
     }
 
     /// Counts the rows that delete files hide in the runs' own files. One that cannot be read may hide all.
-    async fn count_hidden_rows(&self, follower: &Follower) -> u64 {
+    async fn count_hidden_rows(&self, follower: &TableFollower) -> u64 {
         let mut hidden = 0;
         for live in self.files_of_runs(follower) {
             hidden += match TableFile::of(follower, &self.files, live).await {
@@ -283,7 +284,7 @@ impl RewoundRows {
     /// Returns the oldest run that stays and may have rows in a lost file, and that file's URI.
     pub(crate) async fn oldest_sharing_a_lost_file(
         &self,
-        follower: &Follower,
+        follower: &TableFollower,
     ) -> Result<Option<(RunNumber, String)>, Error> {
         let files = &self.lost;
         if files.is_empty() {
@@ -308,7 +309,7 @@ impl RewoundRows {
     /// allows it, a lost file goes even if it may have had rows of the runs that stay, which `position` then records.
     pub(super) async fn removal(
         mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
         position: &mut Position,
         accepts: bool,

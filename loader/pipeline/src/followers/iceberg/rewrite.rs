@@ -20,10 +20,11 @@ use roaring::RoaringTreemap;
 use uuid::Uuid;
 
 use super::checksums::{self, ChecksumCheck};
-use super::follower::{Follower, TableChange, TableState, now_ms};
+use super::follower::{TableChange, TableFollower, TableState};
 use super::rows::TableFile;
 use super::run_column;
 use crate::error::Error;
+use crate::now_ms;
 
 /// The inputs, and their bytes, after which replacements are committed.
 const BATCH_FILES: usize = 2_000;
@@ -97,7 +98,7 @@ impl Replacement {
 /// Writes files with the columns that a table has now, and the run of each row.
 #[derive(Debug)]
 pub(crate) struct Rewriter<'a> {
-    follower: &'a Follower,
+    follower: &'a TableFollower,
     directory: String,
     pub(crate) schema: SchemaRef,
     /// The time that the records of erased rows get.
@@ -109,7 +110,7 @@ pub(crate) struct Rewriter<'a> {
 
 impl<'a> Rewriter<'a> {
     pub(crate) fn new(
-        follower: &'a Follower,
+        follower: &'a TableFollower,
         state: &TableState,
         writer: Uuid,
     ) -> Result<Self, Error> {
@@ -268,7 +269,7 @@ impl Replace<'_> {
     /// predecessor reuses the record.
     async fn record(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         follows: u64,
         erased: Vec<ErasedRows>,
     ) -> Result<u64, Error> {
@@ -290,7 +291,7 @@ impl Replace<'_> {
 impl TableChange for Replace<'_> {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());

@@ -5,7 +5,7 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
 use super::followed_rewinds::RewindState;
-use super::follower::{Follower, TableState};
+use super::follower::{TableFollower, TableState};
 use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::Error;
@@ -26,7 +26,7 @@ impl TableState {
     }
 }
 
-impl Follower {
+impl TableFollower {
     /// Returns the commit that stores the position, and marks the rewinds that a rollback may have undone.
     pub(super) async fn store_position(&self, state: &TableState) -> Result<Commit, Error> {
         let (mut position, last) = (state.position.clone(), state.run_of_snapshot());

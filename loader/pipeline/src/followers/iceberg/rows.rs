@@ -18,7 +18,7 @@ use loader_iceberg::projection::TableProjection;
 use loader_rows::conform::{Matching, conform, position_of};
 use roaring::RoaringTreemap;
 
-use super::follower::Follower;
+use super::follower::TableFollower;
 use super::run_column;
 use crate::error::Error;
 
@@ -72,7 +72,7 @@ pub(crate) fn without(
 
 impl TableFile {
     pub(crate) async fn of(
-        follower: &Follower,
+        follower: &TableFollower,
         files: &LiveFiles,
         live: &Arc<LiveFile>,
     ) -> Result<Self, Error> {

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 
-use loader_dataset::DatasetLocation;
-use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest};
-use loader_dataset::removals::Removals;
 use uuid::Uuid;
 
+use crate::dataset::Snapshot;
 use crate::encode::parquet::Compatibility;
 use crate::error::{Error, refused};
 use crate::untaken::Untaken;
@@ -31,29 +29,22 @@ pub(super) struct Span {
 impl Span {
     /// Takes the next span from the runs that are left.
     pub(super) async fn read(
-        place: &DatasetLocation,
-        removals: &Removals,
+        old: &Snapshot<'_>,
         left: &mut Peekable<std::vec::IntoIter<(RunNumber, RunState)>>,
     ) -> Result<Option<Self>, Error> {
         let (mut runs, mut directories, mut bytes) = (Vec::<Manifest>::new(), BTreeSet::new(), 0);
         while let Some(&(number, state)) = left.peek().filter(|_| {
             bytes < MAX_BYTES && directories.len() < MAX_DIRECTORIES && runs.len() < MAX_RUNS
         }) {
-            let mut run = read_manifest(place, number).await?;
+            let live = old.run(number, state).await?;
+            let (files, mut run) = (old.stored_files(&live).await?, live.manifest);
             if runs.last().is_some_and(|before| !continues(&run, before)) {
                 break;
             }
-            run.files = if state == RunState::Pruned {
-                Vec::new()
-            } else {
-                removals.files(place, &run).await?
-            };
+            run.files = files;
             for file in &run.files {
-                if removals
-                    .versions(number, &file.path)
-                    .last()
-                    .is_some_and(|last| last.checksum != file.checksum)
-                {
+                let last = old.removals.versions(number, &file.path).last();
+                if last.is_some_and(|last| last.checksum != file.checksum) {
                     return Err(refused(
                         format!(
                             "an erasure has not finished with {} of the old dataset",

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use arrow_schema::Fields;
 use futures::TryStreamExt as _;
-use loader_dataset::commit::latest::{latest_manifest, read_manifest};
+use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{rewind_cleanup, run_removal};
 use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
-use loader_dataset::history::{RunState, Runs};
+use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
 use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_rows::conform::position_of;
@@ -22,8 +22,8 @@ use loader_store::ops::PendingFile;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
-use super::Erasure;
 use super::search::{Search, SearchedFiles};
+use crate::dataset::{LiveRun, OpenDataset};
 use crate::encode::parquet::Compatibility;
 use crate::error::Error;
 use crate::followers::iceberg::rows::without;
@@ -35,64 +35,58 @@ const BATCH_BYTES: u64 = 1 << 30;
 /// Searches the runs that exist now. The data files of the runs up to `in_table` belong to a table. Without `staging` it
 /// only counts.
 pub(super) async fn erase(
-    erasure: Erasure<'_>,
-    (place, in_table): (&DatasetLocation, RunNumber),
+    dataset: &OpenDataset,
+    in_table: RunNumber,
     search: &mut Search,
     staging: Option<&Staging>,
 ) -> Result<(), Error> {
-    if let Some(newest) = latest_manifest(place).await?.filter(|_| staging.is_some()) {
-        rewind_cleanup::finish(place, &newest).await?;
+    let (place, mut snapshot) = (&dataset.place, dataset.snapshot().await?);
+    if let Some(newest) = snapshot.newest.as_ref().filter(|_| staging.is_some()) {
+        rewind_cleanup::finish(place, newest).await?;
     }
     search.read_new_columns(place).await?;
-    let is_searched = |run: &Manifest, file: &PublishedFile| {
-        file.kind == FileKind::Rejected
-            || run.table.is_none()
-            || (staging.is_none() && run.number > in_table)
+    search.report.missing_runs = snapshot.runs.missing();
+    let searched_files = |LiveRun {
+                              manifest,
+                              mut files,
+                              ..
+                          }| {
+        files.retain(|file| file.kind == FileKind::Rejected || manifest.number > in_table);
+        (manifest, files)
     };
-    let (mut runs, mut published, mut bytes) = (Runs::of(place).await?, Vec::new(), 0);
-    search.report.missing_runs = runs.missing();
-    while let Some((run, state)) = runs.next_after(RunNumber(0)).await? {
-        if state == RunState::Published {
-            bytes += run
-                .files
-                .iter()
-                .filter(|file| is_searched(&run, file))
-                .map(|file| file.bytes)
-                .sum::<u64>();
-            published.push(run.number);
+    let (mut published, mut bytes) = (Vec::new(), 0);
+    while let Some(run) = snapshot.next_after(RunNumber(0)).await? {
+        let number = run.manifest.number;
+        if staging.is_some() && !run.pruned.is_empty() {
+            snapshot.removals.delete_pruned(place, number).await?;
+        }
+        if run.state == RunState::Published {
+            bytes += bytes_in(&searched_files(run).1);
+            published.push(number);
         } else if staging.is_some() {
-            run_removal::finish(place, run.number).await?;
+            run_removal::finish(place, number).await?;
         }
     }
-    erasure.progress.begin("searching the runs", bytes);
+    dataset.progress.begin("searching the runs", bytes);
     let mut eraser = RunEraser {
-        erasure,
-        place,
-        removals: Removals::read(place).await?,
+        dataset,
+        removals: snapshot.removals.clone(),
         search,
         staging,
         removal: Removal::default(),
         written: Vec::new(),
     };
     for number in published.into_iter().rev() {
-        let run = read_manifest(place, number).await?;
-        if staging.is_some() {
-            eraser.removals.delete_pruned(place, &run).await?;
-        }
+        let (run, files) = searched_files(snapshot.run(number, RunState::Published).await?);
         for kind in [FileKind::Data, FileKind::Rejected] {
             let searched = eraser.search.files_of_run(&run, kind)?;
-            for file in run
-                .files
-                .iter()
-                .filter(|file| file.kind == kind && is_searched(&run, file))
-            {
-                if !eraser.removals.is_file_pruned(&run, file)
-                    && let Err(error) = eraser.erase_from(&run, file, &searched).await
+            for file in files.iter().filter(|file| file.kind == kind) {
+                if let Err(error) = eraser.erase_from(&run, file, &searched).await
                     && !is_removed(place, &run, file).await?
                 {
                     return Err(error);
                 }
-                erasure.progress.advance(file.bytes);
+                dataset.progress.advance(file.bytes);
             }
         }
         let pending = &eraser.removal.replaced;
@@ -116,8 +110,7 @@ async fn is_removed(
 }
 
 struct RunEraser<'a> {
-    erasure: Erasure<'a>,
-    place: &'a DatasetLocation,
+    dataset: &'a OpenDataset,
     removals: Removals,
     search: &'a mut Search,
     staging: Option<&'a Staging>,
@@ -134,7 +127,7 @@ impl RunEraser<'_> {
         published: &PublishedFile,
         searched: &SearchedFiles,
     ) -> Result<(), Error> {
-        let place = self.place;
+        let place = &self.dataset.place;
         let path = place.file(run.number, &published.path)?;
         // Damage can hide a value, and a new checksum must not cover it up.
         let mut bytes = self.intact_length(run, published).await?;
@@ -203,7 +196,7 @@ impl RunEraser<'_> {
     ) -> Result<Option<u64>, Error> {
         match self
             .removals
-            .identify(self.place, run.number, published)
+            .identify(&self.dataset.place, run.number, published)
             .await
         {
             Err(loader_dataset::Error::Store(loader_store::Error::NotFound { .. })) => Ok(None),
@@ -219,7 +212,7 @@ impl RunEraser<'_> {
         target: &StorePath,
     ) -> Result<PublishedFile, Error> {
         let (job, schema, format) = (
-            self.erasure.session.job(),
+            self.dataset.session.job(),
             run.file_schema(published.kind),
             run.format_of(published.kind),
         );
@@ -235,7 +228,8 @@ impl RunEraser<'_> {
         } else {
             FileEncoding::Avro(job.output.avro)
         };
-        let mut output = FileOutput::create(&*self.place.store, target, &schema, encoding).await?;
+        let mut output =
+            FileOutput::create(&*self.dataset.place.store, target, &schema, encoding).await?;
         let (mut batches, mut start) = (file.clone().rows(format, schema, None).await?, 0);
         while let Some(rows) = batches.try_next().await? {
             output
@@ -251,11 +245,11 @@ impl RunEraser<'_> {
 
     /// Records the replacements, then puts them in place.
     async fn replace(&mut self) -> Result<(), Error> {
-        let (place, mut removal) = (self.place, std::mem::take(&mut self.removal));
+        let (place, mut removal) = (&self.dataset.place, std::mem::take(&mut self.removal));
         if self.written.is_empty() {
             return Ok(());
         }
-        removal.at_ms = self.erasure.now_ms;
+        removal.at_ms = self.search.started_ms;
         removal.record(place).await?;
         failpoint!("erase.recorded");
         let store = &*place.store;

@@ -20,9 +20,11 @@ use roaring::RoaringTreemap;
 
 use super::{Erasure, ErasureReport};
 use crate::columns::{KEY, KEY_FIELD, TableSchema};
+use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::iceberg::run_column;
 use crate::job::{MaskSecret, PrivacyConfig};
+use crate::now_ms;
 use crate::privacy::{MaskKey, Privacy};
 
 /// The unjudged records that a report names.
@@ -90,6 +92,8 @@ pub(super) struct Search {
     rare_fields: Vec<String>,
     has_rows: bool,
     erases_unjudged: bool,
+    /// The time that the records of erased rows get.
+    pub(super) started_ms: i64,
     pub(super) report: ErasureReport,
 }
 
@@ -173,12 +177,12 @@ fn places_of_field(
 
 impl Search {
     pub(super) async fn new(
-        erasure: Erasure<'_>,
-        place: &DatasetLocation,
+        erasure: &Erasure,
+        OpenDataset { session, place, .. }: &OpenDataset,
         newest: &Manifest,
         table_columns: Fields,
     ) -> Result<Self, Error> {
-        let job = erasure.session.job();
+        let job = session.job();
         let own = job.privacy.as_ref().and_then(PrivacyConfig::secret);
         let earlier = erasure
             .earlier_secrets
@@ -189,7 +193,7 @@ impl Search {
             secrets.extend(MaskSecret::read(Some(&secret)).await?);
         }
         let mut search = Self {
-            filter: ErasureFilter::new(erasure.fields.iter().cloned(), erasure.values, &secrets),
+            filter: ErasureFilter::new(erasure.fields.iter().cloned(), &erasure.values, &secrets),
             named: erasure
                 .fields
                 .iter()
@@ -205,6 +209,7 @@ impl Search {
             lost_rules: Vec::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
+            started_ms: now_ms(),
             erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
         };

@@ -9,28 +9,30 @@ use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::metadata::MAIN;
 use loader_iceberg::snapshot::SnapshotChange;
 
+use super::RetainedFiles;
 use super::search::{Matches, Search, SearchedFiles};
-use super::{Erasure, RetainedFiles};
+use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::followed_erasures::SnapshotErasures;
-use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 use crate::followers::iceberg::{TableFile, run_column};
 use crate::maintenance::erased_offsets::ErasedOffsets;
+use crate::now_ms;
 
 /// The listings in which others may have added files that still have to be searched.
 const MAX_ROUNDS: usize = 100;
 
 /// Returns the position at which the table had no file left to search. Without `staging` it only counts.
 pub(super) async fn erase(
-    erasure: Erasure<'_>,
-    follower: &Follower,
+    dataset: &OpenDataset,
+    follower: &TableFollower,
     search: &mut Search,
     staging: Option<&Staging>,
 ) -> Result<Position, Error> {
     let mut eraser = TableEraser {
-        erasure,
+        dataset,
         follower,
         search,
         staging,
@@ -57,7 +59,7 @@ pub(super) async fn erase(
                 &state,
                 staging.map(Staging::run).unwrap_or_default(),
             )?;
-            rewriter.started_ms = erasure.now_ms;
+            rewriter.started_ms = eraser.search.started_ms;
             let done = eraser.round(&files, &left, &searched, &mut rewriter).await;
             rewriter.discard().await;
             done?;
@@ -99,7 +101,7 @@ pub(super) async fn erase(
 /// Records that the user has repeated the erasures that a rollback may have undone. Returns false if the table's erasures
 /// have changed since `searched`, and are still in doubt.
 pub(super) async fn confirm_repeated(
-    follower: &Follower,
+    follower: &TableFollower,
     searched: SnapshotErasures,
 ) -> Result<bool, Error> {
     let state = follower
@@ -115,7 +117,7 @@ struct ConfirmRepeatedErasures {
 impl TableChange for ConfirmRepeatedErasures {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let mut position = state.position.clone();
@@ -130,8 +132,8 @@ impl TableChange for ConfirmRepeatedErasures {
 }
 
 struct TableEraser<'a> {
-    erasure: Erasure<'a>,
-    follower: &'a Follower,
+    dataset: &'a OpenDataset,
+    follower: &'a TableFollower,
     search: &'a mut Search,
     staging: Option<&'a Staging>,
     /// The URIs of the files that have none of the values, or are damaged.
@@ -149,7 +151,7 @@ impl TableEraser<'_> {
         searched: &SearchedFiles,
         rewriter: &mut Rewriter<'_>,
     ) -> Result<(), Error> {
-        self.erasure.progress.begin(
+        self.dataset.progress.begin(
             "searching the table",
             left.iter().map(|file| file.bytes).sum(),
         );
@@ -172,7 +174,7 @@ impl TableEraser<'_> {
                     _ => return Err(error),
                 },
             }
-            self.erasure.progress.advance(file.bytes);
+            self.dataset.progress.advance(file.bytes);
             let is_due =
                 !pending.is_empty() && (done == left.len() || Replacement::is_full_batch(&pending));
             if let Some(staging) = self.staging.filter(|_| is_due) {

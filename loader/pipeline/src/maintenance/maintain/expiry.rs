@@ -7,8 +7,9 @@ use loader_iceberg::snapshot::SnapshotChange;
 
 use super::{Maintenance, sweep};
 use crate::error::Error;
-use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 use crate::job::TimeGrain;
+use crate::now_ms;
 
 /// Removes the files whose rows are all before the partition in which `iceberg.keep` ends.
 #[derive(Debug)]
@@ -22,15 +23,13 @@ pub(super) struct ExpireRows {
 
 impl ExpireRows {
     pub(super) fn new(
-        follower: &Follower,
+        follower: &TableFollower,
         newest: &Manifest,
-        maintenance: Maintenance<'_>,
+        maintenance: Maintenance,
     ) -> Self {
         let boundary = || {
             let grain = TimeGrain::of(&newest.grouping)?;
-            let oldest_ms = maintenance
-                .now_ms
-                .checked_sub(follower.config.keep?.as_ms())?;
+            let oldest_ms = now_ms().checked_sub(follower.config.keep?.as_ms())?;
             Some(grain.start(grain.number(oldest_ms)?)?.as_millisecond())
         };
         Self {
@@ -44,7 +43,7 @@ impl ExpireRows {
 impl TableChange for ExpireRows {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let Some(before_ms) = self.before_ms else {
@@ -82,7 +81,7 @@ pub(super) struct ExpireSnapshots {
 }
 
 impl ExpireSnapshots {
-    pub(super) fn new(maintenance: Maintenance<'_>) -> Self {
+    pub(super) fn new(maintenance: Maintenance) -> Self {
         // The snapshots of the earlier steps are younger than the command.
         Self {
             now_ms: now_ms(),
@@ -96,7 +95,7 @@ impl ExpireSnapshots {
 impl TableChange for ExpireSnapshots {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let table = state.metadata();

@@ -15,10 +15,12 @@ use roaring::RoaringTreemap;
 
 use super::sort::RowSorter;
 use super::{Maintenance, MaintenanceReport};
+use crate::dataset::StepProgress;
 use crate::error::{Error, Exit};
-use crate::followers::iceberg::follower::{Follower, TableChange, TableState};
+use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 use crate::followers::iceberg::{TableFile, run_column};
+use crate::now_ms;
 
 /// The files that become one file. A single one is upgraded.
 type FileGroup = Vec<Arc<LiveFile>>;
@@ -32,9 +34,10 @@ struct FileSize {
 
 /// Enters the numbers of files in the report.
 pub(super) async fn merge_files(
-    follower: &Follower,
-    maintenance: Maintenance<'_>,
+    follower: &TableFollower,
+    maintenance: Maintenance,
     expired_before_ms: Option<i64>,
+    progress: &dyn StepProgress,
     report: &mut MaintenanceReport,
 ) -> Result<(), Error> {
     let (state, files) = follower.open_listed().await?;
@@ -44,12 +47,8 @@ pub(super) async fn merge_files(
         rows: sorter.max_rows(),
     };
     let min_age = maintenance.min_age.unwrap_or(follower.config.min_age);
-    let last_run = last_mergeable_run(
-        follower,
-        &state,
-        maintenance.now_ms.saturating_sub(min_age.as_ms()),
-    )
-    .await?;
+    let last_run =
+        last_mergeable_run(follower, &state, now_ms().saturating_sub(min_age.as_ms())).await?;
     let rewritten = path_of(&follower.data_directory(&state));
     let is_rewritten = |file: &LiveFile| path_of(&file.uri).starts_with(&rewritten);
     let mut partitions: BTreeMap<_, FileGroup> = BTreeMap::new();
@@ -94,7 +93,7 @@ pub(super) async fn merge_files(
     // This also removes the staging directories of dead commands, whose files the sweep may then delete.
     let staging =
         Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration()).await?;
-    maintenance.progress.begin(
+    progress.begin(
         "merging",
         groups.iter().flatten().map(|file| file.bytes).sum(),
     );
@@ -104,9 +103,7 @@ pub(super) async fn merge_files(
         sorter,
         rewriter: Rewriter::new(follower, &state, staging.run())?,
     };
-    let merged = merger
-        .merge_all(&groups, &staging, maintenance, report)
-        .await;
+    let merged = merger.merge_all(&groups, &staging, progress, report).await;
     merger.rewriter.discard().await;
     staging.discard().await;
     merged
@@ -125,7 +122,7 @@ fn count_groups(report: &mut MaintenanceReport, sizes: impl Iterator<Item = usiz
 
 /// Returns the last run that was planned by this time.
 async fn last_mergeable_run(
-    follower: &Follower,
+    follower: &TableFollower,
     state: &TableState,
     planned_by_ms: i64,
 ) -> Result<RunNumber, Error> {
@@ -172,7 +169,7 @@ fn groups(mut files: FileGroup, limits: FileSize) -> Vec<FileGroup> {
 }
 
 struct Merger<'a> {
-    follower: &'a Follower,
+    follower: &'a TableFollower,
     files: &'a LiveFiles,
     sorter: RowSorter,
     rewriter: Rewriter<'a>,
@@ -183,7 +180,7 @@ impl Merger<'_> {
         &mut self,
         groups: &[FileGroup],
         staging: &Staging,
-        maintenance: Maintenance<'_>,
+        progress: &dyn StepProgress,
         report: &mut MaintenanceReport,
     ) -> Result<(), Error> {
         let (mut pending, mut damage) = (Vec::new(), None);
@@ -195,9 +192,7 @@ impl Merger<'_> {
                 Err(error) if error.exit() == Exit::Data => damage = damage.or(Some(error)),
                 Err(error) => return Err(error),
             }
-            maintenance
-                .progress
-                .advance(group.iter().map(|file| file.bytes).sum());
+            progress.advance(group.iter().map(|file| file.bytes).sum());
             if done == groups.len() || Replacement::is_full_batch(&pending) {
                 let committed = self
                     .rewriter
@@ -260,7 +255,7 @@ impl MergeManifests {
 impl TableChange for MergeManifests {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let full = MANIFEST_FILES as u64;

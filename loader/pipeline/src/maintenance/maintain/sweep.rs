@@ -11,7 +11,7 @@ use std::collections::{BTreeSet, HashMap};
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
 use loader_dataset::manifest::FileKind;
-use loader_dataset::removals::{PrunedDays, Removal, Removals};
+use loader_dataset::removals::{PrunedDays, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
@@ -19,7 +19,8 @@ use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique}
 use loader_store::{Entry, StorePath};
 
 use crate::error::Error;
-use crate::followers::iceberg::follower::{Follower, TableChange, TableState, now_ms};
+use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
+use crate::now_ms;
 
 /// Stores the URIs of files that are about to become unreachable, so that a later sweep finds them after a kill.
 pub(super) async fn record(
@@ -49,7 +50,7 @@ struct Candidates {
 
 /// Returns the number of files that it has deleted.
 pub(super) async fn sweep(
-    follower: &Follower,
+    follower: &TableFollower,
     expired_before_ms: Option<i64>,
 ) -> Result<usize, Error> {
     let state = follower.open().await?;
@@ -142,7 +143,7 @@ impl Candidates {
         Ok(())
     }
 
-    async fn add_own(&mut self, follower: &Follower, state: &TableState) -> Result<(), Error> {
+    async fn add_own(&mut self, follower: &TableFollower, state: &TableState) -> Result<(), Error> {
         let place = &follower.place;
         let (store, rewritten) = follower.io.locate(&follower.data_directory(state)).await?;
         let uris =
@@ -182,7 +183,7 @@ struct Fence<'a> {
 impl TableChange for Fence<'_> {
     async fn decide(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let table = state.metadata();
@@ -231,14 +232,11 @@ async fn expire_rejected(
     let Some(last) = old.last() else {
         return Ok(());
     };
-    let mut removal = Removal::default();
-    (removal.at_ms, removal.pruned) = (now_ms(), Some(PrunedDays::new(*last, before_ms)));
-    removal.record(place).await?;
+    let days = PrunedDays::new(*last, before_ms);
+    days.record(place, now_ms()).await?;
     let removals = Removals::read(place).await?;
     for number in old {
-        removals
-            .delete_pruned(place, &read_manifest(place, number).await?)
-            .await?;
+        removals.delete_pruned(place, number).await?;
     }
     Ok(())
 }

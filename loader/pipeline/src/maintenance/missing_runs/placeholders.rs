@@ -12,9 +12,11 @@ use loader_dataset::manifest::{Manifest, RunRef};
 use loader_dataset::{DatasetLocation, envelope, failpoint};
 use uuid::Uuid;
 
-use super::{MissingRuns, RunLoss};
+use super::MissingRuns;
+use crate::dataset::OpenDataset;
 use crate::error::Error;
 use crate::maintenance::rewind::history::RewindHistory;
+use crate::now_ms;
 use crate::run::load::lease_timeout;
 
 /// The facts that the remaining runs record about other runs.
@@ -60,59 +62,57 @@ impl RunReferences {
     }
 }
 
-impl RunLoss<'_> {
-    /// Publishes the placeholders, oldest first, and then the rewind of the newest ones.
-    pub(super) async fn publish_placeholders(
-        self,
-        place: &DatasetLocation,
-        missing: &MissingRuns,
-        references: &RunReferences,
-    ) -> Result<(), Error> {
-        let last = missing
-            .runs
-            .last()
-            .filter(|_| missing.continues_from.is_some());
-        let rewind = last.map(|run| run.next());
-        if let Some(number) = rewind {
-            // Loads fail until the rewind exists.
-            place
-                .store
-                .replace(&place.layout.last(), format!("{}\n", number.0).into())
-                .await?;
-        }
-        for number in &missing.runs {
-            let mut run = match references.targets.get(number) {
-                Some(target) => rewind_to(place, *number, *target).await?,
-                None => without_data(place, *number, references.oldest).await?,
-            };
-            run.uuid = references
-                .uuids
-                .get(number)
-                .copied()
-                .unwrap_or_else(Uuid::new_v4);
-            run.given_up = true;
-            self.publish(place, run).await?;
-            failpoint!("prune.placeholder");
-        }
-        if let Some(number) = rewind {
-            // A rewind to a placeholder goes back to the newest run that counts.
-            let mut run = rewind_to(place, number, RunNumber(number.0 - 1)).await?;
-            (run.uuid, run.planned_at_ms) = (Uuid::new_v4(), self.now_ms);
-            self.publish(place, run).await?;
-        }
-        Ok(())
+/// Publishes the placeholders, oldest first, and then the rewind of the newest ones.
+pub(super) async fn publish_all(
+    dataset: &OpenDataset,
+    missing: &MissingRuns,
+    references: &RunReferences,
+) -> Result<(), Error> {
+    let place = &dataset.place;
+    let last = missing
+        .runs
+        .last()
+        .filter(|_| missing.continues_from.is_some());
+    let rewind = last.map(|run| run.next());
+    if let Some(number) = rewind {
+        // Loads fail until the rewind exists.
+        place
+            .store
+            .replace(&place.layout.last(), format!("{}\n", number.0).into())
+            .await?;
     }
+    for number in &missing.runs {
+        let mut run = match references.targets.get(number) {
+            Some(target) => rewind_to(place, *number, *target).await?,
+            None => without_data(place, *number, references.oldest).await?,
+        };
+        run.uuid = references
+            .uuids
+            .get(number)
+            .copied()
+            .unwrap_or_else(Uuid::new_v4);
+        run.given_up = true;
+        publish(dataset, run).await?;
+        failpoint!("prune.placeholder");
+    }
+    if let Some(number) = rewind {
+        // A rewind to a placeholder goes back to the newest run that counts.
+        let mut run = rewind_to(place, number, RunNumber(number.0 - 1)).await?;
+        (run.uuid, run.planned_at_ms) = (Uuid::new_v4(), now_ms());
+        publish(dataset, run).await?;
+    }
+    Ok(())
+}
 
-    async fn publish(self, place: &DatasetLocation, mut run: Manifest) -> Result<(), Error> {
-        let (job, number) = (self.session.job(), run.number);
-        run.job.clone_from(&job.name);
-        let staging = Staging::without_plan(place, lease_timeout(job)).await?;
-        let published = publish_as(place, &staging, &CompletedTasks::default(), run).await;
-        staging.discard().await;
-        published?.map(drop).ok_or_else(|| Error::Fenced {
-            what: format!("{} has appeared meanwhile", number.directory()),
-        })
-    }
+async fn publish(dataset: &OpenDataset, mut run: Manifest) -> Result<(), Error> {
+    let (place, job, number) = (&dataset.place, dataset.session.job(), run.number);
+    run.job.clone_from(&job.name);
+    let staging = Staging::without_plan(place, lease_timeout(job)).await?;
+    let published = publish_as(place, &staging, &CompletedTasks::default(), run).await;
+    staging.discard().await;
+    published?.map(drop).ok_or_else(|| Error::Fenced {
+        what: format!("{} has appeared meanwhile", number.directory()),
+    })
 }
 
 /// Returns a run with the time and the positions of the run before it. The first run has no positions.

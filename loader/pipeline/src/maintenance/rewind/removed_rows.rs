@@ -1,4 +1,4 @@
-//! The checks of a rewind that concern rows which were erased or merged since their run.
+//! The check of a rewind for rows that were erased since their run.
 
 use loader_dataset::DatasetLocation;
 use loader_dataset::manifest::Manifest;
@@ -6,9 +6,6 @@ use loader_dataset::removals::{ErasedRows, Removals};
 
 use super::history::RewindHistory;
 use crate::error::{Error, refused};
-use crate::followers::iceberg::IcebergContext;
-use crate::followers::iceberg::follower::Access;
-use crate::followers::iceberg::rewound::RewoundRows;
 
 /// Refuses to rewind a run that has lost rows to an erasure, because the next load would store them again.
 pub(crate) async fn refuse_erased(
@@ -41,7 +38,7 @@ pub(crate) async fn refuse_erased(
             .as_ref()
             .is_some_and(|origin| origin.erasures > 0)
     });
-    Removals::read_visiting(place, &mut |_, rows| {
+    Removals::read_since(place, i64::MIN, &mut |_, rows| {
         found = found.or_else(|| runs.iter().find(|run| holds(run, &rows)));
     })
     .await?;
@@ -52,42 +49,6 @@ pub(crate) async fn refuse_erased(
                 run.number.directory()
             ),
             "add --allow-erased, and run `logferry erase` again after that load",
-        ))
-    })
-}
-
-/// Refuses a rewind whose rows the dataset's table could not find again, unless `access` accepts that. Call it after
-/// the checks of the source, because its advice is to delete rows.
-pub(crate) async fn refuse_untraceable(
-    context: &IcebergContext,
-    place: &DatasetLocation,
-    newest: &Manifest,
-    manifest: &Manifest,
-    access: Access,
-) -> Result<(), Error> {
-    if access == Access::Accept {
-        return Ok(());
-    }
-    let (Some(follower), Some(rewind)) = (
-        context.follower(place, Some(newest), access).await?,
-        &manifest.rewind,
-    ) else {
-        return Ok(());
-    };
-    let rows = RewoundRows::find(&follower, &follower.open().await?, manifest, rewind).await?;
-    if let Some((run, uri)) = rows.oldest_sharing_a_lost_file(&follower).await? {
-        tracing::warn!(
-            "this rewind stops the table, because its missing file {uri} may also have had rows of {}",
-            run.directory()
-        );
-    }
-    if access != Access::Read {
-        return Ok(());
-    }
-    rows.obstacle().map_or(Ok(()), |obstacle| {
-        Err(refused(
-            format!("the table may have rows of these runs that cannot be told from others: {obstacle}"),
-            "if that writer has made the table's newest snapshots, roll the table back to logferry's last one; or delete the rows of these runs with that writer, then add --accept-table; nothing was changed",
         ))
     })
 }

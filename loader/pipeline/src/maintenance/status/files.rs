@@ -1,20 +1,16 @@
 //! The state of a dataset's files, or of its table.
 
-use futures::future::BoxFuture;
-use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
-use loader_dataset::commit::markers::read_number;
+use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::FileKind;
-use loader_dataset::removals::Removals;
 use loader_iceberg::listing::manifests;
 use loader_iceberg::snapshot::MANIFEST_FILES;
 use serde::Serialize;
 
-use super::Status;
+use crate::dataset::Snapshot;
 use crate::error::Error;
-use crate::followers::iceberg::IcebergContext;
-use crate::followers::iceberg::follower::{Access, Follower};
+use crate::followers::iceberg::follower::TableFollower;
 
 /// From this many files on, listing and opening them takes a query seconds.
 const MANY_FILES: u64 = 5_000;
@@ -61,27 +57,20 @@ pub struct TableStatus {
     pub error: Option<String>,
 }
 
-pub(super) async fn small_files(
-    place: &DatasetLocation,
-    runs: &[RunNumber],
-) -> Result<Option<SmallFiles>, Error> {
-    if runs.len() < MANY_RUNS {
-        return Ok(None);
+pub(super) async fn small_files(snapshot: &Snapshot<'_>) -> Option<SmallFiles> {
+    let runs = snapshot.runs.unread().get(snapshot.runs.pruned()..)?;
+    if runs.len() < MANY_RUNS || snapshot.is_table {
+        return None;
     }
-    let (removals, mut sampled, mut files, mut bytes) =
-        (Removals::read(place).await.unwrap_or_default(), 0, 0, 0);
+    let (mut sampled, mut files, mut bytes) = (0, 0, 0);
     // An odd step does not meet the same hour of each day.
     for number in runs.iter().step_by((runs.len() / SAMPLES) | 1) {
         // `verify` reports a damaged manifest.
-        let Ok(run) = read_manifest(place, *number).await else {
+        let Ok(run) = snapshot.run(*number, RunState::Published).await else {
             continue;
         };
         sampled += 1;
-        for file in run.files.iter().filter(|file| {
-            file.kind == FileKind::Data
-                && run.table.is_none()
-                && !removals.is_file_pruned(&run, file)
-        }) {
+        for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
             (files, bytes) = (files + 1, bytes + file.bytes);
         }
     }
@@ -89,58 +78,33 @@ pub(super) async fn small_files(
         files: files * runs.len() as u64 / sampled.max(1),
         average_bytes: bytes / files.max(1),
     };
-    Ok((estimate.files >= MANY_FILES && estimate.average_bytes < SMALL_BYTES).then_some(estimate))
-}
-
-impl Status {
-    /// Reads the dataset's table, if it has one. This method is internal to logferry.
-    ///
-    /// # Errors
-    /// Fails if the dataset cannot be read. An unusable table is reported in its status.
-    #[doc(hidden)]
-    pub fn add_table<'a>(
-        &'a mut self,
-        context: &'a IcebergContext,
-        place: &'a DatasetLocation,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            let Some(newest) = self.newest_run else {
-                return Ok(());
-            };
-            if let Some(follower) = context
-                .follower(
-                    place,
-                    Some(&read_manifest(place, newest).await?),
-                    Access::Read,
-                )
-                .await?
-            {
-                let mut table = TableStatus {
-                    name: follower.name(),
-                    ..TableStatus::default()
-                };
-                table.error = table
-                    .read(&follower, newest)
-                    .await
-                    .err()
-                    .map(|error| error.as_finding());
-                table.maintained_ms = read_number(place, &place.layout.maintained()).await;
-                self.table = Some(table);
-            }
-            Ok(())
-        })
-    }
+    (estimate.files >= MANY_FILES && estimate.average_bytes < SMALL_BYTES).then_some(estimate)
 }
 
 impl TableStatus {
-    async fn read(&mut self, follower: &Follower, newest: RunNumber) -> Result<(), Error> {
-        let state = follower.open().await?;
-        for number in (state.position.run.0 + 1..=newest.0).map(RunNumber) {
+    /// Reads the dataset's table, if it has one. An unusable table is reported in its status.
+    pub(super) async fn of(snapshot: &mut Snapshot<'_>) -> Result<Option<Self>, Error> {
+        let Some(follower) = snapshot.table().await? else {
+            return Ok(None);
+        };
+        let mut table = Self::default();
+        let read = table.read(&follower, snapshot).await;
+        table.error = read.err().map(|error| error.as_finding());
+        (table.name, table.maintained_ms) = (follower.name(), snapshot.maintained_ms);
+        Ok(Some(table))
+    }
+
+    async fn read(
+        &mut self,
+        follower: &TableFollower,
+        snapshot: &mut Snapshot<'_>,
+    ) -> Result<(), Error> {
+        let state = snapshot.open_table(follower).await?;
+        let newest = snapshot.runs.unread().last().map_or(0, |run| run.0);
+        for number in (state.position.run.0 + 1..=newest).map(RunNumber) {
             let run = read_manifest(&follower.place, number).await?;
-            (self.pending_runs, self.pending_offsets) = (
-                self.pending_runs + 1,
-                self.pending_offsets + run.counts().total(),
-            );
+            self.pending_runs += 1;
+            self.pending_offsets += run.counts().total();
             self.pending_since_ms.get_or_insert(run.planned_at_ms);
         }
         let mut listed = manifests(&follower.io, state.metadata().main()).await?;

@@ -82,7 +82,7 @@ impl Verifier<'_> {
                 offsets.extend(rows.offsets.into_iter().map(i64::cast_unsigned));
             }
         };
-        match Removals::read_visiting(self.place, &mut visit).await {
+        match Removals::read_since(self.place, i64::MIN, &mut visit).await {
             Ok(files) => {
                 let is_new = files != self.removals.files;
                 self.removals = RunRemovals {

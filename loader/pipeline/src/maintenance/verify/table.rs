@@ -17,9 +17,10 @@ use super::offsets::NOT_ERASED;
 use super::undone_erasures::UndoneErasures;
 use super::{Problem, Verifier};
 use crate::error::{Error, Exit};
-use crate::followers::iceberg::follower::{Access, Follower, TableState};
+use crate::followers::iceberg::follower::{TableFollower, TableState};
 use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::{IcebergContext, TableFile, checksums, run_column};
+use crate::followers::{Access, DatasetHead};
 use crate::maintenance::erased_offsets::ErasedOffsets;
 
 /// The maximum checks of a table whose snapshots keep expiring.
@@ -162,10 +163,8 @@ impl Verifier<'_> {
         context: &IcebergContext,
         newest: Option<&Manifest>,
     ) -> Result<(), Error> {
-        let (Some(newest), Some(follower)) = (
-            newest,
-            context.follower(self.place, newest, Access::Read).await?,
-        ) else {
+        let at = DatasetHead::new(self.place, newest, Access::Read);
+        let Some((newest, follower)) = newest.zip(context.follower(at).await?) else {
             return Ok(());
         };
         let mut attempts = 1..MAX_CHECKS;
@@ -206,7 +205,7 @@ impl Verifier<'_> {
 
     async fn table_rows(
         &self,
-        follower: &Follower,
+        follower: &TableFollower,
         (state, files): (&TableState, &LiveFiles),
         newest: &Manifest,
     ) -> Result<TableRows, Error> {
@@ -285,7 +284,7 @@ impl TableRows {
     /// table has.
     async fn check_pending(
         &mut self,
-        follower: &Follower,
+        follower: &TableFollower,
         last: RunNumber,
         newest: RunNumber,
     ) -> Result<(), Error> {
@@ -330,7 +329,11 @@ impl TableRows {
     }
 
     /// Reads the manifests up to the table's position.
-    async fn read_expected(&mut self, follower: &Follower, last: RunNumber) -> Result<(), Error> {
+    async fn read_expected(
+        &mut self,
+        follower: &TableFollower,
+        last: RunNumber,
+    ) -> Result<(), Error> {
         let (mut rewinds, mut later) = (HashMap::new(), Vec::new());
         self.has_coordinates = true;
         for number in (1..=last.0).rev().map(RunNumber) {
@@ -379,10 +382,17 @@ impl TableRows {
     }
 
     /// Reads the records of erasures, and reports those that may be undone.
-    async fn read_erased(&mut self, follower: &Follower, position: &Position) -> Result<(), Error> {
+    async fn read_erased(
+        &mut self,
+        follower: &TableFollower,
+        position: &Position,
+    ) -> Result<(), Error> {
         let place = &follower.place;
         self.undone = UndoneErasures::new(Removals::read(place).await?, position);
-        Removals::read_visiting(place, &mut |record, rows| self.add_erased(record, rows)).await?;
+        Removals::read_since(place, i64::MIN, &mut |record, rows| {
+            self.add_erased(record, rows);
+        })
+        .await?;
         self.problems.extend(self.undone.problem());
         Ok(())
     }

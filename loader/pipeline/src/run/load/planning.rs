@@ -1,20 +1,18 @@
 //! Plans a load: checks the job against the dataset and determines the columns.
 
 use broker_client::Client;
-use loader_dataset::Error as DatasetError;
 use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manifest};
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::{RunNumber, StagingLayout};
-use loader_dataset::manifest::{Manifest, TablePin};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::{Plan, PlannedPartition};
-use loader_dataset::{DatasetLocation, failpoint};
+use loader_dataset::{DatasetLocation, Error as DatasetError, failpoint};
 
 use super::{Driver, Load};
 use crate::columns::{TableSchema, check_change_ignoring_case};
-use crate::error::{Error, Exit};
-use crate::followers::hive;
-use crate::followers::iceberg::{TablePlanning, planned_pin};
+use crate::error::{Error, Exit, require_none};
+use crate::followers::{Access, DatasetHead, Planning, hive};
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::completeness;
@@ -71,13 +69,7 @@ impl Load {
 
     /// Checks the schema against the job and reports every problem.
     fn check(&self, schema: &TableSchema) -> Result<(), Error> {
-        let mut problems = Vec::new();
-        if let Err(found) = schema.validate(self.job.path_keys()) {
-            problems.extend(found.0.iter().map(ToString::to_string));
-        }
-        if let Err(found) = self.job.grouping.check(schema) {
-            problems.extend(found.0.iter().map(ToString::to_string));
-        }
+        let mut problems = shape_problems(&self.job, schema);
         if let Err(problem) = self.job.records.validate(schema) {
             problems.push(problem.to_string());
         }
@@ -95,11 +87,7 @@ impl Load {
         if self.job.completeness.is_some() && !completeness::is_hourly(&self.job.grouping) {
             problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(Error::Config { problems })
-        }
+        require_none(problems)
     }
 
     /// Plans a run. With `staging`, the schemas that it fetches are stored with the dataset.
@@ -121,9 +109,7 @@ impl Load {
                 .and_then(|run| other_kind_of_files(run, job))
                 .map(str::to_owned),
         );
-        if !problems.is_empty() {
-            return Err(Error::Config { problems });
-        }
+        require_none(problems)?;
         let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
         let mut source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
         if let Some(newest) = newest {
@@ -171,32 +157,17 @@ impl Load {
             plan.clusters = source.clusters(job);
         }
         self.check(&plan.schema)?;
-        hive::hive3::refuse_for_hive_4(driver.session.hive(), &plan.schema).await?;
-        if job.iceberg.is_some() {
-            plan.table = Some(self.pin(driver, staging, newest, &plan).await?);
+        let access = Access::Write.or_if(self.accept_table, Access::Accept);
+        let planning = Planning {
+            at: DatasetHead::new(&driver.place, newest, access),
+            dataset: driver.dataset.uuid,
+            staging,
+            has_work: plan.is_worth_publishing(),
+        };
+        for follower in driver.session.followers(planning.at) {
+            follower.prepare(planning, &mut plan).await?;
         }
         Ok(plan)
-    }
-
-    async fn pin(
-        &self,
-        driver: &Driver,
-        staging: Option<&StagingLayout>,
-        newest: Option<&Manifest>,
-        plan: &Plan,
-    ) -> Result<TablePin, Error> {
-        let Some(staging) = staging else {
-            return planned_pin(newest, &plan.schema);
-        };
-        let planning = TablePlanning {
-            context: driver.session.iceberg(),
-            place: &driver.place,
-            staging,
-            dataset: driver.dataset.uuid,
-            newest,
-            accepts: self.accept_table,
-        };
-        Box::pin(planning.pin(plan, plan.is_worth_publishing())).await
     }
 
     /// Refuses a cluster that is new to the dataset if this job has loaded from another one: most
@@ -269,6 +240,18 @@ impl Load {
             what: format!("other runs were published during all {MAX_PLANS} planning attempts"),
         })
     }
+}
+
+/// Lists the problems of these columns with the job's paths.
+pub(crate) fn shape_problems(job: &JobConfig, schema: &TableSchema) -> Vec<String> {
+    let mut problems = Vec::new();
+    if let Err(found) = schema.validate(job.path_keys()) {
+        problems.extend(found.0.iter().map(ToString::to_string));
+    }
+    if let Err(found) = job.grouping.check(schema) {
+        problems.extend(found.0.iter().map(ToString::to_string));
+    }
+    problems
 }
 
 /// Lists the parts of a job that contradict the dataset, or the columns and grouping that a run has pinned.

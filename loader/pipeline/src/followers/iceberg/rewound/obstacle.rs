@@ -7,7 +7,7 @@ use loader_dataset::layout::RunNumber;
 
 use super::{RewoundRows, data_files, times_of, union};
 use crate::error::{Error, refused};
-use crate::followers::iceberg::follower::Follower;
+use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::iceberg::rows::TableFile;
 use crate::followers::iceberg::run_column;
 
@@ -24,7 +24,7 @@ pub(super) struct Obstacle {
 impl RewoundRows {
     pub(super) async fn find_obstacle(
         &self,
-        follower: &Follower,
+        follower: &TableFollower,
     ) -> Result<Option<Obstacle>, Error> {
         let ambiguity = self.offsets.ambiguity(&follower.place, &self.runs).await?;
         let cause = match &ambiguity {
@@ -48,7 +48,7 @@ impl RewoundRows {
     }
 
     /// Returns the URI of a candidate that has a row without its run.
-    async fn file_without_runs(&self, follower: &Follower) -> Result<Option<&str>, Error> {
+    async fn file_without_runs(&self, follower: &TableFollower) -> Result<Option<&str>, Error> {
         let columns = run_column::append_to(&Fields::empty());
         for live in self.candidates(follower).filter(|live| !self.is_lost(live)) {
             let file = TableFile::of(follower, &self.files, live).await?;
@@ -63,7 +63,7 @@ impl RewoundRows {
     }
 
     /// Describes rows without coordinates, if some rewound rows are not found and may be among them.
-    async fn lost_coordinates(&self, follower: &Follower) -> Result<Option<String>, Error> {
+    async fn lost_coordinates(&self, follower: &TableFollower) -> Result<Option<String>, Error> {
         if self.offsets.columns().is_none() {
             return Ok(None);
         }
@@ -101,7 +101,10 @@ impl RewoundRows {
     }
 
     /// If runs that stay share event times with the rewound rows, returns a run up to which no run shares any with a later one.
-    async fn target_for_deletion(&self, follower: &Follower) -> Result<Option<RunNumber>, Error> {
+    async fn target_for_deletion(
+        &self,
+        follower: &TableFollower,
+    ) -> Result<Option<RunNumber>, Error> {
         let Some(mut range) = self.all_times.filter(|(from, _)| *from > i64::MIN) else {
             return Ok(None);
         };
@@ -123,7 +126,7 @@ impl RewoundRows {
         }))
     }
 
-    pub(super) fn untraceable(&self, follower: &Follower, obstacle: &Obstacle) -> Error {
+    pub(super) fn untraceable(&self, follower: &TableFollower, obstacle: &Obstacle) -> Error {
         let target = (self.undone_target).map(|undone| obstacle.restoring_target.unwrap_or(undone));
         let (cause, remedy) = match target {
             Some(RunNumber(target)) => (

@@ -6,6 +6,7 @@
 use std::io::IsTerminal;
 
 use broker_common::sync::Mutex;
+use loader_job::text::printable;
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::field::RecordFields;
@@ -13,7 +14,6 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
 
 use crate::stderr;
-use crate::text::printable;
 
 /// The variable with the filter.
 const VARIABLE: &str = "LOGFERRY_LOG";

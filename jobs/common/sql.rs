@@ -1,6 +1,4 @@
 //! `logferry sql`: its arguments, and the start of the program `logferry-sql`, which has the engine.
-//!
-//! The public items serve that program only, and may change in any release.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -14,16 +12,18 @@ use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
 use clap::parser::ValueSource;
 use clap::{ArgGroup, Args, FromArgMatches as _, ValueEnum};
+use loader_job::config;
+use loader_job::failure::{Failure, Outcome};
 use loader_pipeline::job::{JobConfig, RecordFormat, RecordsConfig};
 use loader_pipeline::partitioner::{EventTimeSource, TimeUnit};
 use tokio::runtime::Builder;
 
-use super::formats::{self, FormatArguments, registry_config};
-use super::ranges::Position;
-use super::{Brokers, raise_open_file_limit, refuse_arguments, run_to_exit};
-use crate::failure::{Failure, Outcome};
+use crate::brokers::Brokers;
+use crate::formats::{self, FormatArguments, registry_config};
+use crate::position::Position;
+use crate::process::{raise_open_file_limit, refuse_arguments, run_to_exit};
+use crate::shutdown;
 use crate::telemetry::{self, Lines};
-use crate::{config, shutdown, text};
 
 const PROGRAM: &str = "logferry-sql";
 /// Planning recurses once for each level of a statement.
@@ -228,7 +228,7 @@ fn event_time(text: &str) -> Result<EventTimeSource, String> {
 }
 
 /// Replaces this process by the program beside it, with the same arguments. It returns only if that fails.
-pub(super) fn start_program() -> Failure {
+pub fn start_program() -> Failure {
     let program = match std::env::current_exe() {
         Ok(own) => own.with_file_name(PROGRAM),
         Err(error) => {
@@ -283,20 +283,4 @@ pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
             }
         }
     })
-}
-
-/// Returns `text` with control and invisible characters escaped.
-#[must_use]
-pub fn printable(text: &str) -> String {
-    text::printable(text)
-}
-
-/// Writes a warning to standard error.
-pub fn warn(text: &str) {
-    super::warn(text);
-}
-
-/// Writes a failure to standard error.
-pub fn report(failure: &Failure) {
-    failure.print();
 }

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 const NEARLY_FULL: u64 = 90;
 
 /// Checks the ticket and the NameNode. Returns false if the store cannot be used.
-pub(super) async fn connection(session: &Session, findings: &mut Findings) -> bool {
+pub(super) async fn connection(session: &Session, findings: &mut Findings<'_>) -> bool {
     let job = session.job();
     let hdfs = match session
         .stores()
@@ -81,7 +81,11 @@ async fn ticket(login: Login) -> Result<CheckResult, Failure> {
 }
 
 /// Probes each dataset, or the directory in which it would be created, and reports the quotas above it.
-pub(super) async fn directories(session: &Session, targets: &[Target], findings: &mut Findings) {
+pub(super) async fn directories(
+    session: &Session,
+    targets: &[Target],
+    findings: &mut Findings<'_>,
+) {
     let (mut probed, mut counted) = (BTreeSet::new(), BTreeSet::new());
     for Target { location, .. } in targets {
         let checked = async {

@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 
-use super::report::{OutcomeKind, Summary};
+use super::report::{LoadOutcome, LoadSummary};
 use crate::failure::{Failure, Worst};
 
 /// The length limit of `LOAD_ERROR`. Linux refuses a variable above 128 KiB.
@@ -19,7 +19,7 @@ const MAX_CHARACTERS: usize = 4000;
 pub(super) async fn run(
     config: &HooksConfig,
     job: &str,
-    summary: &Summary,
+    summary: &LoadSummary,
     worst: &Worst,
 ) -> Result<(), Failure> {
     let (key, Some(command)) = (match worst.exit() {
@@ -46,7 +46,7 @@ pub(super) async fn run(
         .env("LOAD_EXIT", worst.exit().map_or(0, Exit::code).to_string())
         .env(
             "LOAD_PUBLISHED",
-            summary.count(OutcomeKind::Published).to_string(),
+            summary.count(LoadOutcome::Published).to_string(),
         )
         .env("LOAD_SUMMARY", summary.to_string())
         .env("LOAD_ERROR", error)

@@ -23,7 +23,7 @@ const DATE_KEY: &str = "$__toml_private_datetime";
 ///
 /// # Errors
 /// Names the file, the cause and the remedy. Never shows a line, because it may hold a password.
-pub(super) fn read(file: &Path) -> Result<Dict, Failure> {
+pub fn read(file: &Path) -> Result<Dict, Failure> {
     let text = text_of(file).map_err(|error| unreadable(file, error))?;
     let text = without_bom(&text);
     let mut values: Dict = Toml::from_str(text).map_err(|error| {

@@ -24,16 +24,17 @@ pub(super) enum Origin {
 
 /// Tables with their sources; a later one overrides an earlier one.
 #[derive(Default)]
-pub(super) struct Layers(Vec<(Origin, Value)>);
+#[expect(missing_debug_implementations, reason = "it may hold passwords")]
+pub struct Layers(Vec<(Origin, Value)>);
 
 impl Layers {
-    pub(super) fn add_defaults(&mut self, defaults: &impl Serialize) -> Result<(), Failure> {
+    pub fn add_defaults(&mut self, defaults: &impl Serialize) -> Result<(), Failure> {
         let values = Value::serialize(defaults).map_err(Failure::usage)?;
         self.0.push((Origin::Defaults, values));
         Ok(())
     }
 
-    pub(super) fn add_file(&mut self, path: Option<&Path>) -> Result<(), Failure> {
+    pub fn add_file(&mut self, path: Option<&Path>) -> Result<(), Failure> {
         let Some(path) = path else { return Ok(()) };
         let values = Value::from(file::read(path)?);
         let has = |key| !texts_at(&values, key).is_empty();
@@ -45,7 +46,7 @@ impl Layers {
     }
 
     /// Adds the variables with this prefix whose dotted keys are `wanted`. A single key overrides a whole table.
-    pub(super) fn add_variables(&mut self, prefix: &str, wanted: impl Fn(&str) -> bool) {
+    pub fn add_variables(&mut self, prefix: &str, wanted: impl Fn(&str) -> bool) {
         let mut found: Vec<_> = Env::prefixed(prefix).split("__").iter().collect();
         found.retain(|(key, _)| wanted(key.as_str()));
         found.sort();
@@ -62,7 +63,7 @@ impl Layers {
         }
     }
 
-    pub(super) fn add_flag(
+    pub fn add_flag(
         &mut self,
         flag: &'static str,
         key: &str,

@@ -15,11 +15,11 @@ const MOST: usize = 50;
 
 /// A mistake that validation found in a well-formed value.
 #[derive(Debug)]
-pub(super) struct ValidationError {
+pub struct ValidationError {
     /// The dotted key; empty if the mistake involves several keys.
-    pub(super) key: String,
+    pub key: String,
     /// The mistake and its remedy.
-    pub(super) what: String,
+    pub what: String,
 }
 
 /// Reads and checks the configuration of a `subject`, such as "broker". A value that cannot be read is
@@ -27,7 +27,7 @@ pub(super) struct ValidationError {
 ///
 /// # Errors
 /// Lists all mistakes, one per line.
-pub(super) fn extract<T: DeserializeOwned>(
+pub fn extract<T: DeserializeOwned>(
     subject: &str,
     layers: &Layers,
     validate: impl Fn(&T) -> Vec<ValidationError>,

@@ -3,7 +3,7 @@
 /// Returns a number with its noun: "1 run", "2 runs", "2 batches", "2 copies".
 ///
 /// The last word of `noun` takes the plural. A negative number counts as 0.
-pub(crate) fn counted(n: impl TryInto<u64>, noun: &str) -> String {
+pub fn counted(n: impl TryInto<u64>, noun: &str) -> String {
     let n = n.try_into().unwrap_or(0);
     if n == 1 {
         return format!("1 {noun}");
@@ -18,7 +18,7 @@ pub(crate) fn counted(n: impl TryInto<u64>, noun: &str) -> String {
 }
 
 /// Returns milliseconds since the epoch as an RFC 3339 time, or "never".
-pub(crate) fn time(ms: Option<i64>) -> String {
+pub fn time(ms: Option<i64>) -> String {
     match ms.map(jiff::Timestamp::from_millisecond) {
         Some(Ok(time)) => time.to_string(),
         _ => "never".to_owned(),
@@ -26,7 +26,7 @@ pub(crate) fn time(ms: Option<i64>) -> String {
 }
 
 /// Returns `word` in a form that a POSIX shell reads as this one word. Plain words stay bare.
-pub(crate) fn shell_quoted(word: &str) -> String {
+pub fn shell_quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-.,:/@%+=".contains(c);
     if !word.is_empty() && !word.starts_with('=') && word.chars().all(plain) {
         return word.to_owned();
@@ -35,7 +35,7 @@ pub(crate) fn shell_quoted(word: &str) -> String {
 }
 
 /// Returns `text` with control and invisible characters escaped: `\n`, `\u{1b}`, `\u{200b}`.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if is_visible(c) {
@@ -48,7 +48,7 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// Returns true if a terminal shows the character and does nothing else with it.
-pub(crate) fn is_visible(c: char) -> bool {
+pub fn is_visible(c: char) -> bool {
     if c.is_ascii() {
         return !c.is_ascii_control();
     }

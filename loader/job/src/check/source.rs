@@ -54,7 +54,7 @@ pub(super) async fn retention(
     session: &Session,
     targets: &[Target],
     every: Period,
-    findings: &mut Findings,
+    findings: &mut Findings<'_>,
 ) {
     let Ok(client) = session.client().await else {
         return;

@@ -6,7 +6,7 @@ use std::{fs, io};
 use broker_common::atomic_file;
 
 /// Writes a file under another name, then renames it.
-pub(crate) fn file(file: &Path, text: &str) -> io::Result<()> {
+pub fn file(file: &Path, text: &str) -> io::Result<()> {
     // Renaming would replace a device such as /dev/stdout.
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return fs::write(file, text);
@@ -15,7 +15,7 @@ pub(crate) fn file(file: &Path, text: &str) -> io::Result<()> {
 }
 
 /// Checks that [`file`] can create its temporary file.
-pub(crate) fn probe(file: &Path) -> io::Result<()> {
+pub fn probe(file: &Path) -> io::Result<()> {
     let temp = temp_path(file);
     fs::write(&temp, "").and_then(|()| fs::remove_file(&temp))
 }

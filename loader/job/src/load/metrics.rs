@@ -7,9 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use loader_pipeline::error::Exit;
+use loader_pipeline::now_ms;
 
-use super::now_ms;
-use super::report::Summary;
+use super::report::LoadSummary;
 use crate::atomic_write;
 use crate::failure::Failure;
 use crate::textfile::{Gauge, Textfile, series};
@@ -63,7 +63,7 @@ const DATASET_GAUGES: [Gauge; 5] = [
 pub(super) fn write(
     file: &Path,
     job: &str,
-    summary: &Summary,
+    summary: &LoadSummary,
     exit: Option<Exit>,
     took: Duration,
 ) -> Result<(), Failure> {
@@ -73,7 +73,7 @@ pub(super) fn write(
 }
 
 /// Checks that [`write`] can create its temporary file.
-pub(in crate::cli) fn probe(file: &Path) -> Result<(), Failure> {
+pub(crate) fn probe(file: &Path) -> Result<(), Failure> {
     atomic_write::probe(file).map_err(|error| unwritable(file, error))
 }
 
@@ -86,7 +86,7 @@ fn unwritable(file: &Path, error: std::io::Error) -> Failure {
 fn render(
     before: &str,
     job: &str,
-    summary: &Summary,
+    summary: &LoadSummary,
     exit: Option<Exit>,
     took: Duration,
 ) -> String {
@@ -108,8 +108,9 @@ fn render(
     let values = [code.into(), now, took.as_millis() as f64 / 1000.0];
     // Prometheus sets the label `job` itself.
     add(&LOAD_GAUGES, &[("load", job)], &values, exit.is_none());
-    for one in &summary.datasets {
-        let labels = [("load", job), ("dataset", &one.dataset)];
+    for report in &summary.datasets {
+        let one = &report.details;
+        let labels = [("load", job), ("dataset", &report.dataset)];
         let values = [one.exit.into(), one.rows, one.rejected, one.bytes].map(|n| n as f64);
         add(&DATASET_GAUGES, &labels, &values, one.exit == 0);
     }

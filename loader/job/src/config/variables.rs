@@ -35,7 +35,7 @@ pub(super) fn warn_of_strange(example: &str, used: &[&str]) {
     });
 }
 
-pub(super) fn strange_variables(names: impl IntoIterator<Item = String>) -> Vec<String> {
+fn strange_variables(names: impl IntoIterator<Item = String>) -> Vec<String> {
     let is_read = |rest: &str| {
         let has_key = |prefix: &&str| {
             rest.strip_prefix(prefix)
@@ -49,4 +49,20 @@ pub(super) fn strange_variables(names: impl IntoIterator<Item = String>) -> Vec<
             .is_some_and(|rest| !is_read(rest))
     };
     names.into_iter().filter(is_strange).collect()
+}
+
+#[cfg(test)]
+mod tests {
+
+    #[test]
+    fn a_variable_that_only_looks_like_a_setting_is_reported() {
+        let names = [
+            "LOGFERRY_BROKER__DATA_DIR",
+            "LOGFERRY__BROKER__DATA_DIR",
+            "LOGFERRY_LOG",
+            "LOGFERRY_TEST_CACHE",
+            "PATH",
+        ];
+        assert_eq!(strange_variables(names.map(str::to_owned)), names[..1]);
+    }
 }

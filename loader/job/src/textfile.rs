@@ -6,14 +6,14 @@ use prometheus::TextEncoder;
 use prometheus::proto::{self, LabelPair, Metric, MetricFamily, MetricType};
 
 /// A gauge's name and its help.
-pub(crate) type Gauge = (&'static str, &'static str);
+pub type Gauge = (&'static str, &'static str);
 
 /// The lines of each gauge. Samples are encoded at once, because their text is much smaller than their structs.
 #[derive(Debug, Default)]
-pub(crate) struct Textfile(BTreeMap<Gauge, String>);
+pub struct Textfile(BTreeMap<Gauge, String>);
 
 impl Textfile {
-    pub(crate) fn add(&mut self, gauge: Gauge, labels: &[(&str, &str)], value: f64) {
+    pub fn add(&mut self, gauge: Gauge, labels: &[(&str, &str)], value: f64) {
         let (header, sample) = encode(gauge, labels, value);
         self.0
             .entry(gauge)
@@ -21,13 +21,13 @@ impl Textfile {
             .extend(["\n", &sample]);
     }
 
-    pub(crate) fn into_text(self) -> String {
+    pub fn into_text(self) -> String {
         self.0.into_values().map(|lines| lines + "\n").collect()
     }
 }
 
 /// Returns `name{labels}`, with which a sample's line begins.
-pub(crate) fn series(gauge: Gauge, labels: &[(&str, &str)]) -> String {
+pub fn series(gauge: Gauge, labels: &[(&str, &str)]) -> String {
     encode(gauge, labels, 0.0)
         .1
         .trim_end_matches(" 0")

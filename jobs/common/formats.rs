@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use broker_client::ClientConfig;
 use broker_registry::client::{RegistryClient, RegistrySettings, Timeouts};
 use clap::{Args, ValueEnum};
+use loader_job::failure::Failure;
 use loader_pipeline::decode::Envelope;
 use loader_pipeline::job::{RecordFormat, RecordFraming, RecordsConfig};
 
-use super::Brokers;
-use crate::failure::Failure;
+use crate::brokers::Brokers;
 
 const FORMATS: [&str; 11] = [
     "json",
@@ -27,17 +27,17 @@ const FORMATS: [&str; 11] = [
 
 /// The arguments that say where schemas are.
 #[derive(Debug, Args)]
-pub(super) struct SchemaSource {
+pub struct SchemaSource {
     /// URL of the schema registry. Its other settings are in `[registry]` of the client's file.
     #[arg(long, value_name = "URL")]
-    pub(super) registry: Option<String>,
+    pub registry: Option<String>,
     /// The way in which a record names its schema. `single-object` and `bare` need no registry
     /// [default: registry, if there is one].
     #[arg(long)]
     framing: Option<FramingArgument>,
     /// The Protobuf message of the records, if the schema has several.
     #[arg(long = "type", value_name = "MESSAGE")]
-    pub(super) message: Option<String>,
+    pub message: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -50,7 +50,7 @@ enum FramingArgument {
 /// The arguments for the keys of a job's `[records]`; see `logferry docs formats`.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Format of the records")]
-pub(super) struct FormatArguments {
+pub struct FormatArguments {
     /// Format of the values [default: by the other arguments; `init` and `sql` detect it].
     #[arg(long, value_parser = FORMATS)]
     format: Option<String>,
@@ -58,7 +58,7 @@ pub(super) struct FormatArguments {
     #[arg(long, value_name = "FILE")]
     schema: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) source: SchemaSource,
+    pub source: SchemaSource,
     /// The structure around each row [default: `init` and `sql` detect it].
     #[arg(long, value_parser = ["none", "connect", "debezium"])]
     envelope: Option<String>,
@@ -76,7 +76,7 @@ pub(super) struct FormatArguments {
     delimiter: Option<char>,
 }
 
-pub(super) fn delimiter(text: &str) -> Result<char, String> {
+pub fn delimiter(text: &str) -> Result<char, String> {
     let parsed = text.replace("\\t", "\t").parse::<char>().ok();
     parsed
         .filter(|found| found.is_ascii() && *found != '"')
@@ -84,7 +84,7 @@ pub(super) fn delimiter(text: &str) -> Result<char, String> {
 }
 
 /// Returns Protobuf for its file extensions, and otherwise Avro.
-pub(super) fn format_of_file(path: &std::path::Path) -> RecordFormat {
+pub fn format_of_file(path: &std::path::Path) -> RecordFormat {
     match path.extension().and_then(|end| end.to_str()) {
         Some("proto" | "desc" | "pb" | "binpb" | "protoset") => RecordFormat::Protobuf,
         _ => RecordFormat::Avro,
@@ -93,11 +93,11 @@ pub(super) fn format_of_file(path: &std::path::Path) -> RecordFormat {
 
 impl SchemaSource {
     /// Returns true if one of the arguments was given.
-    pub(super) const fn is_given(&self) -> bool {
+    pub const fn is_given(&self) -> bool {
         self.registry.is_some() || self.framing.is_some() || self.message.is_some()
     }
 
-    pub(super) fn framing(&self) -> Option<RecordFraming> {
+    pub fn framing(&self) -> Option<RecordFraming> {
         self.framing.map(|framing| match framing {
             FramingArgument::Registry => RecordFraming::Registry,
             FramingArgument::SingleObject => RecordFraming::SingleObject,
@@ -108,7 +108,7 @@ impl SchemaSource {
 
 impl FormatArguments {
     /// Returns the format that the arguments name or imply.
-    pub(super) fn format(&self) -> Option<RecordFormat> {
+    pub fn format(&self) -> Option<RecordFormat> {
         let implied = [
             self.schema.as_deref().map(format_of_file),
             self.pattern.as_ref().map(|_| RecordFormat::Regex),
@@ -119,7 +119,7 @@ impl FormatArguments {
     }
 
     /// Returns the settings as a job has them, with JSON for a format that is still open.
-    pub(super) fn records(&self) -> Result<RecordsConfig, Failure> {
+    pub fn records(&self) -> Result<RecordsConfig, Failure> {
         let mut records = RecordsConfig::default();
         records.format = self.format().unwrap_or_default();
         records.schema_file = self
@@ -141,10 +141,7 @@ impl FormatArguments {
 }
 
 /// Refuses settings that contradict each other, and names them as arguments.
-pub(super) fn check(
-    records: &RecordsConfig,
-    registry: Option<&RegistrySettings>,
-) -> Result<(), Failure> {
+pub fn check(records: &RecordsConfig, registry: Option<&RegistrySettings>) -> Result<(), Failure> {
     let uses_registry = records.format.language().is_some() || records.key_format.is_some();
     let mut records = records.clone();
     if records.format == RecordFormat::Json && records.schema_file.is_none() {
@@ -177,7 +174,7 @@ pub(super) fn check(
 }
 
 /// Returns a client that gives up as soon as a command gives up on a broker.
-pub(super) fn registry_client(config: RegistrySettings) -> RegistryClient {
+pub fn registry_client(config: RegistrySettings) -> RegistryClient {
     let defaults = ClientConfig::default();
     let timeouts = Timeouts {
         request: defaults.request_timeout,
@@ -187,7 +184,7 @@ pub(super) fn registry_client(config: RegistrySettings) -> RegistryClient {
 }
 
 /// Returns the registry of the client's file, with `url` instead of its own address.
-pub(super) fn registry_config(
+pub fn registry_config(
     brokers: &Brokers,
     url: Option<&str>,
 ) -> Result<Option<RegistrySettings>, Failure> {

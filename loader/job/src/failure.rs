@@ -1,8 +1,9 @@
 //! A command's failure: the message for the operator, and the exit code.
 
+use std::io::Write as _;
+
 use loader_pipeline::error::Exit;
 
-use crate::stderr;
 use crate::text::printable;
 
 /// The separator between the lines of a remedy. Any other line break in a message is somebody's text.
@@ -23,12 +24,7 @@ pub type Outcome = Result<Option<Exit>, Failure>;
 impl Failure {
     /// A mistake in the call or a configuration.
     pub fn usage(problem: impl std::fmt::Display) -> Self {
-        Self {
-            exit: Exit::Usage,
-            error: anyhow::anyhow!("{problem}"),
-            problems: Vec::new(),
-            remedy: None,
-        }
+        Self::new(Exit::Usage, anyhow::anyhow!("{problem}"))
     }
 
     /// A configuration with mistakes: each is a `caused by:` of its own.
@@ -58,7 +54,8 @@ impl Failure {
 
     /// Adds a next step to the remedy.
     #[must_use]
-    pub(crate) fn and_then_try(mut self, step: &str) -> Self {
+    #[doc(hidden)]
+    pub fn and_then_try(mut self, step: &str) -> Self {
         self.remedy = Some(match self.remedy {
             Some(remedy) => format!("{remedy}; {step}"),
             None => step.to_owned(),
@@ -80,12 +77,14 @@ impl Failure {
     }
 
     /// The error and its causes on one line.
-    pub(crate) fn line(&self) -> String {
+    #[doc(hidden)]
+    pub fn line(&self) -> String {
         printable(&format!("{:#}", self.error))
     }
 
     /// The suggested fix.
-    pub(crate) fn remedy(&self) -> Option<&str> {
+    #[must_use]
+    pub fn remedy(&self) -> Option<&str> {
         self.remedy.as_deref()
     }
 
@@ -96,8 +95,9 @@ impl Failure {
     }
 
     /// Writes the [report](Self::report) to standard error.
-    pub(crate) fn print(&self) {
-        stderr::lines(self.lines());
+    #[doc(hidden)]
+    pub fn print(&self) {
+        drop(std::io::stderr().write_all(self.report().as_bytes()));
     }
 
     fn lines(&self) -> impl Iterator<Item = String> {
@@ -105,18 +105,27 @@ impl Failure {
         let causes = causes.chain(self.problems.iter().cloned());
         std::iter::once(format!("error: {}", self.error))
             .chain(causes.map(|cause| format!("caused by: {cause}")))
-            .chain(self.remedy_lines())
-    }
-
-    /// The `try:` line, and the indented lines that continue it.
-    pub(crate) fn remedy_lines(&self) -> impl Iterator<Item = String> {
-        let lines = self.remedy.iter().flat_map(|text| text.split(NEXT_LINE));
-        lines.enumerate().map(|(number, line)| match number {
-            0 => format!("try: {line}"),
-            _ => format!("     {line}"),
-        })
+            .chain(remedy_lines(self.remedy()))
     }
 }
+
+/// The `try:` line, and the indented lines that continue it.
+#[doc(hidden)]
+pub fn remedy_lines(remedy: Option<&str>) -> impl Iterator<Item = String> {
+    let lines = remedy.into_iter().flat_map(|text| text.split(NEXT_LINE));
+    lines.enumerate().map(|(number, line)| match number {
+        0 => format!("try: {line}"),
+        _ => format!("     {line}"),
+    })
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.report().trim_start_matches("error: ").trim_end())
+    }
+}
+
+impl std::error::Error for Failure {}
 
 impl From<loader_pipeline::error::Error> for Failure {
     fn from(error: loader_pipeline::error::Error) -> Self {
@@ -151,12 +160,8 @@ impl From<broker_client::Error> for Failure {
             broker_client::Error::Kafka { code, .. } if !code.retriable() => Exit::Usage,
             _ => Exit::Unavailable,
         };
-        Self {
-            exit,
-            problems: Vec::new(),
-            remedy: Some(error.remedy().to_owned()),
-            error: error.into(),
-        }
+        let remedy = error.remedy().to_owned();
+        Self::new(exit, error).try_this(remedy)
     }
 }
 
@@ -186,37 +191,6 @@ impl From<broker_registry::server::Error> for Failure {
     }
 }
 
-impl From<loader_audit::Error> for Failure {
-    fn from(error: loader_audit::Error) -> Self {
-        use loader_audit::Error;
-        let text = error.to_string();
-        let (exit, remedy) = match error {
-            Error::Cluster { source, .. } => return Self::from(*source).concerning(text),
-            Error::Dataset { source, .. } => return Self::from(*source).concerning(text),
-            Error::Usage { problem, remedy } => return Self::usage(problem).try_this(remedy),
-            Error::State { .. } => (
-                Exit::Unavailable,
-                "set `audit.state` or --state to a directory that this user may write to",
-            ),
-            Error::Busy { .. } => (
-                Exit::Unavailable,
-                "wait for it or stop it, or use another --state",
-            ),
-            Error::Stale { .. } => (Exit::Unavailable, "run the audit again"),
-            Error::TooLarge { .. } => (
-                Exit::Data,
-                "let each process keep one server name and number its records without gaps, or lower `audit.keep`",
-            ),
-            Error::Diverged { .. } => (
-                Exit::Data,
-                "see `logferry mirror status` and `logferry mirror verify`",
-            ),
-            _ => return Self::new(Exit::Failed, error),
-        };
-        Self::new(exit, error).try_this(remedy)
-    }
-}
-
 impl From<loader_store::Error> for Failure {
     fn from(error: loader_store::Error) -> Self {
         loader_pipeline::error::Error::from(error).into()
@@ -225,30 +199,20 @@ impl From<loader_store::Error> for Failure {
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self {
-            exit: Exit::Failed,
-            problems: Vec::new(),
-            remedy: None,
-            error: error.into(),
-        }
+        Self::new(Exit::Failed, error)
     }
 }
 
 impl From<serde_json::Error> for Failure {
     fn from(error: serde_json::Error) -> Self {
-        Self {
-            exit: Exit::Failed,
-            problems: Vec::new(),
-            remedy: None,
-            error: error.into(),
-        }
+        Self::new(Exit::Failed, error)
     }
 }
 
 /// The worst outcome of several datasets, in the order 143, 2, 1, 69, 66, 65, 75, 76.
 #[derive(Debug, Default)]
 pub struct Worst {
-    failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
     exit: Option<Exit>,
     milder: Vec<Failure>,
 }
@@ -288,20 +252,23 @@ impl Worst {
     }
 
     /// Takes the result of a step beside the publication. Its failure counts as a partial success (76).
-    pub(crate) fn add_aside(&mut self, result: Result<(), Failure>) {
+    #[doc(hidden)]
+    pub fn add_aside(&mut self, result: Result<(), Failure>) {
         self.add(result.map(|()| None).map_err(|failure| Failure {
             exit: Exit::Partial,
             ..failure
         }));
     }
 
-    /// The exit status so far.
-    pub(crate) fn exit(&self) -> Option<Exit> {
+    /// The exit status so far; `None` for 0.
+    #[must_use]
+    pub fn exit(&self) -> Option<Exit> {
         self.failure.as_ref().map(Failure::exit).or(self.exit)
     }
 
     /// The worst failure so far.
-    pub(crate) const fn failure(&self) -> Option<&Failure> {
+    #[must_use]
+    pub const fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
 

@@ -1,0 +1,15 @@
+//! What the programs `logferry` and `logferry-sql` share: arguments, signals, logging and exit codes.
+//!
+//! This crate is internal. Only the items that `jobs` re-exports are a stable interface.
+
+#![expect(missing_docs, clippy::missing_errors_doc, reason = "internal")]
+#![expect(clippy::wildcard_enum_match_arm, reason = "foreign enums may grow")]
+
+pub mod brokers;
+pub mod formats;
+pub mod position;
+pub mod process;
+pub mod shutdown;
+pub mod sql;
+pub mod stderr;
+pub mod telemetry;

@@ -1,0 +1,44 @@
+//! The loader as a library. A [`Job`] has one method for each command, which does all that the command does.
+//!
+//! ```text
+//! config ─► Job ─► load, check, maintenance ─► Operation: a Report for each dataset, and the worst failure
+//! ```
+//! docs/guides/library.md has an example. The hidden items serve logferry's own programs, and may change in any release.
+
+#![expect(clippy::wildcard_enum_match_arm, reason = "foreign enums may grow")]
+
+#[doc(hidden)]
+pub mod atomic_write;
+mod check;
+#[doc(hidden)]
+pub mod config;
+pub mod failure;
+mod job;
+mod load;
+mod maintenance;
+mod operation;
+#[doc(hidden)]
+pub mod schema;
+#[doc(hidden)]
+pub mod text;
+#[doc(hidden)]
+pub mod textfile;
+
+pub use check::{CheckOptions, Finding};
+pub use failure::Failure;
+pub use job::{Job, JobProgress, unmatched};
+pub use load::{LoadOptions, LoadOutcome, LoadReport, LoadSummary};
+pub use loader_dataset::commit::prune::{Keep, PruneReport};
+pub use loader_pipeline::error::Exit;
+pub use loader_pipeline::maintenance::{
+    convert::ConversionReport,
+    erase::{Erasure, ErasureReport},
+    maintain::{Maintenance, MaintenanceReport},
+    missing_runs::{MissingRuns, RunLoss},
+    prune_days::PrunedFiles,
+    rewind::RewindReport,
+    status::Status,
+    verify::{VerifyOptions, VerifyReport},
+};
+pub use maintenance::RewindOptions;
+pub use operation::{Operation, Report};

@@ -1,0 +1,221 @@
+//! Loads a job's datasets side by side, then maintains the tables that are due, writes the metrics and runs the hook.
+
+mod hooks;
+pub(crate) mod metrics;
+mod report;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use loader_dataset::plan::Plan;
+use loader_dataset::skip::Skip;
+use loader_pipeline::error::{Error, Exit};
+use loader_pipeline::now_ms;
+use loader_pipeline::run::load::{Load, store_patience};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::{self, Target};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+pub use self::report::{LoadOutcome, LoadReport, LoadSummary};
+use crate::failure::{Failure, Outcome, Worst};
+use crate::operation::{Operation, Report, Results};
+use crate::{Job, Maintenance, unmatched};
+
+/// The options of `logferry load`.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct LoadOptions {
+    /// Creates the datasets that do not exist yet.
+    pub create: bool,
+    /// Continues after offsets that are gone from the source, and records the gap.
+    pub accept_gap: bool,
+    /// Allows the job to add another cluster to its dataset.
+    pub accept_cluster: bool,
+    /// Accepts an Iceberg table that was rolled back or replaced.
+    pub accept_table: bool,
+    /// Offsets that are not read.
+    pub skips: Vec<Skip>,
+    /// Runs the tasks on YARN, which ships this very program. So only `logferry` itself can set it.
+    #[doc(hidden)]
+    pub on_yarn: bool,
+    /// Cancelling it stops the load, and keeps the finished tasks for the next one.
+    pub stop: CancellationToken,
+}
+
+impl LoadOptions {
+    fn session(&self, Job { config, .. }: &Job) -> Result<Session, Error> {
+        let session = Session::new(config, store_patience(&config.engine, &self.stop));
+        match self.on_yarn {
+            true => session.on_yarn(),
+            false => Ok(session),
+        }
+    }
+
+    /// Returns one load for each dataset. A pattern without a topic is a failure that holds up no other.
+    async fn loads(&self, session: &Session, worst: &mut Worst) -> Result<Vec<Load>, Failure> {
+        let search = async {
+            let targets = targets::at_source(session).await?;
+            Ok((targets, !self.create && targets::has_begun(session).await?))
+        };
+        let found = self.stop.run_until_cancelled(search).await;
+        let (targets, has_begun) = found.unwrap_or(Err(Error::Stopped))?;
+        let is_loaded = |topic| targets.found.iter().any(|one| one.topics.contains(topic));
+        if let Some(skip) = self.skips.iter().find(|skip| !is_loaded(&skip.topic)) {
+            let problem = format!("cannot skip {skip}: the job does not load that topic");
+            return Err(Failure::usage(problem).try_this("name one of `source.topics`"));
+        }
+        for pattern in &targets.unmatched {
+            worst.add(Err(unmatched(pattern)));
+        }
+        let load = |target: &Target| {
+            let mut load = Load::new(session.job(), target, now_ms());
+            load.create = self.create || (has_begun && target.is_from_pattern(session.job()));
+            (load.accept_gap, load.accept_cluster) = (self.accept_gap, self.accept_cluster);
+            (load.accept_table, load.stop) = (self.accept_table, self.stop.clone());
+            load.skips.clone_from(&self.skips);
+            load.skips.retain(|skip| load.topics.contains(&skip.topic));
+            load
+        };
+        Ok(targets.found.iter().map(load).collect())
+    }
+}
+
+impl Job {
+    /// Publishes the new records as one run of each dataset, and brings the tables up to date.
+    pub fn load(&self, options: LoadOptions) -> Operation<'_, Report<LoadReport>> {
+        Operation::new(move |mut results| async move {
+            let (job, session, started) = (&self.config, options.session(self)?, Instant::now());
+            let loads = options.loads(&session, &mut results.worst).await;
+            let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
+            let summary = self
+                .load_all(&session, loads.unwrap_or_default(), &mut results)
+                .await;
+            self.progress.end_steps();
+            let mut worst = results.worst;
+            let maintenance = Box::pin(self.maintain_due(&session, &summary, &mut worst));
+            options.stop.run_until_cancelled(maintenance).await;
+            if let Some(config) = &job.metrics {
+                let (file, took) = (&config.file, started.elapsed());
+                worst.add_aside(metrics::write(
+                    file,
+                    &job.name,
+                    &summary,
+                    worst.exit(),
+                    took,
+                ));
+            }
+            if let Some(config) = &job.hooks {
+                worst.add_aside(hooks::run(config, &job.name, &summary, &worst).await);
+            }
+            Ok(worst)
+        })
+    }
+
+    /// Plans each dataset's next run. If it `stores` the plans for `load task`, each comes with its URI.
+    #[doc(hidden)]
+    pub fn plan(
+        &self,
+        options: LoadOptions,
+        stores: bool,
+    ) -> Operation<'_, Report<(Plan, String)>> {
+        Operation::new(move |mut results| async move {
+            let session = options.session(self)?;
+            let loads = options.loads(&session, &mut results.worst).await?;
+            for load in &loads {
+                let planned = match stores {
+                    _ if load.stop.is_cancelled() => return Err(Error::Stopped.into()),
+                    true => load.plan_only(&session).await,
+                    false => (load.dry_run(&session).await).map(|plan| Some((plan, String::new()))),
+                };
+                match planned {
+                    Ok(Some(plan)) => {
+                        results.report(self.report(&load.location, loads.len(), plan));
+                    }
+                    Ok(None) | Err(Error::NoRecords { .. }) => {}
+                    Err(error) => results.worst.add(Err(naming(load, error.into()))),
+                }
+            }
+            Ok(results.worst)
+        })
+    }
+
+    /// Loads the datasets side by side, and reports them in the job's order.
+    async fn load_all(
+        &self,
+        session: &Session,
+        loads: Vec<Load>,
+        results: &mut Results<'_, Report<LoadReport>>,
+    ) -> LoadSummary {
+        let turns = Arc::new(Semaphore::new(session.datasets_at_once()));
+        let (count, mut running, mut summary) = (loads.len(), Vec::new(), LoadSummary::default());
+        for mut load in loads {
+            load.progress = self.progress.of_load(&load.location, count);
+            let (location, mut own) = (load.location.clone(), JoinSet::new());
+            own.spawn(load_in_turn(session.clone(), load, Arc::clone(&turns)));
+            running.push((location, own));
+        }
+        for (location, mut own) in running {
+            match own.join_next().await {
+                Some(Ok((details, outcome))) => {
+                    let report = self.report(&location, count, details);
+                    summary.add(report.clone());
+                    results.report(report);
+                    results.worst.add(outcome);
+                }
+                Some(Err(panicked)) => results.worst.add(Err(Failure::new(Exit::Failed, panicked))),
+                None => {}
+            }
+        }
+        summary
+    }
+
+    /// Maintains the tables for which `iceberg.maintain_every` has passed.
+    async fn maintain_due(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
+        for Report {
+            dataset: location,
+            details,
+            ..
+        } in &summary.datasets
+        {
+            let maintained = async {
+                let dataset = self.dataset(session, location).await?;
+                if Maintenance::is_due(&dataset).await {
+                    let report = Maintenance::default().run(&dataset).await;
+                    self.progress.end_steps();
+                    self.progress.maintained(location, &report?);
+                }
+                Ok::<_, Failure>(())
+            };
+            if details.tables.iceberg.is_some() {
+                let what = format!("cannot maintain the table of {location}");
+                worst.add_aside(maintained.await.map_err(|failure| failure.concerning(what)));
+            }
+        }
+    }
+}
+
+async fn load_in_turn(
+    session: Session,
+    mut load: Load,
+    turns: Arc<Semaphore>,
+) -> (LoadReport, Outcome) {
+    let _turn = turns.acquire().await;
+    load.now_ms = now_ms();
+    let loaded = match load.stop.is_cancelled() {
+        true => Err(Error::Stopped),
+        false => load.publish(&session).await,
+    };
+    let updated = load.update_tables(&session, &loaded).await;
+    let (report, outcome) = LoadReport::new(loaded, updated);
+    (report, outcome.map_err(|failure| naming(&load, failure)))
+}
+
+/// Adds the dataset to the failure of its load, if the job has one per topic.
+fn naming(load: &Load, failure: Failure) -> Failure {
+    match load.location == load.job.output.dataset || failure.exit() == Exit::Partial {
+        true => failure,
+        false => failure.concerning(format!("cannot load {}", load.location)),
+    }
+}

@@ -1,0 +1,236 @@
+//! The operations on a job's datasets between their loads.
+
+use broker_client::selection::placeholder_value;
+use broker_common::sync::Mutex;
+use jiff::civil::Date;
+use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport};
+use loader_dataset::layout::RunNumber;
+use loader_pipeline::dataset::OpenDataset;
+use loader_pipeline::error::{Error, Exit};
+use loader_pipeline::followers::hive;
+use loader_pipeline::job::JobConfig;
+use loader_pipeline::job::placeholders::{TOPIC, placeholder};
+use loader_pipeline::maintenance::convert::{Conversion, ConversionReport};
+use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
+use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
+use loader_pipeline::maintenance::verify::{Problem, VerifyOptions, VerifyReport, verify_with};
+use loader_pipeline::now_ms;
+use loader_pipeline::run::targets::{Target, at_source};
+
+use crate::failure::{Failure, Outcome};
+use crate::operation::{Operation, Report};
+use crate::text::counted;
+use crate::{
+    Erasure, ErasureReport, Job, Maintenance, MaintenanceReport, MissingRuns, RunLoss, Status,
+};
+
+/// The options of `logferry rewind`.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RewindOptions {
+    /// The topic of the dataset, if the job has one dataset per topic.
+    pub topic: Option<String>,
+    /// Jobs that reach the other clusters from which the runs were loaded.
+    pub other_jobs: Vec<JobConfig>,
+    /// Forgets the partitions that appear only in the rewound runs.
+    pub forget: bool,
+    /// Rewinds runs with erased rows too, which the next load then stores again.
+    pub allow_erased: bool,
+    /// Rewinds even if the table has rows of these runs that cannot be found.
+    pub accept_table: bool,
+    /// Checks everything and changes nothing.
+    pub dry_run: bool,
+}
+
+impl Job {
+    /// Reads the state of each dataset, of its table and of its source.
+    pub fn status(&self) -> Operation<'_, Report<Status>> {
+        Operation::new(move |results| async move {
+            let mut datasets = self.datasets(None).await?;
+            // The store does not know the topics of a shared dataset. If the source is down, the status says so.
+            if !self.config.output.dataset.contains(TOPIC)
+                && let Some((_, any)) = datasets.first()
+                && let Ok(targets) = at_source(&any.session.clone()).await
+            {
+                for (stored, _) in &mut datasets {
+                    let found = targets
+                        .found
+                        .iter()
+                        .find(|at| at.location == stored.location);
+                    *stored = found.unwrap_or(stored).clone();
+                }
+            }
+            let read = |target: Target, dataset: OpenDataset| async move {
+                let client = dataset.session.client().await;
+                Ok((dataset.status(&target.topics, client).await?, Ok(None)))
+            };
+            Ok(self.in_turn("read", datasets, results, read).await)
+        })
+    }
+
+    /// Proves from the stored files that no record is missing or duplicated. A problem is a failure.
+    pub fn verify(&self, options: VerifyOptions) -> Operation<'_, Report<VerifyReport>> {
+        self.on_each("verify", move |target, dataset| async move {
+            let report = verify_with(dataset.session.iceberg(), &dataset.place, options).await?;
+            let outcome = outcome_of_proof(&report, &target.location);
+            Ok((report, outcome))
+        })
+    }
+
+    /// Undoes the runs after run `to` in one dataset and its table, so that the next load reads their offsets again.
+    pub fn rewind(&self, to: u64, options: RewindOptions) -> Operation<'_, Report<RewindReport>> {
+        Operation::new(move |mut results| async move {
+            let (target, dataset) = self.only_dataset(options.topic.as_deref()).await?;
+            let mut rewind = Rewind::new(self.config.clone(), RunNumber(to), now_ms());
+            (rewind.forget, rewind.dry_run) = (options.forget, options.dry_run);
+            (rewind.other_jobs, rewind.allow_erased) = (options.other_jobs, options.allow_erased);
+            rewind.accept_table = options.accept_table;
+            let (details, lag) = rewind.run_on(&dataset).await.map_err(|error| match error {
+                Error::Fenced { .. } => {
+                    Failure::from(error).try_this("look at `logferry status`, then rewind again")
+                }
+                other => other.into(),
+            })?;
+            results.report(Report {
+                dataset: target.location,
+                details,
+                is_one_of_several: false,
+            });
+            lag.map_or(Ok(results.worst), |error| Err(error.into()))
+        })
+    }
+
+    /// Deletes the data of the old runs of plain datasets.
+    pub fn prune_runs(&self, keep: Keep, dry_run: bool) -> Operation<'_, Report<PruneReport>> {
+        self.on_each("prune", move |_, dataset| async move {
+            let options = PruneOptions {
+                keep,
+                dry_run,
+                now_ms: now_ms(),
+            };
+            let report = hive::prune(dataset.session.hive(), &dataset.place, options).await?;
+            Ok((report, Ok(None)))
+        })
+    }
+
+    /// Deletes the files of plain datasets whose event times are all before a day in the grouping's zone.
+    pub fn prune_days(&self, before: Date, dry_run: bool) -> Operation<'_, Report<PrunedFiles>> {
+        self.on_each("prune", move |_, dataset| async move {
+            Ok((prune_days(&dataset, before, dry_run).await?, Ok(None)))
+        })
+    }
+
+    /// Gives up the runs whose directories are lost.
+    pub fn prune_missing(&self, loss: RunLoss) -> Operation<'_, Report<MissingRuns>> {
+        self.on_each("prune", move |_, dataset| {
+            let loss = loss.clone();
+            async move { Ok((loss.accept(&dataset).await?, Ok(None))) }
+        })
+    }
+
+    /// Merges the small files of each table, and expires its old rows and snapshots.
+    pub fn maintain(&self, maintenance: Maintenance) -> Operation<'_, Report<MaintenanceReport>> {
+        self.on_each("maintain", move |_, dataset| async move {
+            Ok((maintenance.run(&dataset).await?, Ok(None)))
+        })
+    }
+
+    /// Removes rows from all datasets. It fails unless it has searched everything, and has found each field somewhere.
+    pub fn erase(&self, erasure: Erasure) -> Operation<'_, Report<ErasureReport>> {
+        Operation::new(move |results| async move {
+            let (erasure, unknown) = (&erasure, &Mutex::new(erasure.fields.clone()));
+            let erase = |_, dataset| async move {
+                let report = erasure.run(&dataset).await;
+                let lacked = report.as_ref().map_or(&[][..], |it| &it.unknown_fields);
+                unknown.lock().retain(|field| lacked.contains(field));
+                let report = report?;
+                let outcome = outcome_of_erasure(&report, !erasure.dry_run);
+                Ok((report, outcome))
+            };
+            let datasets = self.datasets(None).await?;
+            let mut worst = self.in_turn("erase from", datasets, results, erase).await;
+            if let Some(field) = unknown.lock().first() {
+                worst.add(Err(Failure::usage(format!("no row has the field `{field}`")).try_this(
+                    "check --field, also its case; `logferry schema JOB` lists the columns; if the job's Protobuf schema lacks the field, see `logferry docs erasure`; if it is only rare, add it to `records.rare_fields`",
+                )));
+            }
+            Ok(worst)
+        })
+    }
+
+    /// Copies the plain datasets at `from`, which has the job's placeholder if there is one, into the job's tables.
+    pub fn convert<'a>(&'a self, from: &'a str) -> Operation<'a, Report<ConversionReport>> {
+        Operation::new(move |results| async move {
+            let (mut old, session, name) =
+                (self.clone(), &self.session(), placeholder(&self.config));
+            from.clone_into(&mut old.config.output.dataset);
+            if placeholder(&old.config) != name {
+                return Err(Failure::usage(
+                    "--from and `output.dataset` must both have the same placeholder, or none",
+                )
+                .try_this("pass the old job's `output.dataset` as it is"));
+            }
+            let (mut datasets, new) = (old.datasets(None).await?, &self.config.output.dataset);
+            let moved = |location: &str, from: &str, to: &str| {
+                let value =
+                    name.and_then(|name| Some((name, placeholder_value(from, name, location)?)));
+                value.map_or_else(|| to.to_owned(), |(name, value)| to.replace(name, value))
+            };
+            for (target, _) in &mut datasets {
+                target.location = moved(&target.location, from, new);
+            }
+            let copy = |target: Target, old| async move {
+                let to = &self.dataset(session, &target.location).await?;
+                let mut report = Conversion { from: &old, to }.run().await?;
+                report.from = moved(&target.location, new, from);
+                Ok((report, Ok(None)))
+            };
+            Ok(self.in_turn("convert into", datasets, results, copy).await)
+        })
+    }
+}
+
+fn outcome_of_proof(report: &VerifyReport, location: &str) -> Outcome {
+    if report.problems.is_empty() {
+        return Ok(None);
+    }
+    let found = counted(report.problems.len(), "problem");
+    let error = anyhow::anyhow!("{found} found in {location}");
+    // A backup would bring back the rows that an unfinished command has already removed.
+    let remedy = match report.problems.iter().all(Problem::is_unfinished_command) {
+        true => "run the commands that the problems name; nothing is damaged",
+        false if report.problems.iter().all(Problem::is_wrong_address) => {
+            "the table was not checked; follow the advice in the problem"
+        }
+        false => {
+            "restore the damaged files from a backup or snapshot; `logferry docs maintenance` explains each problem"
+        }
+    };
+    Err(Failure::new(Exit::Data, error).try_this(remedy))
+}
+
+/// An erasure succeeds only if it has searched and judged everything.
+fn outcome_of_erasure(report: &ErasureReport, execute: bool) -> Outcome {
+    if report.missing_runs > 0 {
+        let (runs, files) = (
+            counted(report.missing_runs, "missing run"),
+            counted(report.damaged_files.len(), "missing or damaged file"),
+        );
+        return Err(Failure::new(
+            Exit::Data,
+            anyhow::anyhow!("cannot search {runs} and {files}"),
+        )
+        .try_this(
+            "the other runs were searched; restore what `logferry verify` names, or give it up with `logferry prune JOB --missing`, then erase again",
+        ));
+    }
+    if let Some(first) = report.damaged_files.first() {
+        let files = counted(report.damaged_files.len(), "missing or damaged file");
+        let error = anyhow::anyhow!("cannot search {files}, such as {first}");
+        return Err(Failure::new(Exit::Data, error).try_this(
+            "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
+        ));
+    }
+    let leaves_rows = execute && (report.unjudged > 0 || report.unfinished_loads > 0);
+    Ok((leaves_rows || report.other_secrets > 0 || report.is_unconfirmed).then_some(Exit::Partial))
+}

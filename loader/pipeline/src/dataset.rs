@@ -1,0 +1,71 @@
+//! An open dataset: its place, its job's session and its followers. This module is internal to logferry.
+
+mod snapshot;
+
+use std::sync::Arc;
+
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::manifest::Manifest;
+use loader_dataset::plan::Plan;
+
+pub use self::snapshot::{LiveRun, Snapshot};
+use crate::error::Error;
+use crate::followers::iceberg::follower::TableFollower;
+pub use crate::followers::iceberg::{TableContents, TableFile};
+use crate::followers::{Access, DatasetHead, TableCheck};
+use crate::run::session::Session;
+use crate::scan::progress::Quiet;
+
+/// Receives the progress of a command that rewrites files, one step after another.
+pub trait StepProgress: Send + Sync + std::fmt::Debug {
+    /// A step begins that reads files of this total size.
+    fn begin(&self, _step: &str, _bytes: u64) {}
+    /// It has dealt with files of this size.
+    fn advance(&self, _bytes: u64) {}
+}
+
+impl StepProgress for Quiet {}
+
+/// One dataset of a job. It may not exist yet.
+#[derive(Debug, Clone)]
+pub struct OpenDataset {
+    pub session: Session,
+    pub place: DatasetLocation,
+    pub progress: Arc<dyn StepProgress>,
+}
+
+impl OpenDataset {
+    /// Returns one that reports no progress.
+    pub fn new(session: &Session, place: DatasetLocation) -> Self {
+        Self {
+            session: session.clone(),
+            place,
+            progress: Arc::new(Quiet),
+        }
+    }
+
+    pub async fn open(session: &Session, location: &str) -> Result<Self, Error> {
+        Ok(Self::new(session, session.locate(location).await?))
+    }
+
+    /// Returns the follower of the Iceberg table that owns the files of `newest`; `None` for a plain dataset.
+    pub(crate) async fn table(
+        &self,
+        newest: &Manifest,
+        access: Access,
+    ) -> Result<Option<TableFollower>, Error> {
+        let at = DatasetHead::new(&self.place, Some(newest), access);
+        self.session.iceberg().follower(at).await
+    }
+
+    /// Compares a plan with each kind of table, and changes nothing.
+    pub async fn check_tables(&self, plan: &Plan) -> Result<Vec<(&str, TableCheck)>, Error> {
+        let (newest, mut checks) = (latest_if_any(&self.place).await?, Vec::new());
+        let at = DatasetHead::new(&self.place, newest.as_ref(), Access::Read);
+        for follower in self.session.followers(at) {
+            checks.push((follower.kind(), follower.check(at, plan).await));
+        }
+        Ok(checks)
+    }
+}

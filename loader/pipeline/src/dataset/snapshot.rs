@@ -1,0 +1,244 @@
+//! What a dataset holds now: its runs, less what rewinds, prunes, expiry and erasures have taken.
+//!
+//! Every reader but `verify` asks this module, so they agree. It reads older manifests and the catalog only on demand.
+
+use std::collections::BTreeMap;
+
+use futures::future::BoxFuture;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::markers::{read_followed, read_number};
+use loader_dataset::history::{RunContents, RunState, Runs};
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, rows_in};
+use loader_dataset::removals::{ErasedRows, Removals, is_before};
+
+use super::{OpenDataset, TableContents};
+use crate::error::Error;
+use crate::followers::Access;
+use crate::followers::iceberg::follower::{TableFollower, TableState};
+use crate::followers::iceberg::position::Position;
+
+/// A dataset at one moment.
+#[derive(Debug)]
+pub struct Snapshot<'a> {
+    dataset: &'a OpenDataset,
+    pub runs: Runs<'a>,
+    /// The newest run, which has the positions and the columns.
+    pub newest: Option<Manifest>,
+    pub removals: Removals,
+    /// True if an Iceberg table owns the data files.
+    pub is_table: bool,
+    /// The table's position, once it has been read.
+    position: Option<Position>,
+    /// The start of the table's last maintenance, which has seen the runs until then.
+    pub(crate) maintained_ms: Option<i64>,
+    /// The rows that were erased from the table, by their run if that is known.
+    erased: BTreeMap<Option<RunNumber>, Vec<ErasedCount>>,
+}
+
+#[derive(Debug)]
+struct ErasedCount {
+    record: u64,
+    hour_ms: Option<i64>,
+    rows: u64,
+}
+
+/// A run, and what is left of it. Its files are described as they were published.
+#[derive(Debug)]
+pub struct LiveRun {
+    pub manifest: Manifest,
+    pub state: RunState,
+    /// The files whose rows readers see. A table may have merged them since.
+    pub files: Vec<PublishedFile>,
+    /// The files that a prune by date or a table's expiry has taken.
+    pub pruned: Vec<PublishedFile>,
+}
+
+impl OpenDataset {
+    /// Lists the runs, and reads the newest manifest and the records of removals.
+    pub fn snapshot(&self) -> BoxFuture<'_, Result<Snapshot<'_>, Error>> {
+        self.snapshot_since(i64::MIN)
+    }
+
+    /// Takes a snapshot that is right only for the runs since a time, which saves reading older removals.
+    pub fn snapshot_since(&self, since_ms: i64) -> BoxFuture<'_, Result<Snapshot<'_>, Error>> {
+        Box::pin(async move {
+            let mut runs = Runs::of(&self.place).await?;
+            let (newest, mut erased) = (runs.peek().await?, BTreeMap::<_, Vec<_>>::new());
+            let mut count = |record, ErasedRows { in_table, rows, .. }| {
+                let Some(scope) = in_table else { return };
+                let (hour_ms, counts) = (scope.hour_ms, erased.entry(scope.run).or_default());
+                counts.push(ErasedCount {
+                    record,
+                    hour_ms,
+                    rows,
+                });
+            };
+            Ok(Snapshot {
+                dataset: self,
+                runs,
+                is_table: newest.as_ref().is_some_and(|run| run.table.is_some()),
+                newest,
+                removals: Removals::read_since(&self.place, since_ms, &mut count).await?,
+                position: None,
+                maintained_ms: None,
+                erased,
+            })
+        })
+    }
+}
+
+impl Snapshot<'_> {
+    pub(crate) async fn table(&self) -> Result<Option<TableFollower>, Error> {
+        match &self.newest {
+            Some(newest) => self.dataset.table(newest, Access::Read).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Asks the dataset's table, if it has one, which rows it has expired and erased.
+    pub fn read_table(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if let Some(follower) = self.table().await? {
+                self.open_table(&follower).await?;
+            }
+            Ok(())
+        })
+    }
+
+    pub(crate) async fn open_table(
+        &mut self,
+        follower: &TableFollower,
+    ) -> Result<TableState, Error> {
+        let place = &self.dataset.place;
+        self.maintained_ms = read_number(place, &place.layout.maintained()).await;
+        let state = follower.open().await?;
+        let last = self
+            .position
+            .insert(state.position.clone())
+            .erasures
+            .current
+            .last;
+        let in_effect = self.removals.erasures_in_effect(last);
+        self.erased.retain(|_, counts| {
+            counts.retain(|count| in_effect.contains(&count.record));
+            !counts.is_empty()
+        });
+        Ok(state)
+    }
+
+    /// Lists the files of the dataset's table, with their deletes; `None` for a plain dataset.
+    pub fn table_contents(&self) -> BoxFuture<'_, Result<Option<TableContents>, Error>> {
+        Box::pin(async move {
+            match self.table().await?.zip(self.newest.as_ref()) {
+                Some((follower, newest)) => follower.contents(newest).await.map(Some),
+                None => Ok(None),
+            }
+        })
+    }
+
+    /// Returns true for a run that readers may not see yet, because the table is not known to have it.
+    pub async fn is_pending(&self, run: RunNumber) -> bool {
+        match &self.position {
+            Some(position) => run > position.run,
+            None => self.is_table && run > read_followed(&self.dataset.place).await,
+        }
+    }
+
+    /// Returns the event time before which a run has lost its data files.
+    pub fn pruned_before_ms(&self, run: RunNumber, planned_at_ms: i64) -> Option<i64> {
+        match self.is_table {
+            false => self.removals.pruned_before_ms(run),
+            true if Some(planned_at_ms) > self.maintained_ms => None,
+            true => self.position.as_ref()?.expired_before_ms,
+        }
+    }
+
+    /// Reads the next older run, if its number is above `limit`.
+    pub async fn next_after(&mut self, limit: RunNumber) -> Result<Option<LiveRun>, Error> {
+        let next = self.runs.next_after(limit).await?;
+        Ok(next.map(|(manifest, state)| self.live(manifest, state)))
+    }
+
+    /// Reads a run whose state is known.
+    pub async fn run(&self, number: RunNumber, state: RunState) -> Result<LiveRun, Error> {
+        Ok(self.live(read_manifest(&self.dataset.place, number).await?, state))
+    }
+
+    fn live(&self, manifest: Manifest, state: RunState) -> LiveRun {
+        let before_ms = self.pruned_before_ms(manifest.number, manifest.planned_at_ms);
+        let all = manifest
+            .files
+            .iter()
+            .filter(|_| state == RunState::Published);
+        let (pruned, files) = all.cloned().partition(|file| match file.kind {
+            FileKind::Data => is_before(file.max_event_time_ms, before_ms),
+            FileKind::Rejected => self.removals.is_file_pruned(&manifest, file),
+        });
+        LiveRun {
+            manifest,
+            state,
+            files,
+            pruned,
+        }
+    }
+
+    /// Returns the files of a run as erasures have left them, judged by their lengths.
+    pub async fn stored_files(&self, run: &LiveRun) -> Result<Vec<PublishedFile>, Error> {
+        let (place, number, mut files) =
+            (&self.dataset.place, run.manifest.number, run.files.clone());
+        for file in &mut files {
+            if let Some(version) = self.removals.replacement(place, number, &file.path).await? {
+                file.clone_from(version);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Counts the rows of a run that readers see; `None` if its table was not read, or cannot tell.
+    pub async fn live_rows(&self, run: &LiveRun) -> Result<Option<u64>, Error> {
+        let has_expired = !run.pruned.is_empty();
+        let (run, files) = (&run.manifest, self.stored_files(run).await?);
+        let rows = rows_in(&files, FileKind::Data);
+        let Some(position) = &self.position else {
+            return Ok((!self.is_table).then_some(rows));
+        };
+        if run.number > position.run {
+            return Ok(Some(0));
+        }
+        let before_ms = self.pruned_before_ms(run.number, run.planned_at_ms);
+        let erased = self.erased.get(&Some(run.number)).into_iter().flatten();
+        let erased = erased.filter(|count| !is_before(count.hour_ms, before_ms));
+        // Once `keep` has been raised, later runs keep rows from before the last boundary.
+        let keep = (self.dataset.session.job().iceberg.as_ref()).and_then(|config| config.keep);
+        let oldest_ms = self
+            .maintained_ms
+            .zip(keep)
+            .map(|(ms, keep)| ms.saturating_sub(keep.as_ms()));
+        let is_known = !((has_expired && oldest_ms < before_ms)
+            || position.has_foreign_deletes
+            || run.given_up
+            || self.erased.contains_key(&None));
+        Ok(is_known.then(|| rows.saturating_sub(erased.map(|count| count.rows).sum())))
+    }
+
+    /// Calls `visit` with each unread run that readers see, newest first, and only with the data files that it still
+    /// owns. Returns the number of those that were pruned by date.
+    pub async fn visit_published(
+        self,
+        mut visit: impl FnMut(RunContents<'_>) + Send,
+    ) -> Result<usize, Error> {
+        let mut pruned = 0;
+        let each = |mut run: RunContents<'_>| {
+            run.files
+                .retain(|file| file.kind == FileKind::Data && !self.is_table);
+            let (all, before_ms) = (run.files.len(), self.removals.pruned_before_ms(run.number));
+            run.files
+                .retain(|file| !is_before(file.max_event_time_ms, before_ms));
+            pruned += all - run.files.len();
+            visit(run);
+        };
+        self.runs.visit_published(each).await?;
+        Ok(pruned)
+    }
+}
