@@ -63,7 +63,6 @@ impl Progress for BarProgress {
             self.bar.set_message(HumanBytes(bytes).to_string());
         }
     }
-    fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
         self.bar.suspend(|| LineProgress.task_retried(task, error));
     }
@@ -105,7 +104,6 @@ impl Progress for LineProgress {
             counted(plan.tasks.len(), "task")
         ));
     }
-    fn advanced(&self, _: u64, _: u64) {}
     fn task_done(&self, task: u32) {
         stderr::line(&format!("task {task} done"));
     }

@@ -193,11 +193,9 @@ async fn with_brokers<const N: usize, T>(
     names: [&str; N],
     work: impl AsyncFnOnce([String; N]) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let (stop, mut serving, mut addresses) = (
-        CancellationToken::new(),
-        Vec::new(),
-        names.map(|_| String::new()),
-    );
+    let stop = CancellationToken::new();
+    let mut serving = Vec::new();
+    let mut addresses = names.map(|_| String::new());
     for (name, address) in names.iter().zip(&mut addresses) {
         let mut config = broker_server::BrokerConfig::default();
         config.listen = "127.0.0.1:0".to_owned();

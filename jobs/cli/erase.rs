@@ -98,10 +98,8 @@ impl Erase {
             ))?;
         }
         if report.unjudged > 0 {
-            let (records, samples) = (
-                counted(report.unjudged, "record"),
-                report.unjudged_samples.join(", "),
-            );
+            let records = counted(report.unjudged, "record");
+            let samples = report.unjudged_samples.join(", ");
             out::line(&format!(
                 "  cannot judge {records}, such as {samples}; --unjudged removes them too, although they may be other people's"
             ))?;

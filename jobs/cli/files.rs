@@ -66,12 +66,8 @@ impl Files {
         let (place, mut snapshot, mut out) =
             (&dataset.place, dataset.snapshot().await?, Out::new());
         // The manifests are read a second time, so that memory holds only one of them.
-        for run in self
-            .runs(location, &mut snapshot.runs)
-            .await?
-            .into_iter()
-            .rev()
-        {
+        let runs = self.runs(location, &mut snapshot.runs).await?;
+        for run in runs.into_iter().rev() {
             if snapshot.is_table && !self.rejected {
                 return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
                     .try_this("read the table, or the snapshots that it has gained (see `logferry docs tables`); --rejected still lists the rejected records"));

@@ -15,6 +15,7 @@ use loader_pipeline::job::{
     IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming, RecordsConfig,
     SourceConfig,
 };
+use loader_pipeline::joined;
 use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
@@ -54,10 +55,8 @@ pub(super) struct Init {
 impl Init {
     /// Gives the job the format and the registry that the arguments name.
     fn describe_records(&self, job: &mut JobConfig) -> Result<(), Failure> {
-        let (stated, url) = (
-            self.records.format(),
-            self.records.source.registry.as_deref(),
-        );
+        let stated = self.records.format();
+        let url = self.records.source.registry.as_deref();
         job.records = self.records.records()?;
         let needs_registry =
             |format| matches!(format, Some(RecordFormat::Avro | RecordFormat::Protobuf));
@@ -102,10 +101,8 @@ impl Init {
         job.iceberg = self.iceberg.then(IcebergConfig::default);
         self.describe_records(&mut job)?;
         let stated = self.records.format();
-        let (client, topics) = (
-            Client::connect(config.clone()).await?,
-            std::slice::from_ref(&self.topic),
-        );
+        let client = Client::connect(config.clone()).await?;
+        let topics = std::slice::from_ref(&self.topic);
         // A detected text or raw format is not adopted. Inference as JSON then fails, and names the likely formats.
         let has_fields = |found: &RecordsConfig| {
             stated.is_some() || !matches!(found.format, RecordFormat::Text | RecordFormat::Raw)
@@ -212,12 +209,7 @@ fn format_keys(records: &RecordsConfig) -> String {
         let value = match settings.get(key)? {
             Value::Array(names) => format!(
                 "[{}]",
-                names
-                    .iter()
-                    .filter_map(Value::as_str)
-                    .map(quoted)
-                    .collect::<Vec<_>>()
-                    .join(", ")
+                joined(names.iter().filter_map(Value::as_str).map(quoted), ", ")
             ),
             text => quoted(text.as_str()?),
         };

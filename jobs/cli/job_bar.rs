@@ -4,8 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use loader_dataset::manifest::Manifest;
-use loader_dataset::plan::Plan;
 use loader_job::{Failure, Job, JobProgress, MaintenanceReport};
 use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::dataset::StepProgress;
@@ -91,9 +89,6 @@ impl OneOfSeveral {
 }
 
 impl Progress for OneOfSeveral {
-    fn planned(&self, _: &Plan, _: usize) {}
-    fn advanced(&self, _: u64, _: u64) {}
-    fn task_done(&self, _: u32) {}
     fn task_retried(&self, task: u32, error: &Error) {
         self.tell(&format!("retrying task {task}: {}", chain(error)));
     }
@@ -103,8 +98,6 @@ impl Progress for OneOfSeveral {
     fn attempt_failed(&self, reason: &str) {
         self.tell(reason);
     }
-    fn assembling(&self) {}
-    fn published(&self, _: &Manifest) {}
     fn column_changed(&self, change: &SchemaChange) {
         self.tell(&change.to_string());
     }

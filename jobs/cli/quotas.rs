@@ -147,10 +147,8 @@ async fn alter(
         .await?
         .into_iter()
         .find(|quota| quota.entity == *entity);
-    let (before, whose) = (
-        known.map(|quota| quota.limits).unwrap_or_default(),
-        in_words(entity),
-    );
+    let before = known.map(|quota| quota.limits).unwrap_or_default();
+    let whose = in_words(entity);
     if limits.is_empty() {
         limits.extend(before.keys().map(|key| (key.clone(), None)));
     }

@@ -72,10 +72,8 @@ fn print(location: &str, report: &RewindReport, allows_erased: bool) -> std::io:
         Some(run) => format!("{location}/{}: took back", run.directory()),
         None => format!("{location}: would take back"),
     };
-    let (runs, rows) = (
-        counted(report.taken_back.len(), "run"),
-        counted(report.rows, "row"),
-    );
+    let runs = counted(report.taken_back.len(), "run");
+    let rows = counted(report.rows, "row");
     out::line(&format!(
         "{done} {runs} with {rows}, from {} on",
         first.directory()

@@ -137,14 +137,16 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
             "run",
             "that the next load applies to the table",
         ),
+        (
+            report.accepted_gaps as u64,
+            "accepted gap",
+            "(see the manifests)",
+        ),
     ];
     for (count, noun, fate) in exceptions.into_iter().filter(|(count, ..)| *count > 0) {
         proved += &format!("; except for {} {fate}", counted(count, noun));
     }
-    if report.accepted_gaps > 0 {
-        let gaps = counted(report.accepted_gaps, "accepted gap");
-        proved.push_str(&format!("; except for {gaps} (see the manifests)"));
-    }
+
     if report.reread_offsets > 0 {
         let offsets = counted(report.reread_offsets, "offset");
         proved +=

@@ -65,14 +65,10 @@ pub(super) async fn print(
             });
         }
     }
+    let oldest_first = |index: usize| move |(time, line): TimedLine| Reverse((time, index, line));
     let mut oldest = BinaryHeap::new();
     for (index, cursor) in cursors.iter_mut().enumerate() {
-        oldest.extend(
-            cursor
-                .next(printer)
-                .await?
-                .map(|(time, line)| Reverse((time, index, line))),
-        );
+        oldest.extend(cursor.next(printer).await?.map(oldest_first(index)));
     }
     while let Some(Reverse((_, index, line))) = oldest.pop()
         && let Some(cursor) = cursors.get_mut(index)
@@ -80,12 +76,7 @@ pub(super) async fn print(
         if printer.has_reached_count() || !printer.write(line.as_deref())? {
             return Ok(false);
         }
-        oldest.extend(
-            cursor
-                .next(printer)
-                .await?
-                .map(|(time, line)| Reverse((time, index, line))),
-        );
+        oldest.extend(cursor.next(printer).await?.map(oldest_first(index)));
     }
     Ok(printer.flush()?)
 }

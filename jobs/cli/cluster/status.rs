@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use broker_client::manage::Listing;
 use broker_client::{Client, Cluster, Replicas};
 use loader_pipeline::error::Exit;
+use loader_pipeline::joined;
 use serde::Serialize;
 
 use super::out;
@@ -230,12 +231,6 @@ impl UnhealthyPartition {
 fn brokers_have(ids: &[i32]) -> String {
     match ids {
         [one] => format!("broker {one} has"),
-        _ => format!(
-            "brokers {} have",
-            ids.iter()
-                .map(i32::to_string)
-                .collect::<Vec<_>>()
-                .join(", ")
-        ),
+        _ => format!("brokers {} have", joined(ids.iter(), ", ")),
     }
 }

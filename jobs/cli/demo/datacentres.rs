@@ -152,10 +152,8 @@ impl Datacentre {
 
     async fn await_copy(&self, offline: &Client) -> Result<(), Failure> {
         let copy = topic_name(&format!("{}.{TOPIC}", self.name))?;
-        let (produced, deadline) = (
-            sum_of_ends(&self.client, &self.topic).await?,
-            Instant::now() + COPY_TIMEOUT,
-        );
+        let produced = sum_of_ends(&self.client, &self.topic).await?;
+        let deadline = Instant::now() + COPY_TIMEOUT;
         while sum_of_ends(offline, &copy).await.ok() != Some(produced) {
             if Instant::now() > deadline {
                 let failure = Failure::new(

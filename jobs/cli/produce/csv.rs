@@ -143,13 +143,12 @@ impl CsvReader {
     }
 
     fn row_as_json(&mut self, row: &Row) -> Result<String, BadLine> {
-        let (wanted, found) = (
-            self.columns
-                .iter()
-                .rposition(Option::is_some)
-                .map_or(0, |last| last + 1),
-            row.cells.len(),
-        );
+        let wanted = self
+            .columns
+            .iter()
+            .rposition(Option::is_some)
+            .map_or(0, |last| last + 1);
+        let found = row.cells.len();
         let is_named = |index: usize| self.columns.get(index).is_some_and(Option::is_some);
         if found < wanted
             || row

@@ -141,10 +141,8 @@ impl AuditContext {
         let failed = |error: loader_pipeline::error::Error| Error::dataset(location, error);
         let place = session.locate(location).await.map_err(failed)?;
         let mut digest: DatasetDigest = self.state.read(file)?;
-        let (dataset, settings) = (
-            OpenDataset::new(session, place.clone()),
-            self.settings.clone(),
-        );
+        let dataset = OpenDataset::new(session, place.clone());
+        let settings = self.settings.clone();
         let update = Box::pin(async move { (digest.update(&dataset, &settings).await, digest) });
         let updated = batch_reads(&*place.store, place.layout.root(), update).await;
         let (has_changed, digest) = updated.map_err(|error| failed(error.into()))?;

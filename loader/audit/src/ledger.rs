@@ -280,10 +280,8 @@ impl Ledger {
         } else {
             settings.now_ms
         };
-        let (id, heard_ms) = (
-            self.server_id(name, time_ms),
-            self.arrival_ms(time_ms, settings),
-        );
+        let id = self.server_id(name, time_ms);
+        let heard_ms = self.arrival_ms(time_ms, settings);
         let server = self.servers.entry(id).or_default();
         server.sign(time_ms, heard_ms);
         if std::mem::replace(&mut server.recent, *sequence).abs_diff(*sequence) > FAR {

@@ -117,14 +117,10 @@ impl NumberSet {
     pub(crate) fn runs(&self, range: Range<u64>, present: bool, most: usize) -> Vec<Range<u64>> {
         let (mut runs, mut parts) = (Vec::<Range<u64>>::new(), vec![range]);
         while let Some(part) = parts.pop() {
-            let (size, inside) = (
-                part.end.saturating_sub(part.start),
-                self.count(part.clone()),
-            );
-            let (wanted, is_full) = (
-                if present { inside } else { size - inside },
-                runs.len() == most,
-            );
+            let size = part.end.saturating_sub(part.start);
+            let inside = self.count(part.clone());
+            let wanted = if present { inside } else { size - inside };
+            let is_full = runs.len() == most;
             match runs.last_mut() {
                 _ if wanted == 0 => {}
                 _ if wanted < size => {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use loader_store::{Store, StorePath};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// Directory of a task's winning attempt.
@@ -32,7 +33,7 @@ const YARN: &str = "yarn-";
 
 /// Number of a published run; the first is 1.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 #[serde(transparent)]
 pub struct RunNumber(pub u64);

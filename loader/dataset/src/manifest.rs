@@ -595,6 +595,12 @@ impl Manifest {
             .is_none_or(|rewind| rewind.to > RunNumber(0))
     }
 
+    /// The files of rows, as they were published.
+    #[doc(hidden)]
+    pub fn data_files(&self) -> impl Iterator<Item = &PublishedFile> {
+        self.files.iter().filter(|file| file.kind == FileKind::Data)
+    }
+
     /// The format of the files of one kind.
     #[must_use]
     pub const fn format_of(&self, kind: FileKind) -> FileFormat {

@@ -5,7 +5,7 @@ mod store;
 
 use loader_dataset::commit::dataset::Dataset;
 use loader_pipeline::dataset::OpenDataset;
-use loader_pipeline::error::{Error, Exit};
+use loader_pipeline::error::Error;
 use loader_pipeline::job::MetricsConfig;
 use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
@@ -207,9 +207,9 @@ async fn yarn(session: &Session) -> Result<CheckResult, Failure> {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "it did not end within a minute".to_owned(),
         };
-    Err(Failure::new(
-        Exit::Usage,
-        anyhow::anyhow!("cannot run `{mapred} version`: {problem}"),
+    Err(
+        Failure::usage(format!("cannot run `{mapred} version`: {problem}")).try_this(
+            "install Hadoop's client, or set `yarn.mapred` to the full path of its `mapred`",
+        ),
     )
-    .try_this("install Hadoop's client, or set `yarn.mapred` to the full path of its `mapred`"))
 }

@@ -173,12 +173,8 @@ impl Job {
 
     /// Maintains the tables for which `iceberg.maintain_every` has passed.
     async fn maintain_due(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
-        for Report {
-            dataset: location,
-            details,
-            ..
-        } in &summary.datasets
-        {
+        for loaded in &summary.datasets {
+            let location = &loaded.dataset;
             let maintained = async {
                 let dataset = self.dataset(session, location).await?;
                 if Maintenance::is_due(&dataset).await {
@@ -188,7 +184,7 @@ impl Job {
                 }
                 Ok::<_, Failure>(())
             };
-            if details.tables.iceberg.is_some() {
+            if loaded.details.tables.iceberg.is_some() {
                 let what = format!("cannot maintain the table of {location}");
                 worst.add_aside(maintained.await.map_err(|failure| failure.concerning(what)));
             }

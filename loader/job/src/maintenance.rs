@@ -211,21 +211,15 @@ fn outcome_of_proof(report: &VerifyReport, location: &str) -> Outcome {
 
 /// An erasure succeeds only if it has searched and judged everything.
 fn outcome_of_erasure(report: &ErasureReport, execute: bool) -> Outcome {
+    let files = counted(report.damaged_files.len(), "missing or damaged file");
     if report.missing_runs > 0 {
-        let (runs, files) = (
-            counted(report.missing_runs, "missing run"),
-            counted(report.damaged_files.len(), "missing or damaged file"),
-        );
-        return Err(Failure::new(
-            Exit::Data,
-            anyhow::anyhow!("cannot search {runs} and {files}"),
-        )
-        .try_this(
+        let runs = counted(report.missing_runs, "missing run");
+        let error = anyhow::anyhow!("cannot search {runs} and {files}");
+        return Err(Failure::new(Exit::Data, error).try_this(
             "the other runs were searched; restore what `logferry verify` names, or give it up with `logferry prune JOB --missing`, then erase again",
         ));
     }
     if let Some(first) = report.damaged_files.first() {
-        let files = counted(report.damaged_files.len(), "missing or damaged file");
         let error = anyhow::anyhow!("cannot search {files}, such as {first}");
         return Err(Failure::new(Exit::Data, error).try_this(
             "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",

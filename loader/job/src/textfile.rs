@@ -42,10 +42,8 @@ fn encode((name, help): Gauge, labels: &[(&str, &str)], value: f64) -> (String, 
         pair.set_value(value.to_owned());
         pair
     });
-    let (mut metric, mut gauge) = (
-        Metric::from_label(labels.collect()),
-        proto::Gauge::default(),
-    );
+    let mut metric = Metric::from_label(labels.collect());
+    let mut gauge = proto::Gauge::default();
     gauge.set_value(value);
     metric.set_gauge(gauge);
     let mut family = MetricFamily::default();

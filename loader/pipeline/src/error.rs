@@ -9,6 +9,7 @@ use loader_store::StorePath;
 
 use crate::decode::UnusableFormat;
 use crate::encode::EncodeError;
+use crate::joined;
 use crate::transform::TransformError;
 
 pub use loader_store::chain;
@@ -95,7 +96,7 @@ pub enum Error {
         line: String,
     },
     /// The first run names topics that do not exist.
-    #[error("no such topic: {}", list(topics))]
+    #[error("no such topic: {}", joined(topics, "; "))]
     UnknownTopics {
         /// The topics.
         topics: Vec<TopicName>,
@@ -123,7 +124,7 @@ pub enum Error {
         partition: i32,
     },
     /// Offsets are no longer at the source (I6).
-    #[error("offsets are no longer at the source: {}", list(lost))]
+    #[error("offsets are no longer at the source: {}", joined(lost, "; "))]
     OffsetsGone {
         /// Every partition that cannot continue.
         lost: Vec<LostOffsets>,
@@ -276,9 +277,7 @@ impl From<loader_dataset::Error> for Error {
     fn from(error: loader_dataset::Error) -> Self {
         use loader_dataset::Error as Dataset;
         match error {
-            Dataset::UnsupportedStore { .. } => Self::Config {
-                problems: vec![error.to_string()],
-            },
+            Dataset::UnsupportedStore { .. } => config(error.to_string()),
             Dataset::IsTable { .. } => {
                 refused(error, "set `iceberg.keep`, and run `logferry maintain`")
             }
@@ -430,14 +429,6 @@ impl std::fmt::Display for LostOffsets {
             ),
         }
     }
-}
-
-fn list<T: std::fmt::Display>(items: &[T]) -> String {
-    items
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join("; ")
 }
 
 impl Error {
@@ -592,15 +583,15 @@ impl Error {
 }
 
 fn lost_remedy(lost: &[LostOffsets]) -> String {
-    if lost
-        .iter()
-        .any(|l| matches!(l, LostOffsets::TopicGone { .. }))
-    {
+    let is_topic_gone = |l: &LostOffsets| matches!(l, LostOffsets::TopicGone { .. });
+    let is_partition_gone = |l: &LostOffsets| matches!(l, LostOffsets::PartitionGone { .. });
+    let has_gap = |cause: GapReason| {
+        lost.iter()
+            .any(|l| matches!(l, LostOffsets::Broken { reason, .. } if *reason == cause))
+    };
+    if lost.iter().any(is_topic_gone) {
         "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
-    } else if lost
-        .iter()
-        .any(|l| matches!(l, LostOffsets::PartitionGone { .. }))
-    {
+    } else if lost.iter().any(is_partition_gone) {
         "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
          `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"
             .to_owned()
@@ -611,28 +602,12 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
         "check that `source.start` belongs to this cluster; to start at the nearest offset of the log instead, run \
          once with --accept-gap"
             .to_owned()
-    } else if lost.iter().any(|l| {
-        matches!(
-            l,
-            LostOffsets::Broken {
-                reason: GapReason::Truncation,
-                ..
-            }
-        )
-    }) {
+    } else if has_gap(GapReason::Truncation) {
         "if these brokers hold a copy that is behind, wait until it has caught up; otherwise run once with \
          --accept-gap, which goes back to the offset named above and loads all records from there, including \
          any that the dataset already has"
             .to_owned()
-    } else if lost.iter().any(|l| {
-        matches!(
-            l,
-            LostOffsets::Broken {
-                reason: GapReason::TopicRecreated,
-                ..
-            }
-        )
-    }) {
+    } else if has_gap(GapReason::TopicRecreated) {
         "run once with --accept-gap, which loads the log from its start, including any records that the dataset \
          already has"
             .to_owned()

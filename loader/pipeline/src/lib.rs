@@ -58,6 +58,12 @@ pub fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
+/// Formats the items with a separator between them.
+#[doc(hidden)]
+pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
+}
+
 /// Spawns a background task that is aborted when its handle is dropped. The crate's only `tokio::task::spawn`.
 #[expect(clippy::disallowed_methods, reason = "the handle aborts it on drop")]
 fn spawn<F>(activity: F) -> tokio_util::task::AbortOnDropHandle<F::Output>

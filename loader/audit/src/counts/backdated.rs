@@ -36,10 +36,8 @@ impl BackdatedHours {
     ) {
         let (now_ms, since_ms) = (settings.now_ms, settings.since_ms);
         let sent_ms = count.sent_ms.unwrap_or(timestamp_ms).min(now_ms);
-        let (age_ms, keep_ms) = (
-            sent_ms.saturating_sub(count.window_end_ms),
-            now_ms - since_ms,
-        );
+        let age_ms = sent_ms.saturating_sub(count.window_end_ms);
+        let keep_ms = now_ms - since_ms;
         if count.count > 0 && sent_ms >= since_ms && age_ms > keep_ms {
             let hour_ms = floor(count.window_start_ms, HOUR_MS)
                 .max(oldest_kept_ms(now_ms, MAX_KEEP_MS) - HOUR_MS);

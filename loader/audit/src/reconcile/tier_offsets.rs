@@ -215,10 +215,8 @@ impl<'a> DatasetTopic<'a> {
                     .iter()
                     .filter(|((topic, _), _)| self.names.contains(&**topic))
                 {
-                    let (own, gone) = (
-                        holdings.entry(*partition).or_default(),
-                        pruned.clone().without(kept),
-                    );
+                    let own = holdings.entry(*partition).or_default();
+                    let gone = pruned.clone().without(kept);
                     own.held = take(&mut own.held).without(&gone);
                     own.pruned = take(&mut own.pruned).with(&gone);
                     let mixed = own.mixed.entry(*before_ms).or_default();

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use loader_store::ops::PendingFile;
-use loader_store::{Entry, StorePath};
+use loader_store::{Entry, StorePath, ops};
 
 use super::latest::exists;
 use super::run_log::trash::trash;
@@ -43,11 +43,8 @@ pub async fn clear_empty(location: &DatasetLocation, number: RunNumber) -> Resul
     {
         let mut open = vec![top.clone()];
         while let Some(directory) = open.pop_if(|entry| entry.is_directory()) {
-            match location.store.list(&directory.path).await {
-                // A prune was faster.
-                Err(loader_store::Error::NotFound { .. }) => {}
-                listed => open.extend(listed?),
-            }
+            // A prune may have been faster.
+            open.extend(ops::list_if_any(&*location.store, &directory.path).await?);
         }
         if open.is_empty() {
             trash(location, &top.path).await?;

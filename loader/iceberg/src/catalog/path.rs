@@ -10,7 +10,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use loader_dataset::failpoint;
-use loader_store::ops::{PendingFile, with_retries};
+use loader_store::ops::{PendingFile, list_if_any, with_retries};
 use loader_store::{Error as StoreError, ErrorKind, Store, StorePath};
 
 use super::{CatalogEntry, CommitOutcome, Table, encode};
@@ -79,13 +79,11 @@ impl PathEntry {
     }
 
     async fn highest_listed(&self) -> Result<Option<u64>> {
-        match self.store.list(&self.root.join("metadata")).await {
-            Err(StoreError::NotFound { .. }) => Ok(None),
-            listed => Ok(listed?
-                .iter()
-                .filter_map(|entry| version_of(entry.name()))
-                .max()),
-        }
+        let listed = list_if_any(&*self.store, &self.root.join("metadata")).await?;
+        Ok(listed
+            .iter()
+            .filter_map(|entry| version_of(entry.name()))
+            .max())
     }
 
     /// Returns the newest version from `version` on, if that one exists.

@@ -402,10 +402,8 @@ impl CatalogEntry for RestEntry {
     async fn create(&self, table: &NewTable) -> Result<CommitOutcome> {
         let url = self.namespace_url().await?;
         if self.catalog.get(&url).await?.is_missing() {
-            let (namespaces, body) = (
-                &self.catalog.namespaces().await?.url,
-                json!({"namespace": self.namespace}),
-            );
+            let namespaces = &self.catalog.namespaces().await?.url;
+            let body = json!({"namespace": self.namespace});
             if let unknown @ CommitOutcome::Unknown(_) =
                 self.catalog.post(namespaces, &body, "namespace").await?
             {

@@ -113,12 +113,8 @@ impl Snapshot<'_> {
         let place = &self.dataset.place;
         self.maintained_ms = read_number(place, &place.layout.maintained()).await;
         let state = follower.open().await?;
-        let last = self
-            .position
-            .insert(state.position.clone())
-            .erasures
-            .current
-            .last;
+        self.position = Some(state.position.clone());
+        let last = state.position.erasures.current.last;
         let in_effect = self.removals.erasures_in_effect(last);
         self.erased.retain(|_, counts| {
             counts.retain(|count| in_effect.contains(&count.record));

@@ -23,7 +23,7 @@ use loader_dataset::commit::prune::{Catalog, PruneOptions, PruneReport, prune_li
 use loader_dataset::commit::run_removal::{self, is_removed};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, failpoint};
@@ -33,7 +33,7 @@ use serde::{Deserialize, Serialize};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
-use crate::error::{Error, chain};
+use crate::error::{Error, chain, refused};
 use crate::job::JobConfig;
 
 /// A job, and the client of its Metastore if it has one.
@@ -233,15 +233,7 @@ impl RegisteredRuns {
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
             .unwrap_or_default();
         let removals = Removals::read(place).await?;
-        // A prune by date takes directories out of runs that were compared before.
-        let through = RunNumber(if before.prunes == removals.prunes() {
-            before.through
-        } else {
-            0
-        });
-        let (due, removed) = self
-            .differences(place, (&before, through), &removals)
-            .await?;
+        let (due, removed) = self.differences(place, &before, &removals).await?;
         for run in removed {
             self.remove(place, run).await?;
         }
@@ -258,17 +250,14 @@ impl RegisteredRuns {
                 shown => shown?,
             }
         }
-        let mut after = LastComparison {
+        let counts = self.names.iter().map(|(run, names)| (run.0, names.len()));
+        let mut partitions: BTreeMap<_, _> = counts.collect();
+        partitions.extend(failed.keys().map(|run| (run.0, FAILED)));
+        let after = LastComparison {
             through: newest.0,
-            partitions: BTreeMap::new(),
+            partitions,
             prunes: removals.prunes(),
         };
-        after
-            .partitions
-            .extend(self.names.iter().map(|(run, names)| (run.0, names.len())));
-        after
-            .partitions
-            .extend(failed.keys().map(|run| (run.0, FAILED)));
         let text = serde_json::to_vec(&after).unwrap_or_default();
         if after != before
             && let Err(error) = place.store.replace(&place.layout.hive(), text.into()).await
@@ -283,9 +272,12 @@ impl RegisteredRuns {
     async fn differences(
         &self,
         place: &DatasetLocation,
-        (before, through): (&LastComparison, RunNumber),
+        before: &LastComparison,
         removals: &Removals,
     ) -> Result<(RunDirectories, Vec<RunNumber>), Error> {
+        // A prune by date takes directories out of runs that were compared before.
+        let is_current = before.prunes == removals.prunes();
+        let through = RunNumber(if is_current { before.through } else { 0 });
         let (mut due, mut removed) = (RunDirectories::new(), Vec::new());
         let mut runs = Runs::of(place).await?;
         while !runs.are_all_pruned()
@@ -321,44 +313,40 @@ impl RegisteredRuns {
         directories: &Directories,
     ) -> Result<(), Error> {
         let root = place.uri();
-        let pruned: BTreeSet<_> = directories
-            .iter()
-            .filter(|(_, has_files)| !**has_files)
-            .map(|(name, _)| partition_values(name))
-            .collect();
+        let (mut missing, mut pruned) = (BTreeMap::new(), BTreeSet::new());
+        for (name, has_files) in directories {
+            match has_files {
+                true => drop(missing.insert(partition_values(name), name)),
+                false => drop(pruned.insert(partition_values(name))),
+            }
+        }
         if let Some(names) = self.names.get_mut(&run) {
-            let gone: Vec<_> = names
-                .iter()
-                .filter(|name| pruned.contains(&partition_values(name)))
-                .cloned()
-                .collect();
+            let is_pruned = |name: &String| pruned.contains(&partition_values(name));
+            let mut gone = names.clone();
+            gone.retain(is_pruned);
             if !gone.is_empty() {
                 self.metastore.drop_partitions(&self.table, &gone).await?;
-                names.retain(|name| !pruned.contains(&partition_values(name)));
+                names.retain(|name| !is_pruned(name));
                 self.changes.dropped += gone.len();
             }
         }
-        let kept = directories.iter().filter(|(_, has_files)| **has_files);
-        let mut missing: BTreeMap<_, _> = kept
-            .map(|(name, _)| (partition_values(name), name))
-            .collect();
+
         let names = self.names.get(&run).map_or(&[][..], Vec::as_slice);
         for found in self.metastore.partitions(&self.table, names).await? {
             let name = missing.remove(&found.values);
             if !name
                 .is_some_and(|name| is_same_location(&found.location, &format!("{root}/{name}")))
             {
-                return Err(Error::Refused {
-                    problem: format!(
+                return Err(refused(
+                    format!(
                         "the table {} has a partition ({}) at {}, which is not a directory of {}",
                         self.table.name(),
                         found.values.join(", "),
                         found.location,
                         run.directory()
                     ),
-                    remedy: "drop that partition; the next load then registers the whole run"
-                        .to_owned(),
-                });
+                    "drop that partition; the next load then registers the whole run",
+                ));
             }
         }
         if missing.is_empty() {
@@ -401,11 +389,7 @@ type RunDirectories = BTreeMap<RunNumber, Directories>;
 
 fn directories(manifest: &Manifest, removals: &Removals) -> Directories {
     let (run, mut all) = (manifest.number.directory(), Directories::new());
-    for file in manifest
-        .files
-        .iter()
-        .filter(|file| file.kind == FileKind::Data)
-    {
+    for file in manifest.data_files() {
         let name = file.path.rsplit_once('/').map_or_else(
             || run.clone(),
             |(directory, _)| format!("{run}/{directory}"),

@@ -15,11 +15,11 @@ use std::sync::Arc;
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use loader_dataset::commit::compose::CompletedTasks;
-use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::dataset::{Dataset, is_same_grouping};
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::data_file::StoredFile;
+use loader_dataset::data_file::{StoredFile, checksum_of};
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
@@ -165,10 +165,8 @@ impl<'a> Conversion<'a> {
                 staging.discard().await;
                 let run = newest.insert(copied?);
                 failpoint!("convert.published");
-                (report.runs, report.through) = (
-                    report.runs + span.runs.len(),
-                    span.runs.last().map(|run| run.number),
-                );
+                report.runs += span.runs.len();
+                report.through = span.runs.last().map(|run| run.number);
                 report.rows += rows_in(&run.files, FileKind::Data);
                 let at = DatasetHead::new(&self.to.place, Some(run), Access::Write);
                 self.to.session.catch_up(at).await?;
@@ -193,10 +191,8 @@ impl<'a> Conversion<'a> {
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
         }
-        let (old, new) = (
-            canonical_root(&self.from.place),
-            canonical_root(&self.to.place),
-        );
+        let old = canonical_root(&self.from.place);
+        let new = canonical_root(&self.to.place);
         if old.starts_with(&new) || new.starts_with(&old) {
             return Err(refused(
                 format!(
@@ -320,9 +316,7 @@ impl<'a> Conversion<'a> {
         (plan.grouping, plan.parquet, plan.limits.max_groups) =
             (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
         require_none(shape_problems(job, &plan.schema))?;
-        if newest.is_some_and(|run| {
-            !loader_dataset::commit::dataset::is_same_grouping(&run.grouping, &plan.grouping)
-        }) {
+        if newest.is_some_and(|run| !is_same_grouping(&run.grouping, &plan.grouping)) {
             return Err(refused(
                 "`grouping` has changed since the conversion began",
                 "restore the `grouping` that it began with",
@@ -390,17 +384,13 @@ impl<'a> Conversion<'a> {
             plan,
             memory: &memory,
         };
-        let (mut files, schema) = (
-            TaskFiles::new(context, (0, None), paths.done(0), regrouping.schema()),
-            Arc::clone(regrouping.schema()),
-        );
+        let mut files = TaskFiles::new(context, (0, None), paths.done(0), regrouping.schema());
+        let schema = Arc::clone(regrouping.schema());
         for run in &span.runs {
             for file in &run.files {
                 let path = self.from.place.file(run.number, &file.path)?;
                 // A copy with a new checksum must not cover up damage.
-                if loader_dataset::data_file::checksum_of(&*self.from.place.store, &path).await?
-                    != file.checksum
-                {
+                if checksum_of(&*self.from.place.store, &path).await? != file.checksum {
                     return Err(Error::Inconsistent {
                         path,
                         problem: "does not have the checksum of its manifest".to_owned(),

@@ -83,10 +83,8 @@ impl RunLoss {
         if let Some((last, newest)) = missing.runs.last().zip(existing.last())
             && last > newest
         {
-            let (kept, newest) = (
-                references.newest_kept.clone(),
-                read_manifest(place, *newest).await?,
-            );
+            let kept = references.newest_kept.clone();
+            let newest = read_manifest(place, *newest).await?;
             missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
             let history = RewindHistory::of_lost_runs(kept, &newest, *last);
             Box::pin(self.check_reload(dataset, &history, &newest, table.as_ref())).await?;
@@ -221,10 +219,8 @@ async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
     let Some(newest) = newest.filter(|_| !placeholders.is_empty()) else {
         return Ok(());
     };
-    let (at, lost) = (
-        DatasetHead::new(place, Some(&newest), access),
-        Vec::from_iter(placeholders.clone()),
-    );
+    let at = DatasetHead::new(place, Some(&newest), access);
+    let lost = Vec::from_iter(placeholders.clone());
     for follower in dataset.session.followers(at) {
         follower.before_removal(at, &lost).await?;
     }

@@ -205,41 +205,31 @@ fn unavailable(
     continued: Option<&str>,
 ) -> Vec<LeftOut> {
     let known = source.positions(states, continued);
-    let entry = |topic: &TopicName, partition, reason: &str| LeftOut {
-        topic: topic.clone(),
-        partition,
-        reason: reason.to_owned(),
-    };
     let mut all: Vec<LeftOut> = source.unavailable().collect();
+    let mut add = |topic: &TopicName, partition, reason: &str| {
+        all.push(LeftOut {
+            topic: topic.clone(),
+            partition,
+            reason: reason.to_owned(),
+        });
+    };
     for topic in &source.missing {
-        all.extend(
-            known
-                .of_topic(topic)
-                .map(|state| entry(topic, state.key.partition, "the topic no longer exists")),
-        );
+        for state in known.of_topic(topic) {
+            add(topic, state.key.partition, "the topic no longer exists");
+        }
     }
     for found in &source.topics {
-        let missing = known
-            .of_topic(&found.topic)
-            .filter(|state| state.end > 0 && !found.has_partition(state.key.partition));
-        all.extend(missing.map(|state| {
-            entry(
-                &found.topic,
-                state.key.partition,
-                "the partition no longer exists",
-            )
-        }));
+        for state in known.of_topic(&found.topic) {
+            let partition = state.key.partition;
+            if state.end > 0 && !found.has_partition(partition) {
+                add(&found.topic, partition, "the partition no longer exists");
+            }
+        }
     }
-    for (topic, partition, log) in source.logs() {
-        if known
-            .get(&topic.topic, partition)
-            .is_some_and(|state| log.break_after(state, topic.topic_id).is_some())
-        {
-            all.push(entry(
-                &topic.topic,
-                partition,
-                "the log no longer continues the dataset",
-            ));
+    for (found, partition, log) in source.logs() {
+        let (topic, state) = (&found.topic, known.get(&found.topic, partition));
+        if state.is_some_and(|state| log.break_after(state, found.topic_id).is_some()) {
+            add(topic, partition, "the log no longer continues the dataset");
         }
     }
     all

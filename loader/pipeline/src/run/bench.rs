@@ -16,7 +16,6 @@ use broker_client::protocol::record::{Record, Records};
 use broker_client::{BatchKind, Client, FetchOptions, FetchedBatch};
 use broker_common::sync::Mutex;
 use futures::future::BoxFuture;
-use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_store::Patience;
 use rustix::time::ClockId;
@@ -24,7 +23,7 @@ use serde::Serialize;
 
 use crate::decode::{Decoder, RecordPart, Refusal};
 use crate::encode::parquet::ParquetEncoder;
-use crate::error::Error;
+use crate::error::{Error, config};
 use crate::job::clients::{client_config, isolation};
 use crate::run::load::{Load, Outcome};
 use crate::run::memory::TaskMemory;
@@ -92,9 +91,7 @@ pub fn round<'a>(load: &'a Load, patience: &'a Patience) -> BoxFuture<'a, Result
         round.load = process_cpu() - before;
         let Outcome::Published(manifest) = outcome else {
             let problem = "there is nothing to measure: the topics have no records";
-            return Err(Error::Config {
-                problems: vec![problem.to_owned()],
-            });
+            return Err(config(problem.to_owned()));
         };
         round.records = manifest.counts().rows;
         round.bytes = manifest.files.iter().map(|file| file.bytes).sum();
@@ -280,13 +277,6 @@ impl StageTimes {
 }
 
 impl Progress for StageTimes {
-    fn planned(&self, _: &Plan, _: usize) {}
-    fn advanced(&self, _: u64, _: u64) {}
-    fn task_done(&self, _: u32) {}
-    fn task_retried(&self, _: u32, _: &Error) {}
-    fn assembling(&self) {}
-    fn published(&self, _: &Manifest) {}
-
     fn spent(&self, stage: Stage, cpu: Duration) {
         let name = match stage {
             Stage::Unpack => "unpack",

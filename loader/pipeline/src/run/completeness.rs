@@ -92,11 +92,9 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
 
 /// Returns true if the grouping has exactly one directory per hour, which a claim needs to name its hour.
 pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
-    let (first, last, next) = (
-        directory(grouping, 0),
-        directory(grouping, HOUR_MS - 1),
-        directory(grouping, HOUR_MS),
-    );
+    let first = directory(grouping, 0);
+    let last = directory(grouping, HOUR_MS - 1);
+    let next = directory(grouping, HOUR_MS);
     first.is_some() && first == last && first != next
 }
 

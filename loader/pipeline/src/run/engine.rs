@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::error::Error;
+use crate::error::{Error, internal};
 use crate::run::task::{TaskContext, run_attempt};
 
 /// The engine's settings.
@@ -69,10 +69,7 @@ impl Engine {
                     continue;
                 }
                 Ok((Err(error), _slot)) => error,
-                Err(panicked) => Error::Internal {
-                    what: "a task panicked".to_owned(),
-                    source: Some(Box::new(panicked)),
-                },
+                Err(panicked) => internal("a task panicked", panicked),
             };
             give_up.cancel();
             failure.get_or_insert(error);

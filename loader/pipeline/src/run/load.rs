@@ -203,15 +203,13 @@ impl Load {
         let client = session.client().await?;
         let dataset = self.dataset(&place, &client).await?;
         let staging = Staging::create(&place, &self.job.name, lease_timeout(&self.job)).await?;
-        Ok((
-            Driver {
-                place,
-                client,
-                dataset,
-                session: session.clone(),
-            },
-            staging,
-        ))
+        let driver = Driver {
+            place,
+            client,
+            dataset,
+            session: session.clone(),
+        };
+        Ok((driver, staging))
     }
 
     /// Reports a transient store error as a stop if the stop ended its retries.
@@ -477,10 +475,8 @@ async fn confirm_records(
         else {
             continue;
         };
-        let (topic, records): (_, Vec<_>) = (
-            first.topic.clone(),
-            partitions.iter().filter_map(oldest).collect(),
-        );
+        let topic = first.topic.clone();
+        let records: Vec<_> = partitions.iter().filter_map(oldest).collect();
         let found = client
             .match_records(&topic, &records, MAX_CONCURRENT_FETCHES)
             .await?;

@@ -14,7 +14,7 @@ use loader_dataset::plan::{Plan, PlannedPartition};
 use loader_dataset::skip::Skip;
 
 use crate::columns::TableSchema;
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::job::{IcebergConfig, JobConfig, PrivacyConfig};
 use crate::run::completeness;
 use crate::source::connection::{planned_source, stored};
@@ -125,11 +125,10 @@ pub(crate) fn checked_skips(
             Some(p) if p.start < p.end => format!("offsets {}..{}", p.start, p.end),
             _ => "nothing".to_owned(),
         };
-        return Err(Error::Refused {
-            problem: format!("cannot skip {skip}: this run loads {loads} of that partition"),
-            remedy: "specify offsets that are not loaded yet; `--dry-run` prints the ranges"
-                .to_owned(),
-        });
+        return Err(refused(
+            format!("cannot skip {skip}: this run loads {loads} of that partition"),
+            "specify offsets that are not loaded yet; `--dry-run` prints the ranges",
+        ));
     }
     let mut sorted = skips.to_vec();
     sorted.sort();

@@ -12,6 +12,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::selection::{Selection, fits, is_pattern, placeholder_value};
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::latest_if_any;
+use loader_store::ops::list_if_any;
 
 use crate::error::{Error, config};
 use crate::job::JobConfig;
@@ -286,10 +287,7 @@ async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
         .stores()
         .open(if parent.is_empty() { "." } else { parent })
         .await?;
-    let entries = match store.list(&parent).await {
-        Err(loader_store::Error::NotFound { .. }) => Vec::new(),
-        listed => listed?,
-    };
+    let entries = list_if_any(&*store, &parent).await?;
     Ok(entries
         .iter()
         .filter_map(|entry| {

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use self::failures::FailureNote;
 use self::output::ClientEvent;
 use self::submit::Application;
-use crate::error::{Error, Exit};
+use crate::error::{Error, Exit, internal, refused};
 use crate::job::JobConfig;
 use crate::run::engine::{Engine, round_robin};
 use crate::run::task::TaskContext;
@@ -39,10 +39,7 @@ const WIND_DOWN: Duration = Duration::from_secs(30);
 /// Refuses a job whose tasks cannot run in containers.
 pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
     let refuse = |problem: &str, remedy: &str| {
-        Err(Error::Refused {
-            problem: format!("cannot load on YARN: {problem}"),
-            remedy: remedy.to_owned(),
-        })
+        Err(refused(format!("cannot load on YARN: {problem}"), remedy))
     };
     if !job.output.dataset.to_ascii_lowercase().starts_with("hdfs:") {
         return refuse(
@@ -50,23 +47,14 @@ pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
             "put `output.dataset` on HDFS, or leave out --on",
         );
     }
-    if job
-        .source
-        .sasl
-        .as_ref()
-        .is_some_and(|sasl| sasl.password.is_some())
-    {
+    let sasl = job.source.sasl.as_ref();
+    if sasl.is_some_and(|sasl| sasl.password.is_some()) {
         return refuse(
             "a plan never contains `source.sasl.password`",
             "use `password_file`, and list the file in `yarn.files`",
         );
     }
-    if job
-        .source
-        .sasl
-        .as_ref()
-        .is_some_and(|sasl| sasl.token_command.is_some())
-    {
+    if sasl.is_some_and(|sasl| sasl.token_command.is_some()) {
         return refuse(
             "a plan never contains `source.sasl.token_command`",
             "use `token_file`, and list the file in `yarn.files`",
@@ -134,10 +122,8 @@ async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> 
         .collect();
     ops::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
 
-    let unreadable = |source: std::io::Error| Error::Internal {
-        what: "cannot read this program's own file".to_owned(),
-        source: Some(Box::new(source)),
-    };
+    let unreadable =
+        |source: std::io::Error| internal("cannot read this program's own file", source);
     // This path still leads to the running build after a package upgrade has replaced the file.
     let mut program = tokio::fs::File::open("/proc/self/exe")
         .await

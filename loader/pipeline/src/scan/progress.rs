@@ -24,21 +24,21 @@ pub enum Stage {
 /// Receives progress. Calls come from several threads and must not block.
 pub trait Progress: Send + Sync + std::fmt::Debug {
     /// The plan is stored and tasks are about to start; `finished` of them are already done.
-    fn planned(&self, plan: &Plan, finished: usize);
+    fn planned(&self, _plan: &Plan, _finished: usize) {}
     /// A task advanced by `offsets`, in batches of `bytes` bytes as the broker stores them.
-    fn advanced(&self, offsets: u64, bytes: u64);
+    fn advanced(&self, _offsets: u64, _bytes: u64) {}
     /// A task is done.
-    fn task_done(&self, task: u32);
+    fn task_done(&self, _task: u32) {}
     /// A task failed and is retried.
-    fn task_retried(&self, task: u32, error: &crate::error::Error);
+    fn task_retried(&self, _task: u32, _error: &crate::error::Error) {}
     /// YARN has accepted the application that runs the tasks.
     fn submitted(&self, _application: &str) {}
     /// An attempt failed on another machine.
     fn attempt_failed(&self, _reason: &str) {}
     /// All tasks are done; the run is being assembled.
-    fn assembling(&self);
+    fn assembling(&self) {}
     /// The run is published.
-    fn published(&self, manifest: &Manifest);
+    fn published(&self, _manifest: &Manifest) {}
     /// A column of the published run differs from the previous run.
     fn column_changed(&self, _change: &SchemaChange) {}
     /// A task's thread spent CPU time on a stage.
@@ -77,11 +77,4 @@ pub(crate) fn cpu_time(clock: ClockId) -> Duration {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Quiet;
 
-impl Progress for Quiet {
-    fn planned(&self, _: &Plan, _: usize) {}
-    fn advanced(&self, _: u64, _: u64) {}
-    fn task_done(&self, _: u32) {}
-    fn task_retried(&self, _: u32, _: &crate::error::Error) {}
-    fn assembling(&self) {}
-    fn published(&self, _: &Manifest) {}
-}
+impl Progress for Quiet {}

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::error::Error;
+use crate::error::{Error, config, refused};
 use crate::job::{JobConfig, MaskSecret};
 use crate::privacy::MaskKey;
 use crate::source::snapshot::SourceSnapshot;
@@ -64,18 +64,20 @@ pub(crate) async fn mask_key(plan: &Plan) -> Result<Option<MaskKey>, Error> {
 
 pub(crate) fn stored(table: Option<&impl Serialize>) -> Result<Option<Value>, Error> {
     let value = table.map(serde_json::to_value).transpose();
-    value.map_err(|error| Error::Config {
-        problems: vec![format!(
+    value.map_err(|error| {
+        config(format!(
             "the job's settings cannot be stored in a plan: {error}"
-        )],
+        ))
     })
 }
 
 /// Parses one of a plan's tables of connection settings.
 pub(crate) fn restored<T: DeserializeOwned>(table: Option<&Value>) -> Result<Option<T>, Error> {
     let parsed = table.map(T::deserialize).transpose();
-    parsed.map_err(|error| Error::Refused {
-        problem: format!("this build cannot read the plan's connection settings: {error}"),
-        remedy: "run the tasks with the build that made the plan".to_owned(),
+    parsed.map_err(|error| {
+        refused(
+            format!("this build cannot read the plan's connection settings: {error}"),
+            "run the tasks with the build that made the plan",
+        )
     })
 }

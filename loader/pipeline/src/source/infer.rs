@@ -35,7 +35,7 @@ pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
 use crate::columns::{CLUSTER, REST, TableSchema};
 use crate::decode::{SchemaBundle, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::job::placeholders::placeholder;
 use crate::job::{EndAt, JobConfig, StartAt};
 use crate::source::connection::planned_source;
@@ -265,15 +265,15 @@ impl<'a> InferenceInput<'a> {
             && self.pinned.is_none()
             && logs.all(|(_, _, log)| log.job_end() <= log.start_at.unwrap_or(log.earliest))
         {
-            true => Err(Error::Refused {
-                problem: "no record lies between `source.start` and `source.end`".to_owned(),
-                remedy: format!(
+            true => Err(refused(
+                "no record lies between `source.start` and `source.end`",
+                format!(
                     "correct them; they apply to record timestamps, not to event times{}",
                     self.warning_of_end_time()
                         .map(|warning| format!("; {warning}"))
                         .unwrap_or_default()
                 ),
-            }),
+            )),
             false => Ok(()),
         }
     }

@@ -24,7 +24,7 @@ use loader_store::ops::{self, PendingFile};
 use serde::{Deserialize, Serialize};
 
 use crate::decode::{FoundSchema, ParsedSchema, RecordPart, SchemaBundle, ValueFormat};
-use crate::error::{Error, chain};
+use crate::error::{Error, chain, refused};
 
 /// The time that a plan spends on asking whether a stored schema is still the registry's.
 const REVALIDATION_TIMEOUTS: Timeouts = Timeouts {
@@ -209,17 +209,15 @@ impl<'a> SchemaResolver<'a> {
             && !now.decodes_like(&stored)
         {
             let path = self.path(name).map(|(_, path)| place.store.uri(&path));
-            return Err(Error::Refused {
-                problem: format!(
-                    "the registry's {id} differs from the one that earlier loads fetched"
-                ),
-                remedy: format!(
+            return Err(refused(
+                format!("the registry's {id} differs from the one that earlier loads fetched"),
+                format!(
                     "restore the registry. If the records still to load have the new schema, delete {}; if they \
                      have the old one, put it into `source.registry.directory`. If the subject is in a context, \
                      earlier releases read the default context's schema: delete that file, and check their runs",
                     path.unwrap_or_default()
                 ),
-            });
+            ));
         }
         Ok(Some(fetched))
     }

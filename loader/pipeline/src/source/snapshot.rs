@@ -18,7 +18,7 @@ use loader_dataset::plan::Isolation;
 pub use super::continuity::LogOffsets;
 use super::continuity::PositionChecker;
 use super::known_positions::KnownPositions;
-use crate::error::Error;
+use crate::error::{Error, config};
 use crate::job::clients::isolation;
 use crate::job::{EndAt, JobConfig, StartAt};
 use crate::source::start_offsets;
@@ -155,11 +155,9 @@ pub async fn take(
 ) -> Result<SourceSnapshot, Error> {
     client.require_supported_version().await?;
     let Some(cluster_id) = client.cluster().await?.cluster_id else {
-        return Err(Error::Config {
-            problems: vec![
-                "the brokers report no cluster id, which is required to track positions".to_owned(),
-            ],
-        });
+        return Err(config(
+            "the brokers report no cluster id, which is required to track positions".to_owned(),
+        ));
     };
     let mut snapshot = SourceSnapshot {
         cluster_id,
@@ -219,12 +217,8 @@ impl OffsetLookup<'_> {
     async fn topic(&self, metadata: &TopicMetadata) -> Result<TopicSnapshot, Error> {
         let topic = &metadata.name;
         let all: Vec<i32> = metadata.partitions.iter().map(|p| p.partition).collect();
-        let led: Vec<i32> = metadata
-            .partitions
-            .iter()
-            .filter(|p| p.leader.is_some())
-            .map(|p| p.partition)
-            .collect();
+        let led = metadata.partitions.iter().filter(|p| p.leader.is_some());
+        let led: Vec<i32> = led.map(|p| p.partition).collect();
         let is_new = all.iter().all(|p| self.known.get(topic, *p).is_none());
         let new: &[i32] = if is_new { &led } else { &[] };
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::job::{JobConfig, StartAt};
 
 /// The next offset to load, by partition.
@@ -39,12 +39,12 @@ pub(crate) async fn offsets(
         .keys()
         .find(|partition| !partitions.contains(partition))
     {
-        Some(unknown) => Err(Error::Refused {
-            problem: format!(
+        Some(unknown) => Err(refused(
+            format!(
                 "`source.start` has a position for {topic}-{unknown}, but the source has no such partition"
             ),
-            remedy: "check that `source.start` belongs to this cluster".to_owned(),
-        }),
+            "check that `source.start` belongs to this cluster",
+        )),
         None => Ok(offsets),
     }
 }

@@ -162,10 +162,8 @@ impl Source {
         let Some(partition) = self.reader.partitions.get_mut(index) else {
             return Ok(None);
         };
-        let (offsets, limits) = (
-            &read.decoded.offsets,
-            schedule.limits(self.margin_ms, now_ms()),
-        );
+        let offsets = &read.decoded.offsets;
+        let limits = schedule.limits(self.margin_ms, now_ms());
         let classes = partition
             .position
             .classify(offsets, &read.decoded.event_times_ms, &limits);

@@ -254,10 +254,8 @@ fn data_files(
     topics: &mut BTreeSet<Arc<str>>,
 ) -> impl DoubleEndedIterator<Item = DataFile> {
     let has_unknown_times = run.event_time_from.first() != Some(&run.counts.rows);
-    let (is_bounded, directory) = (
-        is_bounded(run.grouping, has_unknown_times),
-        run.number.directory(),
-    );
+    let is_bounded = is_bounded(run.grouping, has_unknown_times);
+    let directory = run.number.directory();
     run.files.iter().map(move |file| DataFile {
         owner: FileOwner::Run {
             number: run.number,

@@ -87,10 +87,8 @@ impl Log {
                 continue;
             };
             let numbers: Vec<i32> = of_topic.iter().map(|range| range.partition).collect();
-            let (at, level) = (
-                OffsetSpec::Timestamp(time),
-                isolation(plan.source.isolation),
-            );
+            let at = OffsetSpec::Timestamp(time);
+            let level = isolation(plan.source.isolation);
             let mut listed = self
                 .tail
                 .client()

@@ -124,10 +124,8 @@ impl TableScan {
         }
         let mut parts: Vec<Batches> = Vec::new();
         if let Some(archive) = self.table.archive.clone() {
-            let (scan, ahead) = (
-                self.clone(),
-                if self.needs_few_rows { 1 } else { OPEN_FILES },
-            );
+            let scan = self.clone();
+            let ahead = if self.needs_few_rows { 1 } else { OPEN_FILES };
             let files = share(&self.files, thread, self.threads());
             let opened = files.map(move |file| scan.clone().read_file(Arc::clone(&archive), file));
             parts.push(opened.buffered(ahead).try_flatten().boxed());

@@ -135,10 +135,8 @@ enum RenameOutcome {
 
 impl Publisher<'_> {
     async fn rename(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
-        let (out, target) = (
-            self.staging.paths().out(number),
-            self.location.layout.run(number),
-        );
+        let out = self.staging.paths().out(number);
+        let target = self.location.layout.run(number);
         failpoint!("publish.before");
         let refused = match self.location.store.rename_no_overwrite(&out, &target).await {
             Ok(()) => return Ok(RenameOutcome::Published),

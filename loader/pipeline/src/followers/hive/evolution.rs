@@ -4,7 +4,7 @@
 use loader_dataset::manifest::Manifest;
 
 use crate::columns::{Column, ColumnType, TableSchema};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::job::JobConfig;
 
 /// Compares the next run's files with the newest run's files, and returns warnings.
@@ -57,13 +57,13 @@ pub(crate) fn check(
              changed one another `name`"
         }
     };
-    Err(Error::Refused {
-        problem: format!(
+    Err(refused(
+        format!(
             "the Hive table cannot follow this change: {}",
             misread.join("; ")
         ),
-        remedy: remedy.to_owned(),
-    })
+        remedy,
+    ))
 }
 
 fn compatibility_change(job: &JobConfig, newest: &Manifest) -> Option<String> {

@@ -8,7 +8,7 @@ use crate::columns::TableSchema;
 use crate::encode::avro::Codec;
 use crate::encode::contains_type;
 use crate::encode::parquet::{Compatibility, Compression};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::job::OutputConfig;
 
 /// The most digits of a decimal that Parquet stores as an integer.
@@ -43,14 +43,13 @@ pub(crate) async fn refuse_for_hive_4(
         && let Ok(Some(version)) = metastore.version().await
         && major(&version) > Some(3)
     {
-        return Err(Error::Refused {
-            problem: format!(
+        return Err(refused(
+            format!(
                 "the Metastore belongs to Hive {version}, which would shift the times before 1582 in column `{column}` \
                  of files for Hive 3"
             ),
-            remedy: "remove `output.parquet.compatibility`; this Hive reads standard files"
-                .to_owned(),
-        });
+            "remove `output.parquet.compatibility`; this Hive reads standard files",
+        ));
     }
     Ok(())
 }

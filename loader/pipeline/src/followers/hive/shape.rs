@@ -13,9 +13,10 @@ use loader_hive::{Column, Definition, Metastore, Storage, Table, TableChange, Ta
 use super::columns::{self, TableColumn};
 use super::ddl::Dialect;
 use super::{HiveContext, avro_schema, hive3};
-use crate::error::{Error, config};
+use crate::error::{Error, config, refused};
 use crate::job::placeholders::{ORIGINAL, TOPIC, name_in, placeholder};
 use crate::job::{JobConfig, OutputConfig};
+use crate::joined;
 
 /// A dataset as a table.
 #[derive(Debug, Clone)]
@@ -36,12 +37,9 @@ impl Shape {
     /// # Errors
     /// [`Error::Config`] if `hive.table` is not a name.
     pub fn of_run(job: &JobConfig, place: &DatasetLocation, run: &Manifest) -> Result<Self, Error> {
+        let topic = run.partitions.first().map(|state| &state.key.topic);
         Ok(Self {
-            name: table_name(
-                job,
-                place,
-                run.partitions.first().map(|state| &state.key.topic),
-            )?,
+            name: table_name(job, place, topic)?,
             location: place.uri(),
             fields: run.schema.to_arrow(),
             output: job.output.clone(),
@@ -59,12 +57,9 @@ impl Shape {
     /// # Errors
     /// Same as [`Shape::of_run`].
     pub fn of_plan(job: &JobConfig, place: &DatasetLocation, plan: &Plan) -> Result<Self, Error> {
+        let topic = plan.partitions.first().map(|planned| &planned.topic);
         Ok(Self {
-            name: table_name(
-                job,
-                place,
-                plan.partitions.first().map(|planned| &planned.topic),
-            )?,
+            name: table_name(job, place, topic)?,
             location: place.uri(),
             fields: plan.schema.to_arrow(),
             output: job.output.clone(),
@@ -114,10 +109,8 @@ impl Shape {
             return Ok(None);
         };
         let format_keys = |keys: &[Column]| {
-            keys.iter()
-                .map(|key| format!("{} {}", key.name, key.hive_type))
-                .collect::<Vec<_>>()
-                .join(", ")
+            let typed = |key: &Column| format!("{} {}", key.name, key.hive_type);
+            joined(keys.iter().map(typed), ", ")
         };
         let problem = if !is_same_location(&table.location(), &self.location) {
             format!(
@@ -126,16 +119,16 @@ impl Shape {
                 self.location
             )
         } else if !table.keeps_files() {
-            return Err(Error::Refused {
-                problem: format!(
+            return Err(refused(
+                format!(
                     "the table {} owns its files, so dropping it would delete the dataset",
                     self.name
                 ),
-                remedy: format!(
+                format!(
                     "alter table {} set tblproperties ('EXTERNAL' = 'TRUE', 'external.table.purge' = 'false')",
                     self.name
                 ),
-            });
+            ));
         } else if !table.is_stored_as(self.storage) {
             format!("it is not stored as {:?}", self.storage)
         } else if table.partition_keys() != self.partition_keys() {
@@ -270,10 +263,10 @@ impl Shape {
         let database = &self.name.database;
         match metastore.has_database(database).await? {
             true => Ok(()),
-            false => Err(Error::Refused {
-                problem: format!("the Metastore has no database `{database}`"),
-                remedy: format!("correct `hive.table`, or run `create database {database}`"),
-            }),
+            false => Err(refused(
+                format!("the Metastore has no database `{database}`"),
+                format!("correct `hive.table`, or run `create database {database}`"),
+            )),
         }
     }
 

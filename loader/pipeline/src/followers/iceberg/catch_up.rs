@@ -9,7 +9,7 @@ use loader_dataset::commit::markers::{mark_complete_hours, read_followed, write_
 use loader_dataset::commit::rewind_cleanup::is_rewound;
 use loader_dataset::data_file::{ParquetFile, StoredFile};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
+use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_dataset::{Error as DatasetError, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
@@ -169,9 +169,7 @@ impl TableChange for CatchUp {
                 return Ok(Some(commit));
             };
             let files: Vec<_> = run
-                .files
-                .iter()
-                .filter(|file| file.kind == FileKind::Data)
+                .data_files()
                 .map(|file| describe(follower, &run, &layout, file))
                 .collect();
             let described = futures::stream::iter(files).buffered(OPEN_FILES);
@@ -205,13 +203,8 @@ async fn describe(
     };
     let path = place.file(run.number, &file.path).map_err(|_| invalid())?;
     let uri = place.store.uri(&path);
-    let opened = match ParquetFile::open(StoredFile::new(
-        Arc::clone(&place.store),
-        path,
-        file.bytes,
-    ))
-    .await
-    {
+    let stored = StoredFile::new(Arc::clone(&place.store), path, file.bytes);
+    let opened = match ParquetFile::open(stored).await {
         Err(DatasetError::Store(loader_store::Error::NotFound { .. })) => {
             return Err(unusable(follower, run, &format!("{uri} is missing")));
         }

@@ -73,10 +73,8 @@ impl ChecksumCheck {
         Ok(match self.runs.entry(number.0) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let (directory, files) = (
-                    place.layout.run(number),
-                    read_manifest(place, number).await?.files,
-                );
+                let directory = place.layout.run(number);
+                let files = read_manifest(place, number).await?.files;
                 new.insert(
                     files
                         .into_iter()

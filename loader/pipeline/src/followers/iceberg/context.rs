@@ -206,38 +206,28 @@ async fn credentials(iceberg: &IcebergConfig) -> Result<Credentials, Error> {
         .read()
         .await
         .map_err(|error| config(error.to_string()))?;
-    Ok(
-        match (
-            secret.map(|secret| secret.expose().trim().to_owned()),
-            &iceberg.oauth,
-        ) {
-            (None, _) => Credentials::None,
-            (Some(token), None) => Credentials::Token(token),
-            (Some(secret), Some(oauth)) => Credentials::Client {
-                token_url: oauth.token_url.clone(),
-                id: oauth.client_id.clone(),
-                secret,
-                scope: oauth.scope.clone().unwrap_or_else(|| "catalog".to_owned()),
-            },
+    let secret = secret.map(|secret| secret.expose().trim().to_owned());
+    Ok(match (secret, &iceberg.oauth) {
+        (None, _) => Credentials::None,
+        (Some(token), None) => Credentials::Token(token),
+        (Some(secret), Some(oauth)) => Credentials::Client {
+            token_url: oauth.token_url.clone(),
+            id: oauth.client_id.clone(),
+            secret,
+            scope: oauth.scope.clone().unwrap_or_else(|| "catalog".to_owned()),
         },
-    )
+    })
 }
 
 /// Refuses a new table whose paths readers would take for a URI with a query or a fragment. It could not be moved later.
 fn refuse_uri_delimiters(place: &DatasetLocation, config: &IcebergConfig) -> Result<(), Error> {
-    let mut paths = config
-        .location
-        .as_deref()
-        .into_iter()
-        .chain([place.layout.root().as_str()]);
-    paths
-        .find(|path| path.contains(['#', '?']))
-        .map_or(Ok(()), |path| {
-            Err(refused(
-                format!(
-                    "the path {path} has a `#` or a `?`, at which some readers of a table cut it"
-                ),
-                "choose an `output.dataset` and an `iceberg.location` without them",
-            ))
-        })
+    let root = place.layout.root().as_str();
+    let mut paths = config.location.as_deref().into_iter().chain([root]);
+    match paths.find(|path| path.contains(['#', '?'])) {
+        Some(path) => Err(refused(
+            format!("the path {path} has a `#` or a `?`, at which some readers of a table cut it"),
+            "choose an `output.dataset` and an `iceberg.location` without them",
+        )),
+        None => Ok(()),
+    }
 }

@@ -17,7 +17,7 @@ const PREFIX: &str = "logferry.";
 const VERSION: u32 = 1;
 
 /// The value of `logferry.<dataset id>`. It changes only in a commit that moves `main`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Position {
     version: u32,
@@ -98,19 +98,7 @@ impl Position {
         Self {
             version: VERSION,
             dataset,
-            run: RunNumber(0),
-            run_uuid: None,
-            snapshot_id: None,
-            sequence_number: 0,
-            expired_before_ms: None,
-            has_foreign_deletes: false,
-            rewritten_through: RunNumber(0),
-            offsets_repeated_in: None,
-            partitions: 0,
-            partition_added_in: None,
-            masks: Vec::new(),
-            rewinds: Vec::new(),
-            erasures: FollowedErasures::default(),
+            ..Self::default()
         }
     }
 

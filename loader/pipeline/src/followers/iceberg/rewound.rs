@@ -15,7 +15,7 @@ use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::data_file::Coordinates;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, Rewound};
+use loader_dataset::manifest::{Manifest, PublishedFile, Rewound};
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::snapshot::SnapshotChange;
@@ -37,7 +37,7 @@ use crate::followers::Access;
 type TimeRange = (i64, i64);
 
 /// The rows that a rewind takes out of a table.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RewoundRows {
     files: LiveFiles,
     /// The paths of the table's files, each with true if delete files may hide some of its rows.
@@ -91,7 +91,7 @@ fn data_files<'a>(
     run: &'a Manifest,
 ) -> impl Iterator<Item = (&'a PublishedFile, String)> + use<'a> {
     let directory = follower.place.layout.run(run.number);
-    let files = run.files.iter().filter(|file| file.kind == FileKind::Data);
+    let files = run.data_files();
     files.map(move |file| (file, format!("{directory}/{}", file.path)))
 }
 
@@ -123,15 +123,7 @@ impl RewoundRows {
             files,
             paths,
             runs: RewoundRuns::after(target),
-            times: Vec::new(),
-            all_times: None,
-            oldest_updated: None,
-            updated_after: None,
-            moved_rows: 0,
-            offsets: RewoundOffsets::default(),
-            undone_target: None,
-            lost: Vec::new(),
-            obstacle: None,
+            ..Self::default()
         })
     }
 
@@ -193,18 +185,15 @@ impl RewoundRows {
         let stored = stored.filter(|stored| !stored.given_up);
         if let Some(stored) = &stored {
             for (file, path) in data_files(follower, stored) {
-                self.all_times = self
-                    .all_times
-                    .into_iter()
-                    .chain([times_of(file)])
-                    .reduce(union);
+                let times = times_of(file);
+                self.all_times = Some(self.all_times.map_or(times, |all| union(all, times)));
                 match self.paths.get(&path) {
                     Some(false) => continue,
                     // A writer that updates a row without rewriting its file deletes it there, and adds it to a file of its own.
                     Some(true) => {}
                     None => self.moved_rows += file.rows,
                 }
-                self.times.push(times_of(file));
+                self.times.push(times);
             }
         } else {
             self.times.push((i64::MIN, i64::MAX));

@@ -164,13 +164,11 @@ impl<'a> Rewriter<'a> {
             .io
             .locate(self.unsent.last().map_or("", String::as_str))
             .await?;
-        let (bytes, uri) = (
-            written.bytes,
-            format!(
-                "{}/{}",
-                self.directory,
-                checksums::file_name(&written.checksum)
-            ),
+        let bytes = written.bytes;
+        let uri = format!(
+            "{}/{}",
+            self.directory,
+            checksums::file_name(&written.checksum)
         );
         let (_, path) = self.follower.io.locate(&uri).await?;
         self.unsent.push(uri.clone());

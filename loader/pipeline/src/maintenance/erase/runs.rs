@@ -46,11 +46,8 @@ pub(super) async fn erase(
     }
     search.read_new_columns(place).await?;
     search.report.missing_runs = snapshot.runs.missing();
-    let searched_files = |LiveRun {
-                              manifest,
-                              mut files,
-                              ..
-                          }| {
+    let searched_files = |run: LiveRun| {
+        let (manifest, mut files) = (run.manifest, run.files);
         files.retain(|file| file.kind == FileKind::Rejected || manifest.number > in_table);
         (manifest, files)
     };
@@ -167,11 +164,10 @@ impl RunEraser<'_> {
         }
         let report = &mut self.search.report;
         report.files += 1;
-        *(if published.kind == FileKind::Data {
-            &mut report.rows
-        } else {
-            &mut report.rejected
-        }) += matches.positions.len();
+        match published.kind {
+            FileKind::Data => report.rows += matches.positions.len(),
+            FileKind::Rejected => report.rejected += matches.positions.len(),
+        }
         let Some(staging) = self.staging else {
             return Ok(());
         };
@@ -211,11 +207,9 @@ impl RunEraser<'_> {
         positions: &RoaringTreemap,
         target: &StorePath,
     ) -> Result<PublishedFile, Error> {
-        let (job, schema, format) = (
-            self.dataset.session.job(),
-            run.file_schema(published.kind),
-            run.format_of(published.kind),
-        );
+        let job = self.dataset.session.job();
+        let schema = run.file_schema(published.kind);
+        let format = run.format_of(published.kind);
         let mut parquet = job.output.parquet.clone();
         parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
         parquet.compatibility = if published.kind == FileKind::Data {

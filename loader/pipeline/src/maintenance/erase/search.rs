@@ -283,35 +283,22 @@ impl Search {
 
     fn note_lost_rows(&mut self, runs: &[Option<RunNumber>]) {
         for run in runs.chunk_by(PartialEq::eq).filter_map(<[_]>::first) {
-            match run {
-                Some(run) => drop(
-                    self.lost_runs
-                        .entry(*run)
-                        .and_modify(|has_rows| *has_rows = true),
-                ),
-                None => self.has_rows_without_runs = true,
+            self.has_rows_without_runs |= run.is_none();
+            if let Some(has_rows) = run.and_then(|run| self.lost_runs.get_mut(&run)) {
+                *has_rows = true;
             }
         }
     }
 
     /// Counts the secrets with which runs may have masked one of the fields, and that it lacks.
     fn other_secrets(&self) -> usize {
-        let rules = self
-            .columns
-            .iter()
-            .filter_map(|(schema, _)| schema.privacy.as_ref())
-            .chain(&self.lost_rules);
-        let masking = rules.filter(|rules| {
+        let of_runs = self.columns.iter().flat_map(|(schema, _)| &schema.privacy);
+        let masking = of_runs.chain(&self.lost_rules).filter(|rules| {
             let mut fields = self.filter.fields();
             fields.any(|field| rules.has_hashes_at(if field == KEY { KEY_FIELD } else { field }))
         });
-        let checks: BTreeSet<_> = masking
-            .filter_map(|rules| rules.secret_check.as_ref())
-            .collect();
-        checks
-            .into_iter()
-            .filter(|check| !self.secret_checks.contains(*check))
-            .count()
+        let checks = BTreeSet::from_iter(masking.filter_map(|rules| rules.secret_check.clone()));
+        checks.difference(&self.secret_checks).count()
     }
 
     /// Describes the files of one kind in a run.
@@ -380,21 +367,12 @@ impl Search {
                     continue;
                 }
                 matches.positions.insert(start + row as u64);
-                let (found, in_table) = (
-                    coordinates.get(row),
-                    files.is_table.then(|| coordinates.scope(row, run)),
-                );
+                let found = coordinates.get(row);
+                let in_table = files.is_table.then(|| coordinates.scope(row, run));
                 let (topic, partition) =
                     found.map_or(("", 0), |(topic, partition, _)| (topic, partition));
-                let (count, offsets) = matches
-                    .offsets
-                    .entry(ErasedRows::new(
-                        files.run,
-                        topic.to_owned(),
-                        partition,
-                        in_table,
-                    ))
-                    .or_default();
+                let entry = ErasedRows::new(files.run, topic.to_owned(), partition, in_table);
+                let (count, offsets) = matches.offsets.entry(entry).or_default();
                 *count += 1;
                 offsets.extend(found.map(|(.., offset)| offset));
             }

@@ -68,12 +68,8 @@ pub(super) async fn erase(
         if staging.is_none() || left.iter().all(|file| eraser.examined.contains(&file.uri)) {
             let table = state.metadata();
             eraser.search.add_lost_rules(&state.position.masks);
-            eraser.search.report.rows += eraser.rows_without_offsets
-                + eraser
-                    .counted
-                    .values()
-                    .map(ErasedOffsets::rows)
-                    .sum::<u64>();
+            let with_offsets: u64 = eraser.counted.values().map(ErasedOffsets::rows).sum();
+            eraser.search.report.rows += with_offsets + eraser.rows_without_offsets;
             eraser.search.report.table = Some(RetainedFiles {
                 until_ms: table
                     .collects_garbage()

@@ -2,6 +2,7 @@
 
 use loader_dataset::failpoint;
 use loader_dataset::manifest::Manifest;
+use loader_dataset::removals::is_before;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
@@ -51,12 +52,8 @@ impl TableChange for ExpireRows {
         };
         let mut change = SnapshotChange::default();
         let files = follower.list(state).await?.data.into_values();
-        change.removed = files
-            .filter(|file| {
-                file.bounds_ms()
-                    .is_some_and(|(_, greatest)| greatest < before_ms)
-            })
-            .collect();
+        let expired = files.filter(|file| is_before(file.bounds_ms().unzip().1, self.before_ms));
+        change.removed = expired.collect();
         if change.removed.is_empty() {
             return Ok(None);
         }
@@ -74,8 +71,7 @@ impl TableChange for ExpireRows {
 #[derive(Debug)]
 pub(super) struct ExpireSnapshots {
     now_ms: i64,
-    max_age_ms: Option<i64>,
-    dry_run: bool,
+    maintenance: Maintenance,
     /// The snapshots in the last attempt.
     pub(super) expired: usize,
 }
@@ -85,8 +81,7 @@ impl ExpireSnapshots {
         // The snapshots of the earlier steps are younger than the command.
         Self {
             now_ms: now_ms(),
-            max_age_ms: maintenance.snapshot_age.map(|age| age.as_ms()),
-            dry_run: maintenance.dry_run,
+            maintenance,
             expired: 0,
         }
     }
@@ -99,12 +94,13 @@ impl TableChange for ExpireSnapshots {
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
         let table = state.metadata();
-        let expired = table.expired(self.now_ms, self.max_age_ms);
+        let max_age_ms = self.maintenance.snapshot_age.map(|age| age.as_ms());
+        let expired = table.expired(self.now_ms, max_age_ms);
         if expired.snapshots.is_empty() && expired.refs.is_empty() {
             return Ok(None);
         }
         self.expired = expired.snapshots.len();
-        if self.dry_run {
+        if self.maintenance.dry_run {
             return Ok(None);
         }
         if state

@@ -7,6 +7,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::ParquetFile;
 use loader_dataset::layout::RunNumber;
+use loader_dataset::removals::is_before;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::path_of;
 use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
@@ -25,7 +26,7 @@ use crate::now_ms;
 /// The files that become one file. A single one is upgraded.
 type FileGroup = Vec<Arc<LiveFile>>;
 
-/// The size of a merged file, or its limit.
+/// The limits of a merged file.
 #[derive(Debug, Clone, Copy)]
 struct FileSize {
     bytes: u64,
@@ -56,10 +57,7 @@ pub(super) async fn merge_files(
         let run = follower.run_of(&file.uri);
         report.young_files += usize::from(run > Some(last_run));
         let may_merge = run.map_or_else(|| is_rewritten(file), |run| run <= last_run);
-        let has_expired = file
-            .bounds_ms()
-            .zip(expired_before_ms)
-            .is_some_and(|((_, greatest), ms)| greatest < ms);
+        let has_expired = is_before(file.bounds_ms().unzip().1, expired_before_ms);
         if may_merge && !has_expired && files.deletes_for(file).next().is_none() {
             partitions
                 .entry((file.spec_id, &file.partition))
@@ -142,30 +140,20 @@ fn groups(mut files: FileGroup, limits: FileSize) -> Vec<FileGroup> {
     // A few late rows are not worth rewriting a large file.
     files.pop_if(|largest| largest.bytes > (4 * (total - largest.bytes)).max(limits.bytes / 16));
     files.sort_by_key(|file| file.bounds);
-    let mut groups: Vec<(FileSize, FileGroup)> = Vec::new();
+    let mut groups: Vec<FileGroup> = Vec::new();
+    let (mut bytes, mut rows) = (0, 0);
     for file in files {
-        let fits = |(sum, _): &&mut (FileSize, _)| {
-            sum.bytes < limits.bytes / 4 * 3 && sum.rows + file.rows <= limits.rows
-        };
-        match groups.last_mut().filter(fits) {
-            Some((sum, group)) => {
-                (sum.bytes, sum.rows) = (sum.bytes + file.bytes, sum.rows + file.rows);
-                group.push(file);
-            }
-            None => groups.push((
-                FileSize {
-                    bytes: file.bytes,
-                    rows: file.rows,
-                },
-                vec![file],
-            )),
+        let fits = bytes < limits.bytes / 4 * 3 && rows + file.rows <= limits.rows;
+        if let Some(group) = groups.last_mut().filter(|_| fits) {
+            (bytes, rows) = (bytes + file.bytes, rows + file.rows);
+            group.push(file);
+        } else {
+            (bytes, rows) = (file.bytes, file.rows);
+            groups.push(vec![file]);
         }
     }
+    groups.retain(|group| group.len() > 1);
     groups
-        .into_iter()
-        .map(|(_, group)| group)
-        .filter(|group| group.len() > 1)
-        .collect()
 }
 
 struct Merger<'a> {

@@ -10,7 +10,6 @@ use std::collections::{BTreeSet, HashMap};
 
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
-use loader_dataset::manifest::FileKind;
 use loader_dataset::removals::{PrunedDays, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
@@ -127,13 +126,11 @@ impl Candidates {
             let has = |name| entries.iter().any(|entry| entry.name() == name);
             self.with_rejected.extend(has(REJECTED).then_some(number));
             if has(TABLE) {
-                let (run, uri) = (
-                    read_manifest(place, number).await?,
-                    place.store.uri(&directory),
-                );
-                let files = run.files.iter().filter(|file| {
-                    file.kind == FileKind::Data && directory.try_join(&file.path).is_ok()
-                });
+                let run = read_manifest(place, number).await?;
+                let uri = place.store.uri(&directory);
+                let files = run
+                    .data_files()
+                    .filter(|file| directory.try_join(&file.path).is_ok());
                 self.groups.push((
                     Some(format!("{uri}/{TABLE}")),
                     files.map(|file| format!("{uri}/{}", file.path)).collect(),
@@ -150,11 +147,8 @@ impl Candidates {
             |entries: Vec<Entry>| entries.iter().map(|entry| store.uri(&entry.path)).collect();
         for writer in list_if_any(&*store, &rewritten).await? {
             if let Ok(id) = writer.name().parse()
-                && place
-                    .store
-                    .stat(place.layout.staging(id).directory())
-                    .await?
-                    .is_none()
+                && let staging = place.layout.staging(id)
+                && place.store.stat(staging.directory()).await?.is_none()
             {
                 self.groups.push((
                     Some(store.uri(&writer.path)),
@@ -202,11 +196,9 @@ impl TableChange for Fence<'_> {
                 && !self.reachable.contains_key(&path)
                 && !self.candidates.expired.contains(&path)
         };
-        let may_grow = |(directory, files): &(Option<String>, Vec<String>)| {
-            directory.is_some() && files.is_empty()
-        };
-        let needs_fence = self.candidates.groups.iter().any(|group| {
-            may_grow(group) || group.1.iter().map(|uri| path_of(uri)).any(is_in_doubt)
+        let needs_fence = self.candidates.groups.iter().any(|(directory, files)| {
+            let may_grow = directory.is_some() && files.is_empty();
+            may_grow || files.iter().map(|uri| path_of(uri)).any(is_in_doubt)
         });
         match needs_fence && !has_moved {
             true => follower.empty_snapshot(state).await.map(Some),

@@ -6,10 +6,10 @@ use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, PartitionState, Rewound, RunRef};
 use uuid::Uuid;
 
-use crate::error::Error;
+use crate::error::{Error, refused};
 
 /// The part of a dataset's history that a rewind concerns.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RewindHistory {
     /// The last run to keep; never a rewind or a placeholder.
     pub(crate) target: Option<Manifest>,
@@ -26,11 +26,7 @@ impl RewindHistory {
         newest: RunNumber,
         mut to: RunNumber,
     ) -> Result<Self, Error> {
-        let mut history = Self {
-            target: None,
-            taken_back: Vec::new(),
-            earliest_ms: None,
-        };
+        let mut history = Self::default();
         let mut number = newest;
         while number >= to && number > RunNumber(0) {
             let mut run = read_manifest(place, number).await?;
@@ -58,13 +54,13 @@ impl RewindHistory {
                 Some(rewind) => format!("it was rewound by {}", rewind.number.directory()),
                 None => "there is no such run".to_owned(),
             };
-            return Err(Error::Refused {
-                problem: format!("cannot rewind to {}: {problem}", to.directory()),
-                remedy: format!(
+            return Err(refused(
+                format!("cannot rewind to {}: {problem}", to.directory()),
+                format!(
                     "specify the last run to keep; the nearest earlier one is --to {}",
                     number.0
                 ),
-            });
+            ));
         }
         history.taken_back.reverse();
         Ok(history)

@@ -11,7 +11,7 @@ use loader_dataset::manifest::{GapReason, LoadedRange, Manifest, PartitionKey, P
 use loader_dataset::skip;
 
 use super::history::RewindHistory;
-use crate::error::{Error, Exit, chain};
+use crate::error::{Error, Exit, chain, refused};
 use crate::job::clients::{client_config, isolation};
 use crate::job::{JobConfig, StartAt};
 use crate::quantity::in_bytes;
@@ -88,12 +88,9 @@ pub(crate) async fn prove_reloadable(
         let source = sources
             .iter()
             .find(|source| source.holds(cluster))
-            .ok_or_else(|| Error::Refused {
-                problem: format!(
+            .ok_or_else(|| refused(format!(
                     "these runs contain records from cluster `{cluster}`, which the job does not connect to"
-                ),
-                remedy: "add a job file with that cluster's brokers: --also JOB".to_owned(),
-            })?;
+                ), "add a job file with that cluster's brokers: --also JOB"))?;
         source.check_logs(&ranges, newest).await?;
         for loaded in &ranges {
             source.check_records(loaded).await?;

@@ -125,17 +125,11 @@ impl<'a> ChainCheck<'a> {
         let removed = manifest.converted.as_ref().map_or((0, 0), |origin| {
             (origin.removed_rows, origin.removed_rejected)
         });
+        let data = counts.rows.saturating_sub(removed.0);
+        let rejected = counts.rejected.saturating_sub(removed.1);
         for (kind, name, counted) in [
-            (
-                FileKind::Data,
-                "data",
-                counts.rows.saturating_sub(removed.0),
-            ),
-            (
-                FileKind::Rejected,
-                "rejected",
-                counts.rejected.saturating_sub(removed.1),
-            ),
+            (FileKind::Data, "data", data),
+            (FileKind::Rejected, "rejected", rejected),
         ] {
             let files = manifest.files.iter().filter(|file| file.kind == kind);
             let rows = files.fold(0_u64, |sum, file| sum.saturating_add(file.rows));
@@ -256,19 +250,10 @@ impl<'a> ChainCheck<'a> {
         for gap in &self.manifest.accepted_gaps {
             let at = (&gap.topic, gap.partition);
             let is_at = |s: &&PartitionState| (&s.key.topic, s.key.partition) == at;
-            let mut moved = self
-                .manifest
-                .partitions
-                .iter()
-                .filter(is_at)
-                .filter(|now| now.start == gap.start);
-            let is_jump = moved.any(|now| {
-                let mut earlier = before
-                    .partitions
-                    .iter()
-                    .filter(is_at)
-                    .chain(before.counterpart(now, self.manifest));
-                earlier.any(|old| old.end == gap.previous_end)
+            let is_jump = self.manifest.partitions.iter().filter(is_at).any(|now| {
+                let same = before.partitions.iter().filter(is_at);
+                let mut earlier = same.chain(before.counterpart(now, self.manifest));
+                now.start == gap.start && earlier.any(|old| old.end == gap.previous_end)
             });
             let fits = match gap.reason {
                 GapReason::Retention => gap.start > gap.previous_end,

@@ -22,7 +22,7 @@ use super::offsets::{FileOffsets, OffsetChecker};
 use crate::columns::iceberg::KAFKA_PARTITION;
 use crate::columns::{OFFSET, PARTITION, TOPIC};
 use crate::encode::avro::field_names;
-use crate::error::Error;
+use crate::error::{Error, internal};
 use crate::rejected::rejected_schema;
 
 /// Reads a file whose length matches the manifest, and passes its offsets to the `OffsetChecker`, if any.
@@ -59,10 +59,7 @@ pub(super) async fn check_file(
         Ok(inspection.problems)
     };
     let inspected = tokio::task::spawn_blocking(inspect).await;
-    inspected.map_err(|panicked| Error::Internal {
-        what: format!("cannot inspect {path}"),
-        source: Some(Box::new(panicked)),
-    })?
+    inspected.map_err(|panicked| internal(&format!("cannot inspect {path}"), panicked))?
 }
 
 /// Names of the columns that the files of a run have, by kind.
@@ -260,11 +257,7 @@ fn collect(
     while row < batch.num_rows() {
         let at = (topics.value(row), partitions.value(row));
         let same = |row: &usize| (topics.value(*row), partitions.value(*row)) == at;
-        let end = (row..batch.num_rows())
-            .take_while(same)
-            .last()
-            .unwrap_or(row)
-            + 1;
+        let end = row + (row..batch.num_rows()).take_while(same).count();
         audit.add(kind, at, (row..end).map(|row| offsets.value(row)), into);
         row = end;
     }

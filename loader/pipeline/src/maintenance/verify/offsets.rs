@@ -8,8 +8,6 @@ use loader_dataset::manifest::{FileKind, Manifest};
 
 use roaring::RoaringTreemap;
 
-use super::Problem;
-
 /// The description of rows that an erasure has recorded, but not removed.
 pub(super) const NOT_ERASED: &str =
     "that an erasure has recorded are still there; run `logferry erase` again";
@@ -96,20 +94,16 @@ impl OffsetChecker {
     /// Compares the offsets found with the erased ones, and if all files were added, with the manifest's counts.
     pub(super) fn finish(
         &self,
-        path: &str,
         erased: Option<&ErasedOffsets>,
         has_all_files: bool,
-    ) -> Vec<Problem> {
+    ) -> Vec<String> {
         let mut problems = Vec::new();
         for (key @ (topic, number), partition) in &self.partitions {
             let seen = partition.seen.lock();
             let (counted, erased) = (partition.counted, erased.and_then(|erased| erased.get(key)));
             let left = erased.map_or(0, |erased| erased.intersection_len(&seen.offsets));
             if left > 0 {
-                problems.push(Problem {
-                    path: path.to_owned(),
-                    problem: format!("{topic}-{number}: {left} offsets {NOT_ERASED}"),
-                });
+                problems.push(format!("{topic}-{number}: {left} offsets {NOT_ERASED}"));
             }
             let lacking = counted
                 .0
@@ -119,14 +113,11 @@ impl OffsetChecker {
             if has_all_files
                 && lacking.is_none_or(|(rows, rejected)| rows.saturating_add(rejected) != gone)
             {
-                problems.push(Problem {
-                    path: path.to_owned(),
-                    problem: format!(
+                problems.push(format!(
                         "{topic}-{number}: {} rows and {} rejected records are in the files, the manifest \
                          counts {} and {} (I2)",
                         seen.rows, seen.rejected, counted.0, counted.1
-                    ),
-                });
+                    ));
             }
         }
         problems

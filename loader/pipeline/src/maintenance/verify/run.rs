@@ -307,13 +307,10 @@ impl Verifier<'_> {
             .extend(problems.into_values().flatten());
         self.report.offsets_proved &= offsets;
         if offsets {
-            let (uri, erased) = (
-                self.place.store.uri(directory),
-                self.removals.erased.get(&manifest.number),
-            );
-            self.report
-                .problems
-                .extend(audit.finish(&uri, erased, all_there));
+            let erased = self.removals.erased.get(&manifest.number);
+            for problem in audit.finish(erased, all_there) {
+                self.add(directory, problem);
+            }
         }
         Ok(())
     }

@@ -214,10 +214,8 @@ impl Verifier<'_> {
             ..TableRows::default()
         };
         follower.last_run(state).await?;
-        (rows.report.files, rows.report.pending_runs) = (
-            files.data.len(),
-            newest.number.0.saturating_sub(state.position.run.0),
-        );
+        rows.report.files = files.data.len();
+        rows.report.pending_runs = newest.number.0.saturating_sub(state.position.run.0);
         rows.check_pending(follower, state.position.run, newest.number)
             .await?;
         if state.position.may_have_rewound_rows() {
@@ -239,38 +237,26 @@ impl Verifier<'_> {
         let with_runs = run_column::append_to(columns.fields());
         for live in files.data.values() {
             let file = TableFile::of(follower, files, live).await?;
-            match file
-                .stored
-                .store
-                .stat(&file.stored.path)
-                .await?
-                .map(|entry| entry.len)
-            {
-                None => rows
-                    .problems
-                    .push(format!("{} is in the table but missing", live.uri)),
-                Some(length) if length != live.bytes => rows.problems.push(format!(
-                    "{} has {length} bytes, the table says {}",
-                    live.uri, live.bytes
-                )),
-                Some(_) if reads_rows && file.is_damaged(checksums::in_name(&live.uri)).await? => {
-                    rows.problems.push(format!(
-                        "{} does not have the checksum in its name",
-                        live.uri
-                    ));
+            let problem = match file.stored.store.stat(&file.stored.path).await? {
+                None => "is in the table but missing".to_owned(),
+                Some(entry) if entry.len != live.bytes => {
+                    format!("has {} bytes, the table says {}", entry.len, live.bytes)
                 }
-                Some(_) if reads_rows => {
+                Some(_) if !reads_rows => continue,
+                Some(_) if file.is_damaged(checksums::in_name(&live.uri)).await? => {
+                    "does not have the checksum in its name".to_owned()
+                }
+                Some(_) => {
                     let mut batches = file.rows(&with_runs).await?;
                     while let Some(batch) = batches.try_next().await? {
-                        rows.add(
-                            &Coordinates::of(&batch, &columns)
-                                .map_err(|error| file.stored.invalid(error))?,
-                            &run_column::runs_of(&batch),
-                        );
+                        let coordinates = Coordinates::of(&batch, &columns)
+                            .map_err(|error| file.stored.invalid(error))?;
+                        rows.add(&coordinates, &run_column::runs_of(&batch));
                     }
+                    continue;
                 }
-                Some(_) => {}
-            }
+            };
+            rows.problems.push(format!("{} {problem}", live.uri));
         }
         if reads_rows {
             rows.compare(&state.position);
@@ -291,7 +277,7 @@ impl TableRows {
         let (place, mut number) = (&follower.place, newest);
         while number > last {
             let run = read_manifest(place, number).await?;
-            for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
+            for file in run.data_files() {
                 if let Ok(path) = place.layout.run(number).try_join(&file.path)
                     && place.store.stat(&path).await?.is_none()
                 {
@@ -350,18 +336,12 @@ impl TableRows {
                     None => partition.loaded.add(offsets_of(range.start..range.end)),
                 }
             }
-            for file in run
-                .files
-                .iter()
-                .filter(|file| file.kind == FileKind::Data && rewind.is_none())
-            {
+            for file in run.data_files().filter(|_| rewind.is_none()) {
                 self.has_coordinates &= run.schema.coordinates;
-                let has_expired = file.max_event_time_ms.is_some_and(|ms| ms < self.since_ms);
-                *(if has_expired {
-                    &mut self.report.expired_rows
-                } else {
-                    &mut self.loaded
-                }) += file.rows;
+                match file.max_event_time_ms.is_some_and(|ms| ms < self.since_ms) {
+                    true => self.report.expired_rows += file.rows,
+                    false => self.loaded += file.rows,
+                }
             }
             self.rewound_runs.extend(rewind.map(|_| number));
             for gap in &run.accepted_gaps {
@@ -400,19 +380,14 @@ impl TableRows {
     /// Adds the offsets between a placeholder and the starts of the run after it.
     fn add_given_up(&mut self, placeholder: &Manifest, later: &[PartitionState]) {
         self.lost_runs.insert(placeholder.number);
-        for PartitionState {
-            key,
-            start,
-            topic_id,
-            ..
-        } in later
-        {
+        for next in later {
+            let (key, start) = (&next.key, next.start);
             // The lost run may have accepted a gap that went back.
             let before = placeholder
                 .partition(key)
-                .filter(|state| state.end <= *start && !state.is_of_other_topic(*topic_id));
+                .filter(|state| state.end <= start && !state.is_of_other_topic(next.topic_id));
             let from = before.map_or(0, |state| state.end);
-            self.partition(key.topic.as_str(), key.partition).given_up |= offsets_of(from..*start);
+            self.partition(key.topic.as_str(), key.partition).given_up |= offsets_of(from..start);
         }
     }
 
@@ -551,12 +526,9 @@ impl TableRows {
                 self.rewound_rows
             ));
         }
-        if problems
-            .iter()
-            .any(|problem| problem.ends_with(REWIND_MAY_BE_UNDONE))
-        {
-            self.problems
-                .retain(|general| !general.ends_with(REWIND_MAY_BE_UNDONE));
+        let is_of_rewind = |problem: &String| problem.ends_with(REWIND_MAY_BE_UNDONE);
+        if problems.iter().any(is_of_rewind) {
+            self.problems.retain(|general| !is_of_rewind(general));
         }
         self.problems.append(&mut problems);
         self.report.foreign_rows += seen.saturating_sub(self.loaded);

@@ -10,7 +10,7 @@ use loader_dataset::layout::{Layout, StagingLayout};
 use loader_store::{StoreConfig, StorePath};
 
 use super::confirm_topics;
-use crate::error::{Error, config};
+use crate::error::{Error, config, refused};
 use crate::job::EngineConfig;
 use crate::run::engine::attempts;
 use crate::run::memory::TaskMemory;
@@ -90,10 +90,10 @@ impl SingleTask {
             plan => Arc::new(plan?),
         };
         let Some(work) = plan.tasks.iter().find(|t| t.task == task) else {
-            return Err(Error::Refused {
-                problem: format!("the plan has no task {task}"),
-                remedy: "pass a line that `logferry load JOB --plan-only` has printed".to_owned(),
-            });
+            return Err(refused(
+                format!("the plan has no task {task}"),
+                "pass a line that `logferry load JOB --plan-only` has printed",
+            ));
         };
         if place.store.stat(&staging.done(task)).await?.is_some() {
             return Ok(());

@@ -17,23 +17,14 @@ pub(super) async fn explained(context: &TaskContext, error: Error) -> Error {
             },
             None => Error::Source(source),
         },
-        Error::Range {
-            topic,
-            partition,
-            offset,
-            mut problem,
-        } => {
-            if matches!(readable_settings(&context.client, &topic).await, Ok(None)) {
-                problem += " as far as this load knows: its principal lacks the DescribeConfigs permission on the topic";
+        mut other => {
+            if let Error::Range { topic, problem, .. } = &mut other
+                && matches!(readable_settings(&context.client, topic).await, Ok(None))
+            {
+                *problem += " as far as this load knows: its principal lacks the DescribeConfigs permission on the topic";
             }
-            Error::Range {
-                topic,
-                partition,
-                offset,
-                problem,
-            }
+            other
         }
-        other => other,
     }
 }
 

@@ -25,7 +25,8 @@ use super::encoder::Encoder;
 use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
 use super::spill::classify_error;
 use crate::encode::RowGroupCut;
-use crate::error::Error;
+use crate::error::{Error, internal};
+use crate::joined;
 use crate::rejected::rejected_schema;
 use crate::run::memory::{TaskMemory, UploadChunk};
 use crate::scan::ScanSink;
@@ -110,10 +111,8 @@ impl<'a> TaskFiles<'a> {
 
     fn count(&mut self, chunk: &Chunk) -> Result<(), Error> {
         for ((topic, partition), counts) in &chunk.counts {
-            let topic = TopicName::new(&**topic).map_err(|error| Error::Internal {
-                what: "the plan has an invalid topic name".to_owned(),
-                source: Some(Box::new(error)),
-            })?;
+            let topic = TopicName::new(&**topic)
+                .map_err(|error| internal("the plan has an invalid topic name", error))?;
             self.counts
                 .entry((topic, *partition))
                 .or_default()
@@ -193,11 +192,7 @@ impl<'a> TaskFiles<'a> {
         let name = format!("{}.{}", self.name, encoder.extension());
         let is_for_table = kind == FileKind::Data && self.context.plan.table.is_some();
         let parts = [if is_for_table { TABLE } else { "" }, directory, &name];
-        let path = parts
-            .into_iter()
-            .filter(|part| !part.is_empty())
-            .collect::<Vec<_>>()
-            .join("/");
+        let path = joined(parts.iter().filter(|part| !part.is_empty()), "/");
         Ok(OpenFile {
             sink: FileSink::new(self.directory.clone(), self.open.len()),
             path,
@@ -256,12 +251,8 @@ async fn note_closed(
     let Some(closed) = closing.join_next().await else {
         return Ok(());
     };
-    let (closed, mut published) = closed.unwrap_or_else(|source| {
-        Err(Error::Internal {
-            what: "closing a file panicked".to_owned(),
-            source: Some(Box::new(source)),
-        })
-    })?;
+    let (closed, mut published) =
+        closed.unwrap_or_else(|source| Err(internal("closing a file panicked", source)))?;
     published.bytes = closed.bytes;
     published.checksum = format_checksum(closed.crc);
     files.insert(closed.name, published);

@@ -19,7 +19,7 @@ use loader_store::{FileWriter, Operation, Store, StorePath};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::error::Error;
+use crate::error::{Error, internal};
 use crate::run::memory::UploadChunk;
 
 /// The queued chunks per file. The memory reservation for their bytes is the real limit.
@@ -293,12 +293,9 @@ impl Upload {
     /// Name and length of the closed file.
     async fn finish(self) -> Result<(String, u64), Error> {
         drop(self.pieces);
-        self.done.await.unwrap_or_else(|source| {
-            Err(Error::Internal {
-                what: "a file writer panicked".to_owned(),
-                source: Some(Box::new(source)),
-            })
-        })
+        self.done
+            .await
+            .unwrap_or_else(|source| Err(internal("a file writer panicked", source)))
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::process::{Child, Command};
 use super::output::{ClientEvent, ClientLog};
 use crate::error::{Error, Exit};
 use crate::job::{JobConfig, YarnConfig};
+use crate::joined;
 use crate::run::engine::Engine;
 
 /// The name of the input file in the job's directory.
@@ -52,12 +53,8 @@ impl Application {
             &format!("mapreduce.job.cache.files={program}#{PROGRAM}"),
         ]);
         if !yarn.files.is_empty() {
-            let files: Vec<_> = yarn
-                .files
-                .iter()
-                .map(|file| as_uri(&file.to_string_lossy()))
-                .collect();
-            streaming.args(["-files", &files.join(",")]);
+            let files = yarn.files.iter().map(|it| as_uri(&it.to_string_lossy()));
+            streaming.args(["-files", &joined(files, ",")]);
         }
         streaming
             .args([

@@ -10,14 +10,16 @@ use super::{InferenceInput, RowFormat};
 use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
 use crate::decode::{RecordPart, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, refused};
 
 impl InferenceInput<'_> {
     pub(super) async fn avro(&self) -> Result<RowFormat, Error> {
         let format = self.format_with(self.reader().await?);
-        let reader = format.reader().map_err(|problem| Error::Refused {
-            problem: problem.to_string(),
-            remedy: "correct the schema, or name another one in `records`".to_owned(),
+        let reader = format.reader().map_err(|problem| {
+            refused(
+                problem.to_string(),
+                "correct the schema, or name another one in `records`",
+            )
         })?;
         let writers = self.writers(&format, RecordPart::Value).await?;
         let mut found = match self.avro_columns(format.clone(), reader.as_ref(), &writers) {

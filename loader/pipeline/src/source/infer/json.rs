@@ -6,7 +6,7 @@ use super::writers::WriterSchemas;
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, ColumnType, Sampler, TableSchema};
 use crate::decode::{RecordPart, Refusal, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::transform::BadRecordPolicy;
 
 impl InferenceInput<'_> {
@@ -30,14 +30,14 @@ impl InferenceInput<'_> {
         if self.pinned.is_none() && sampler.used() == 0 {
             let first =
                 obstacle.map(|reject| format!(" that can be loaded; the first: {}", reject.reason));
-            return Err(Error::Refused {
-                problem: format!(
+            return Err(refused(
+                format!(
                     "the columns cannot be inferred: the first and newest records contain no JSON object{}",
                     first.unwrap_or_default()
                 ),
-                remedy: "inspect the records with `logferry cat`; if they have another format, set `records.format`, or \
-                         --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`".to_owned(),
-            });
+                "inspect the records with `logferry cat`; if they have another format, set `records.format`, or \
+                         --format for `init`; if there are none yet, produce some, or declare the columns in `[schema]`",
+            ));
         }
         let schema = base.grown(&sampler, self.job.path_keys());
         Ok(RowFormat {

@@ -3,7 +3,7 @@
 use super::{InferenceInput, RowFormat};
 use crate::columns::LineSampler;
 use crate::decode::{LineFormat, RecordPart, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::transform::TransformError;
 
 impl InferenceInput<'_> {
@@ -12,10 +12,8 @@ impl InferenceInput<'_> {
         if !self.may_grow() {
             return Ok(RowFormat::exact(format, base));
         }
-        let (mut sampler, mut count) = (
-            LineSampler::new(lines).map_err(TransformError::from)?,
-            0_u64,
-        );
+        let mut sampler = LineSampler::new(lines).map_err(TransformError::from)?;
+        let mut count = 0_u64;
         let mut add = |json: &str| {
             sampler.add(json);
             count += 1;
@@ -25,15 +23,14 @@ impl InferenceInput<'_> {
             .await?;
         let has_all_types = sampler.has_all_types();
         if self.pinned.is_none() && count == 0 && (obstacle.is_some() || !has_all_types) {
-            return Err(Error::Refused {
-                problem: format!(
+            return Err(refused(
+                format!(
                     "the columns cannot be inferred from the first and newest records: {}",
                     obstacle.as_deref().unwrap_or("there are none")
                 ),
-                remedy: "inspect the records with `logferry cat` and correct the format's settings; if there are none yet, \
-                         produce some, or declare the columns in `[schema]`"
-                    .to_owned(),
-            });
+                "inspect the records with `logferry cat` and correct the format's settings; if there are none yet, \
+                         produce some, or declare the columns in `[schema]`",
+            ));
         }
         let mut new = sampler.columns();
         new.retain(|column| {

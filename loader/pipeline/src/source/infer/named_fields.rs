@@ -144,12 +144,8 @@ impl InferenceInput<'_> {
     /// Returns the headers that the filter names and the samples lack.
     async fn missing_headers(&self) -> Result<BTreeSet<&str>, Error> {
         let conditions = self.job.records.filter.iter();
-        let (mut missing, mut has_samples): (BTreeSet<_>, _) = (
-            conditions
-                .filter_map(|condition| condition.header.as_deref())
-                .collect(),
-            false,
-        );
+        let headers = conditions.filter_map(|condition| condition.header.as_deref());
+        let (mut missing, mut has_samples) = (BTreeSet::from_iter(headers), false);
         if !missing.is_empty() {
             self.try_to_sample(&mut |_, record| {
                 has_samples = true;

@@ -9,7 +9,7 @@ use super::{InferenceInput, PinnedSchema, RowFormat};
 use crate::columns::TableSchema;
 use crate::columns::avro::{AvroColumns, is_among, record_types};
 use crate::decode::{SchemaBundle, ValueFormat};
-use crate::error::Error;
+use crate::error::{Error, config, refused};
 
 impl InferenceInput<'_> {
     /// Returns true if the schema that the job names gives the columns.
@@ -64,16 +64,16 @@ impl InferenceInput<'_> {
                 .subject(subject, records.subject_version)
                 .await?;
             if schema.language != language {
-                return Err(Error::Refused {
-                    problem: format!(
+                return Err(refused(
+                    format!(
                         "cannot use the subject `{subject}`: it is {}, not {language}",
                         schema.language
                     ),
-                    remedy: format!(
+                    format!(
                         "use the format \"{}\", or name another subject",
                         schema.language.format()
                     ),
-                });
+                ));
             }
             if !found.contains(&schema) {
                 found.push(schema);
@@ -83,11 +83,11 @@ impl InferenceInput<'_> {
             return Ok(found.pop());
         }
         let (mut names, mut references) = (Vec::new(), Vec::new());
-        let different = |name: &str| Error::Refused {
-            problem: format!("the subjects {subjects:?} have different schemas for {name}"),
-            remedy:
-                "name one with `records.subject`, or give each topic its own dataset with `{topic}`"
-                    .to_owned(),
+        let different = |name: &str| {
+            refused(
+                format!("the subjects {subjects:?} have different schemas for {name}"),
+                "name one with `records.subject`, or give each topic its own dataset with `{topic}`",
+            )
         };
         for schema in found {
             let schema = schema.into_avro().map_err(|_| different("their records"))?;
@@ -114,11 +114,9 @@ impl InferenceInput<'_> {
         let (listed, has_reader) = (&self.job.records.types, offered.is_some());
         let offered = offered.unwrap_or_default();
         if let Some(unknown) = listed.iter().find(|name| !is_among(&offered, name)) {
-            return Err(Error::Config {
-                problems: vec![format!(
-                    "`records.types` lists `{unknown}`, which the reader schema lacks"
-                )],
-            });
+            return Err(config(format!(
+                "`records.types` lists `{unknown}`, which the reader schema lacks"
+            )));
         }
         let pinned = self
             .pinned
@@ -136,13 +134,13 @@ impl InferenceInput<'_> {
         if found.first().map(|name| short_name(name)) == found.last().map(|name| short_name(name)) {
             return Ok(found);
         }
-        Err(Error::Refused {
-            problem: format!("the records have several types: {}", found.join(", ")),
-            remedy: format!(
+        Err(refused(
+            format!("the records have several types: {}", found.join(", ")),
+            format!(
                 "list the ones to load, such as `records.types = {}`; records of other types are bad",
                 serde_json::Value::from(found)
             ),
-        })
+        ))
     }
 }
 

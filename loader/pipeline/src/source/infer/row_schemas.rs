@@ -31,13 +31,7 @@ struct Samples {
 impl Samples {
     /// The full names of the message types.
     fn types(&self) -> Vec<String> {
-        by_short_name(
-            self.schemas
-                .iter()
-                .filter_map(message_name)
-                .map(str::to_owned)
-                .collect(),
-        )
+        by_short_name(message_names(&self.schemas))
     }
 }
 
@@ -46,6 +40,11 @@ fn message_name(schema: &RowSchema) -> Option<&str> {
         RowSchema::Protobuf(schema, id) => Some(&schema.message(*id).name),
         _ => None,
     }
+}
+
+fn message_names(schemas: &[RowSchema]) -> Vec<String> {
+    let names = schemas.iter().filter_map(message_name);
+    names.map(str::to_owned).collect()
 }
 
 fn add_columns(schema: &RowSchema, columns: &mut AvroColumns) -> Result<(), NoColumns> {
@@ -62,20 +61,10 @@ impl InferenceInput<'_> {
     pub(super) async fn by_row_schemas(&self) -> Result<RowFormat, Error> {
         let reader = self.reader().await?;
         let (format, mut base) = (self.format_with(reader.clone()), self.base());
-        let (read, samples) = (
-            self.reader_rows(&format, reader.as_ref())?,
-            self.samples(&format, &base).await?,
-        );
-        let offered: Vec<_> = read
-            .iter()
-            .filter_map(message_name)
-            .map(str::to_owned)
-            .collect();
-        base.record_types = self.types(
-            &base,
-            Some(offered).filter(|types| !types.is_empty()),
-            samples.types(),
-        )?;
+        let read = self.reader_rows(&format, reader.as_ref())?;
+        let samples = self.samples(&format, &base).await?;
+        let offered = Some(message_names(&read)).filter(|types| !types.is_empty());
+        base.record_types = self.types(&base, offered, samples.types())?;
         let mut columns = AvroColumns::default();
         columns.read_zoned_times();
         let mut found = if self.follows_reader() && !read.is_empty() {
@@ -118,13 +107,8 @@ impl InferenceInput<'_> {
         format: &ValueFormat,
         reader: Option<&SchemaBundle>,
     ) -> Result<Vec<RowSchema>, Error> {
-        match (
-            reader
-                .map(SchemaBundle::parse)
-                .transpose()
-                .map_err(no_columns)?,
-            format,
-        ) {
+        let parsed = reader.map(SchemaBundle::parse).transpose();
+        match (parsed.map_err(no_columns)?, format) {
             (
                 Some(ParsedSchema::Json(schema)),
                 ValueFormat::Json | ValueFormat::FramedJson { .. },

@@ -6,7 +6,7 @@ use broker_common::sync::Mutex;
 use super::InferenceInput;
 use crate::aliases::PathAliases;
 use crate::decode::{Decoder, RecordPart};
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::filter::Filter;
 use crate::transform::TransformError;
 
@@ -68,10 +68,10 @@ impl InferenceInput<'_> {
         let has_fixed_columns =
             self.job.records.has_reader_schema() || self.job.records.whole_format().is_some();
         match self.may_grow() && !has_fixed_columns {
-            true => Err(Error::Refused {
-                problem: "the columns cannot be inferred: no sampled record meets `records.filter`".to_owned(),
-                remedy: "compare its values with those that `logferry cat` prints; if they are right, declare the columns in `[schema]`, or let `source.start` begin at such a record".to_owned(),
-            }),
+            true => Err(refused(
+                "the columns cannot be inferred: no sampled record meets `records.filter`",
+                "compare its values with those that `logferry cat` prints; if they are right, declare the columns in `[schema]`, or let `source.start` begin at such a record",
+            )),
             false => Ok(()),
         }
     }

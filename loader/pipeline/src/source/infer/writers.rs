@@ -133,10 +133,8 @@ impl InferenceInput<'_> {
         part: RecordPart,
         visit: &mut (dyn FnMut(&str) + Send),
     ) -> Result<Option<String>, Error> {
-        let (mut decoder, mut obstacle) = (
-            self.renderer(format, &self.writers(format, part).await?)?,
-            None,
-        );
+        let mut decoder = self.renderer(format, &self.writers(format, part).await?)?;
+        let mut obstacle = None;
         self.try_to_sample(
             &mut |_, record| match part.of(record).map(|payload| match part {
                 RecordPart::Key => decoder.render(payload),

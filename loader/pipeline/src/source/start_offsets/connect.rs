@@ -19,11 +19,12 @@ use broker_client::Client;
 use broker_client::manage::Listing;
 use broker_client::protocol::ids::TopicName;
 use futures::{StreamExt as _, TryStreamExt as _};
+use loader_store::ops::list_if_any;
 use loader_store::{Entry, Store, StorePath, Stores};
 
 use self::wal::LastCommit;
 use super::{NEW_TOPIC, StartOffsets};
-use crate::error::{Error, chain};
+use crate::error::{Error, chain, refused};
 use crate::job::JobConfig;
 use crate::job::clients::store_config;
 
@@ -70,10 +71,10 @@ pub(super) async fn offsets(
     let stores = Stores::new(store_config(job));
     let (store, root) = stores.open(location).await?;
     if store.stat(&root).await?.is_none() {
-        return Err(Error::Refused {
-            problem: format!("{} does not exist", store.uri(&root)),
-            remedy: format!("{REMEDY_DIRECTORIES}; {NEW_TOPIC}"),
-        });
+        return Err(refused(
+            format!("{} does not exist", store.uri(&root)),
+            format!("{REMEDY_DIRECTORIES}; {NEW_TOPIC}"),
+        ));
     }
     let mut sink = ConnectSink {
         topic,
@@ -110,23 +111,21 @@ pub(super) async fn offsets(
             None => format!("{directory} has no file of it"),
         };
         offsets.retain(|partition, _| !ahead.contains_key(partition));
-        return Err(Error::Refused {
-            problem: format!(
-                "the position of {topic}-{partition} is unknown: {files}, but {evidence}"
-            ),
-            remedy: format!(
+        return Err(refused(
+            format!("the position of {topic}-{partition} is unknown: {files}, but {evidence}"),
+            format!(
                 "{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}{}",
                 known_positions_clause(topic, &offsets)
             ),
-        });
+        ));
     }
     if offsets.is_empty() {
-        return Err(Error::Refused {
-            problem: format!("{directory} has no file named {topic}+PARTITION+FIRST+LAST"),
-            remedy: format!(
+        return Err(refused(
+            format!("{directory} has no file named {topic}+PARTITION+FIRST+LAST"),
+            format!(
                 "{REMEDY_DIRECTORIES}; if the files are merged or named in another way, {REMEDY_OFFSETS_FILE}; {NEW_TOPIC}"
             ),
-        });
+        ));
     }
     sink.warn_of_fallbacks(&offsets, &unknown);
     Ok(offsets)
@@ -148,12 +147,14 @@ impl ConnectSink<'_> {
         let Some(file) = unfinished else {
             return Ok(());
         };
-        Err(Error::Refused {
-            problem: format!("the connector is running or did not stop cleanly: it left {}", self.store.uri(&file)),
-            remedy: "let it recover, and delete it or stop it cleanly; if the file is still there after that, an older \
-                     crash left it, and you can delete it"
-                .to_owned(),
-        })
+        Err(refused(
+            format!(
+                "the connector is running or did not stop cleanly: it left {}",
+                self.store.uri(&file)
+            ),
+            "let it recover, and delete it or stop it cleanly; if the file is still there after that, an older \
+                     crash left it, and you can delete it",
+        ))
     }
 
     async fn read_named_logs(
@@ -165,14 +166,14 @@ impl ConnectSink<'_> {
         let (store, logs) = stores.open(location).await?;
         let logs = logs.join(self.topic.as_str());
         if store.stat(&logs).await?.is_none() {
-            return Err(Error::Refused {
-                problem: format!(
+            return Err(refused(
+                format!(
                     "`source.connect_logs` has no logs of {}: {} is missing",
                     self.topic,
                     store.uri(&logs)
                 ),
-                remedy: format!("name the connector's `logs.dir`, or remove the key; {NEW_TOPIC}"),
-            });
+                format!("name the connector's `logs.dir`, or remove the key; {NEW_TOPIC}"),
+            ));
         }
         Ok(self.read_logs(&*store, &logs, partitions, None).await?)
     }
@@ -292,13 +293,13 @@ impl ConnectSink<'_> {
                 .get(partition)
                 .filter(|found| (*found).cmp(next) == conflict)
             {
-                return Err(Error::Refused {
-                    problem: format!(
+                return Err(refused(
+                    format!(
                         "the position of {}-{partition} is {next} by the write-ahead log {log}, but {found} by the files",
                         self.topic
                     ),
-                    remedy: format!("{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}"),
-                });
+                    format!("{REMEDY_DIRECTORIES}; or {REMEDY_OFFSETS_FILE}"),
+                ));
             }
         }
         Ok(())
@@ -407,12 +408,7 @@ async fn walk(
     root: StorePath,
     mut visit: impl FnMut(&Entry) + Send,
 ) -> Result<(), Error> {
-    let list = |directory: StorePath| async move {
-        match store.list(&directory).await {
-            Err(loader_store::Error::NotFound { .. }) => Ok(Vec::new()),
-            listed => listed,
-        }
-    };
+    let list = |directory: StorePath| async move { list_if_any(store, &directory).await };
     let mut level = vec![root];
     while !level.is_empty() {
         let directories = futures::stream::iter(std::mem::take(&mut level));

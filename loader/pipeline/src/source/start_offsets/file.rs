@@ -7,7 +7,7 @@ use broker_common::saved_text::without_bom;
 use tokio::io::AsyncReadExt as _;
 
 use super::{NEW_TOPIC, StartOffsets};
-use crate::error::Error;
+use crate::error::{Error, refused};
 
 /// The size limit of the file, enough for 200,000 partitions.
 const MAX_BYTES: u64 = 64 << 20;
@@ -19,12 +19,14 @@ pub(super) async fn offsets(
     topic: &TopicName,
     partitions: &[i32],
 ) -> Result<StartOffsets, Error> {
-    let refuse = |problem: String, remedy: String| Error::Refused {
-        problem: format!(
-            "cannot start at the offsets in {}: {problem}",
-            path.display()
-        ),
-        remedy,
+    let refuse = |problem: String, remedy: String| {
+        refused(
+            format!(
+                "cannot start at the offsets in {}: {problem}",
+                path.display()
+            ),
+            remedy,
+        )
     };
     let text = read(path).await.map_err(|error| {
         refuse(
@@ -46,10 +48,8 @@ pub(super) async fn offsets(
 }
 
 async fn read(path: &Path) -> std::io::Result<String> {
-    let (mut file, mut text) = (
-        tokio::fs::File::open(path).await?.take(MAX_BYTES),
-        String::new(),
-    );
+    let mut file = tokio::fs::File::open(path).await?.take(MAX_BYTES);
+    let mut text = String::new();
     file.read_to_string(&mut text).await?;
     match file.limit() {
         0 => Err(std::io::Error::other("it has 64 MiB or more")),

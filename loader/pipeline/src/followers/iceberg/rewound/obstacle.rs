@@ -120,10 +120,7 @@ impl RewoundRows {
                 (range, target) = (with_newer_runs, Some(RunNumber(run.number.0 - 1)));
             }
         }
-        Ok(target.map(|target| {
-            self.undone_target
-                .map_or(target, |undone| undone.min(target))
-        }))
+        Ok(target.map(|target| self.undone_target.unwrap_or(target).min(target)))
     }
 
     pub(super) fn untraceable(&self, follower: &TableFollower, obstacle: &Obstacle) -> Error {

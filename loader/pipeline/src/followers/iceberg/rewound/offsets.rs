@@ -123,20 +123,15 @@ impl RewoundOffsets {
 impl fmt::Display for RewoundOffsets {
     /// Names the first offset of each partition. The runs have loaded consecutive ranges from there.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let of_ranges = self.ranges.iter().flat_map(|(topic, ranges)| {
-            (ranges.iter()).map(move |(partition, range)| ((topic, *partition), range.start))
-        });
-        let of_lost_runs = self
-            .positions_after
-            .iter()
-            .flatten()
-            .flat_map(|(topic, ends)| {
-                (ends.iter()).map(move |(partition, end)| ((topic, *partition), *end))
-            });
         let mut firsts = BTreeMap::new();
-        for (partition, start) in of_ranges.chain(of_lost_runs) {
-            let first = firsts.entry(partition).or_insert(start);
-            *first = start.min(*first);
+        for (topic, ends) in self.positions_after.iter().flatten() {
+            firsts.extend(ends.iter().map(|(number, end)| ((topic, *number), *end)));
+        }
+        for (topic, ranges) in &self.ranges {
+            for (partition, range) in ranges {
+                let first = firsts.entry((topic, *partition)).or_insert(range.start);
+                *first = range.start.min(*first);
+            }
         }
         let named: Vec<_> = (firsts.iter().take(MAX_NAMED))
             .map(|((topic, partition), first)| format!("{topic}-{partition}@{first}"))

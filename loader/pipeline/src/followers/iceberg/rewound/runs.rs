@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use loader_dataset::layout::RunNumber;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RewoundRuns {
     /// All runs after this one are among them.
     target: RunNumber,
