@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use loader_job::Job;
+use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::job::{JobConfig, OutputConfig, SourceConfig};
 
 use crate::config::read_job_file;
@@ -28,7 +29,12 @@ impl DatasetArgs {
         }
         let source = SourceConfig::new(Vec::new(), vec!["*".to_owned()]);
         let output = OutputConfig::new(self.dataset.clone().unwrap_or_default());
-        Ok(JobConfig::new(String::new(), source, output).into())
+        let job = JobConfig::new(String::new(), source, output);
+        match placeholder(&job) {
+            Some(name) => Err(Failure::usage(format!("--dataset has {name}"))
+                .try_this("name one dataset, or the job file")),
+            None => Ok(job.into()),
+        }
     }
 }
 

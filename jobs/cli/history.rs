@@ -1,5 +1,7 @@
 //! `logferry history`
 
+use std::time::Duration;
+
 use clap::Args;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
@@ -12,6 +14,9 @@ use super::dataset::DatasetArgs;
 use super::out;
 use crate::failure::{Outcome, Worst};
 use crate::text::{counted, time};
+
+/// The list is useful without the table, so it does not wait long for a catalog.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// List the runs of a job's datasets, oldest first.
 #[derive(Debug, Args)]
@@ -59,8 +64,9 @@ impl History {
 
     async fn one(&self, location: &str, dataset: &OpenDataset) -> Outcome {
         let (mut snapshot, mut listed) = (dataset.snapshot().await?, Vec::new());
-        if let Err(error) = snapshot.read_table().await {
-            let cause = chain(&error);
+        let read = tokio::time::timeout(TABLE_TIMEOUT, snapshot.read_table()).await;
+        let read = read.map_err(|_| "the table's catalog does not answer".to_owned());
+        if let Err(cause) = read.and_then(|read| read.map_err(|error| chain(&error))) {
             super::warn(&format!("expired and erased rows are unknown: {cause}"));
         }
         let total = snapshot.runs.unread().len();

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::StreamExt as _;
 use loader_store::ops::{self, PendingFile};
 use loader_store::{Entry, Error as StoreError};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,8 @@ use crate::envelope::{self, Document};
 use crate::layout::RunNumber;
 use crate::manifest::{FileKind, Manifest, PublishedFile};
 use crate::{DatasetLocation, Error};
+
+const MAX_CONCURRENT_READS: usize = 8;
 
 /// One step of an erasure, or one prune by date.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -182,10 +185,14 @@ impl Removals {
     ) -> Result<Self, Error> {
         let (mut all, mut records) = (Self::default(), records(location).await?);
         records.retain(|_, entry| entry.modified_ms >= since_ms);
-        for (number, Entry { path, .. }) in records {
-            let removal: Removal = envelope::read(&*location.store, &path)
-                .await?
-                .unwrap_or_default();
+        let read = |(number, entry): (u64, Entry)| async move {
+            (number, envelope::read(&*location.store, &entry.path).await)
+        };
+        let mut read = futures::stream::iter(records)
+            .map(read)
+            .buffered(MAX_CONCURRENT_READS);
+        while let Some((number, removal)) = read.next().await {
+            let removal: Removal = removal?.unwrap_or_default();
             all.pruned.extend(removal.pruned);
             if !removal.erased.is_empty() {
                 let Removal { at_ms, follows, .. } = removal;

@@ -10,7 +10,6 @@ use crate::text::printable;
 const NEXT_LINE: &str = "\n     ";
 
 /// A command's failure.
-#[derive(Debug)]
 pub struct Failure {
     exit: Exit,
     error: anyhow::Error,
@@ -125,6 +124,13 @@ impl std::fmt::Display for Failure {
     }
 }
 
+/// Shows the report, because that is what a `main` prints which returns a failure.
+impl std::fmt::Debug for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{self}")
+    }
+}
+
 impl std::error::Error for Failure {}
 
 impl From<loader_pipeline::error::Error> for Failure {
@@ -212,7 +218,7 @@ impl From<serde_json::Error> for Failure {
 /// The worst outcome of several datasets, in the order 143, 2, 1, 69, 66, 65, 75, 76.
 #[derive(Debug, Default)]
 pub struct Worst {
-    pub(crate) failure: Option<Failure>,
+    failure: Option<Failure>,
     exit: Option<Exit>,
     milder: Vec<Failure>,
 }
@@ -270,6 +276,26 @@ impl Worst {
     #[must_use]
     pub const fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
+    }
+
+    /// Fails unless the exit status is 0.
+    ///
+    /// # Errors
+    /// The worst failure, which also names the others.
+    pub fn into_result(self) -> Result<(), Failure> {
+        let Some(exit) = self.exit() else {
+            return Ok(());
+        };
+        let mut worst = self.failure.unwrap_or_else(|| {
+            Failure::new(exit, anyhow::anyhow!("only a part of the work was done"))
+                .try_this("use `for_each`, whose reports say what is left")
+        });
+        let others = self
+            .milder
+            .iter()
+            .map(|one| format!("also: {}", one.line()));
+        worst.problems.extend(others);
+        Err(worst)
     }
 
     /// Prints the milder failures and returns the worst outcome.

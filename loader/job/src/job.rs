@@ -84,7 +84,7 @@ impl Job {
         }
         if targets.is_empty() {
             return Err(Failure::usage("the job has no dataset of that topic alone")
-                .try_this("check --topic; leave it out if the topics share a dataset, whose runs go back as a whole"));
+                .try_this("check --topic; leave it out if the topics share a dataset"));
         }
         let mut datasets = Vec::new();
         for target in targets {

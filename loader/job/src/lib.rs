@@ -25,11 +25,12 @@ pub mod text;
 pub mod textfile;
 
 pub use check::{CheckOptions, Finding};
-pub use failure::Failure;
+pub use failure::{Failure, Worst};
+pub use jiff::civil::Date;
 pub use job::{Job, JobProgress, unmatched};
 pub use load::{LoadOptions, LoadOutcome, LoadReport, LoadSummary};
 pub use loader_dataset::commit::prune::{Keep, PruneReport};
-pub use loader_pipeline::error::Exit;
+pub use loader_dataset::{layout::RunNumber, manifest::Manifest, skip::Skip};
 pub use loader_pipeline::maintenance::{
     convert::ConversionReport,
     erase::{Erasure, ErasureReport},
@@ -40,5 +41,7 @@ pub use loader_pipeline::maintenance::{
     status::Status,
     verify::{VerifyOptions, VerifyReport},
 };
+pub use loader_pipeline::{error::Exit, job::JobConfig, quantity::Period};
 pub use maintenance::RewindOptions;
 pub use operation::{Operation, Report};
+pub use tokio_util::sync::CancellationToken;

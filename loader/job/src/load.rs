@@ -124,8 +124,11 @@ impl Job {
             let session = options.session(self)?;
             let loads = options.loads(&session, &mut results.worst).await?;
             for load in &loads {
+                if load.stop.is_cancelled() {
+                    results.worst.add(Err(Error::Stopped.into()));
+                    break;
+                }
                 let planned = match stores {
-                    _ if load.stop.is_cancelled() => return Err(Error::Stopped.into()),
                     true => load.plan_only(&session).await,
                     false => (load.dry_run(&session).await).map(|plan| Some((plan, String::new()))),
                 };

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::failure::{Failure, Worst};
 
-/// The result for one dataset. It serializes as the command's `--json`.
+/// The result for one dataset. It serializes as the command's `--json`, without `dry_run`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Report<T> {
@@ -54,6 +54,7 @@ impl<'a, T: Send + 'a> Operation<'a, T> {
     }
 
     /// Passes each report to `each` as soon as it is ready, also after a failure. Returns the failures.
+    #[must_use = "it holds the failures"]
     pub async fn for_each(self, each: impl FnMut(T) -> io::Result<()> + Send + 'a) -> Worst {
         let (listener, worst) = (Box::new(each), Worst::default());
         let ended = self.0(Results { listener, worst }).await;
@@ -75,13 +76,7 @@ impl<'a, T: Send + 'a> IntoFuture for Operation<'a, T> {
             let worst = self
                 .for_each(move |report| sender.send(report).or(Ok(())))
                 .await;
-            let Some(exit) = worst.exit() else {
-                return Ok(reports.try_iter().collect());
-            };
-            Err(worst.failure.unwrap_or_else(|| {
-                Failure::new(exit, anyhow::anyhow!("only a part of the work was done"))
-                    .try_this("use `for_each`, whose reports say what is left")
-            }))
+            worst.into_result().map(|()| reports.try_iter().collect())
         })
     }
 }

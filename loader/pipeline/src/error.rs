@@ -224,7 +224,7 @@ pub enum Error {
     /// The Hive Metastore failed or refused.
     #[error("cannot use the Hive table")]
     Hive(#[from] loader_hive::Error),
-    /// The Iceberg table or its catalog cannot be used.
+    /// A table or its catalog cannot be used.
     #[error("{problem}")]
     Table {
         /// The exit status that fits the failure.
@@ -716,7 +716,7 @@ pub(crate) fn config(problem: String) -> Error {
 }
 
 /// Fails with [`Error::Config`] if there are problems.
-pub(crate) fn require_none(problems: Vec<String>) -> Result<(), Error> {
+pub(crate) fn require_no_problems(problems: Vec<String>) -> Result<(), Error> {
     match problems.is_empty() {
         true => Ok(()),
         false => Err(Error::Config { problems }),

@@ -59,6 +59,13 @@ fn an_operation_fails_wherever_its_command_would() {
     let job = Job::open(&table.job.file).unwrap();
     let misspelt = block_on(job.erase(Erasure::new(&["nmae"], &["x"])).into_future());
     assert_has(&misspelt.unwrap_err().to_string(), "no row has the field");
+    for empty in [
+        Erasure::new(&[""; 0], &["x"]),
+        Erasure::new(&["name"], &[""]),
+    ] {
+        let refused = block_on(job.erase(empty).into_future());
+        assert_eq!(refused.unwrap_err().exit(), Exit::Usage);
+    }
     table
         .add()
         .edit("[iceberg]", "[hooks]\non_success = 'false'\n[iceberg]");

@@ -363,3 +363,15 @@ fn every_destructive_command_takes_both_modes() {
         }
     }
 }
+
+#[test]
+fn a_location_with_a_placeholder_prunes_nothing() {
+    let mut data = Fixture::new("");
+    data.load_runs(2);
+    let mut prune = crate::harness::logferry();
+    prune
+        .args(["prune", "--keep-runs", "1", "--dataset"])
+        .arg(data.job.dir.path().join("{topic}"));
+    assert_eq!(prune.output().unwrap().status.code(), Some(2));
+    assert_eq!(data.stored_numbers().len(), 12);
+}

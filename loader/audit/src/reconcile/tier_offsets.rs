@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::PartitionState;
@@ -47,7 +48,7 @@ pub(super) struct TierOffsets {
     /// The held offsets that may stand for other records than the log's.
     pub(super) rewritten: RangeSet,
     /// The held offsets of which some have no record any more.
-    pub(super) compacted: RangeSet,
+    pub(super) partly_held: RangeSet,
     pub(super) pruned: RangeSet,
     /// The held offsets of which some were pruned, by the event time that divides them.
     pub(super) mixed: BTreeMap<i64, RangeSet>,
@@ -58,7 +59,7 @@ impl TierOffsets {
     /// Decides the `mixed` offsets for one window, if it has any. That takes windows of event time.
     pub(super) fn for_window(
         &self,
-        start_ms: i64,
+        time: &Range<i64>,
         offsets: &NumberSet,
         settings: &AuditSettings,
     ) -> Cow<'_, Self> {
@@ -70,12 +71,13 @@ impl TierOffsets {
             let Self {
                 held,
                 pruned,
-                compacted,
+                partly_held,
                 ..
             } = own.to_mut();
-            if !settings.fields.event_time.is_counted {
-                *compacted = take(compacted).with(mixed);
-            } else if start_ms < *before_ms {
+            let is_divided = (time.start + 1..time.end).contains(before_ms);
+            if is_divided || !settings.fields.event_time.is_counted {
+                *partly_held = take(partly_held).with(mixed);
+            } else if time.start < *before_ms {
                 (*held, *pruned) = (take(held).without(mixed), take(pruned).with(mixed));
             }
         }
@@ -186,7 +188,7 @@ impl<'a> DatasetTopic<'a> {
                 for offsets in [
                     &mut holding.held,
                     &mut holding.pruned,
-                    &mut holding.compacted,
+                    &mut holding.partly_held,
                 ] {
                     offsets.remove(*from..END);
                 }
@@ -200,7 +202,7 @@ impl<'a> DatasetTopic<'a> {
                 };
                 place.add(taken.offsets.clone());
                 if taken.has_holes {
-                    holding.compacted.add(taken.offsets.clone());
+                    holding.partly_held.add(taken.offsets.clone());
                 }
                 let is_first = ends.insert(taken.partition, taken.offsets.end).is_none();
                 // The earlier runs have found nothing new in this partition.

@@ -42,7 +42,7 @@ pub(super) fn check_window(
             };
             let late = holding.observations.end_after(deadline_ms).min(late_from)..late_from;
             late_from = late.start;
-            let own = holding.for_window(sum.time.start, &part.firsts, facts.settings);
+            let own = holding.for_window(&sum.time, &part.firsts, facts.settings);
             if !count(part, &own, late_from, numbers) {
                 for (cause, offsets) in new_faults(&own, before, late) {
                     if part.firsts.count_in(&offsets) > 0 {
@@ -88,7 +88,7 @@ fn count(
         not_yet: pending,
         ..TierNumbers::default()
     });
-    present == all && late == 0 && holding.rewritten.is_empty() && holding.compacted.is_empty()
+    present == all && late == 0 && holding.rewritten.is_empty() && holding.partly_held.is_empty()
 }
 
 /// Returns the offsets with a fault that the tier before does not have.
@@ -110,7 +110,7 @@ fn new_faults(
         (Cause::Pruned, holding.pruned.clone()),
         (
             Cause::Uncertain,
-            holding.rewritten.clone().with(&holding.compacted),
+            holding.rewritten.clone().with(&holding.partly_held),
         ),
         (Cause::Behind, holding.pending.clone().without(&awaited)),
         (Cause::Late, holding.held.clone().within(late)),

@@ -18,7 +18,7 @@ use crate::followers::Access;
 use crate::followers::iceberg::follower::{TableFollower, TableState};
 use crate::followers::iceberg::position::Position;
 
-/// A dataset at one moment.
+/// A dataset as one command sees it.
 #[derive(Debug)]
 pub struct Snapshot<'a> {
     dataset: &'a OpenDataset,
@@ -145,7 +145,7 @@ impl Snapshot<'_> {
     pub fn pruned_before_ms(&self, run: RunNumber, planned_at_ms: i64) -> Option<i64> {
         match self.is_table {
             false => self.removals.pruned_before_ms(run),
-            true if Some(planned_at_ms) > self.maintained_ms => None,
+            true if self.maintained_ms.is_some_and(|ms| planned_at_ms > ms) => None,
             true => self.position.as_ref()?.expired_before_ms,
         }
     }
@@ -193,7 +193,7 @@ impl Snapshot<'_> {
 
     /// Counts the rows of a run that readers see; `None` if its table was not read, or cannot tell.
     pub async fn live_rows(&self, run: &LiveRun) -> Result<Option<u64>, Error> {
-        let has_expired = !run.pruned.is_empty();
+        let has_expired = rows_in(&run.pruned, FileKind::Data) > 0;
         let (run, files) = (&run.manifest, self.stored_files(run).await?);
         let rows = rows_in(&files, FileKind::Data);
         let Some(position) = &self.position else {
@@ -219,7 +219,7 @@ impl Snapshot<'_> {
     }
 
     /// Calls `visit` with each unread run that readers see, newest first, and only with the data files that it still
-    /// owns. Returns the number of those that were pruned by date.
+    /// owns. Returns the number of files that were pruned by date.
     pub async fn visit_published(
         self,
         mut visit: impl FnMut(RunContents<'_>) + Send,

@@ -32,7 +32,7 @@ use serde::Serialize;
 use self::span::Span;
 use super::maintain::Maintenance;
 use crate::dataset::{OpenDataset, Snapshot};
-use crate::error::{Error, config, refused, require_none};
+use crate::error::{Error, config, refused, require_no_problems};
 use crate::followers::{Access, DatasetHead, Planning};
 use crate::job::JobConfig;
 use crate::now_ms;
@@ -315,7 +315,7 @@ impl<'a> Conversion<'a> {
         plan.schema = manifest.schema.clone().widened_to(&old.newest.schema);
         (plan.grouping, plan.parquet, plan.limits.max_groups) =
             (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
-        require_none(shape_problems(job, &plan.schema))?;
+        require_no_problems(shape_problems(job, &plan.schema))?;
         if newest.is_some_and(|run| !is_same_grouping(&run.grouping, &plan.grouping)) {
             return Err(refused(
                 "`grouping` has changed since the conversion began",

@@ -129,6 +129,12 @@ impl Erasure {
                 "give at least one value",
             ));
         }
+        if self.fields.is_empty() || self.values.iter().any(String::is_empty) {
+            return Err(refused(
+                "there is no field, or a value is empty",
+                "name at least one field, and only values with text",
+            ));
+        }
         Dataset::require(&dataset.place).await?;
         if self.dry_run {
             return Box::pin(self.steps(dataset, None)).await;

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{read_last, read_manifest, run_numbers};
 use loader_dataset::commit::markers::unmark_runs;
-use loader_dataset::commit::prune::{Catalog as _, PrunedRun, mark_pruned};
+use loader_dataset::commit::prune::{PrunedRun, mark_pruned};
 use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;

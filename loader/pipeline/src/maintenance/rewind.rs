@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number};
-use loader_dataset::commit::prune::Catalog as _;
 use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;

@@ -48,7 +48,7 @@ pub struct Status {
     pub rewind: Option<Rewound>,
     /// The offsets that the newest run loaded.
     pub counts: OffsetCounts,
-    /// Its rows that readers see now, if that is known.
+    /// The rows of the newest run that readers see now, if that is known.
     pub live_rows: Option<u64>,
     /// Files it published.
     pub files: usize,

@@ -136,7 +136,7 @@ impl Load {
     pub fn run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Outcome, Error>> {
         Box::pin(async move {
             let loaded = self.publish(session).await;
-            if self.job.hive.is_none() {
+            if self.job.iceberg.is_some() {
                 self.update_tables(session, &loaded).await?;
             }
             loaded

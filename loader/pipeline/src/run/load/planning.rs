@@ -11,7 +11,7 @@ use loader_dataset::{DatasetLocation, Error as DatasetError, failpoint};
 
 use super::{Driver, Load};
 use crate::columns::{TableSchema, check_change_ignoring_case};
-use crate::error::{Error, Exit, require_none};
+use crate::error::{Error, Exit, require_no_problems};
 use crate::followers::{Access, DatasetHead, Planning, hive};
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
@@ -87,7 +87,7 @@ impl Load {
         if self.job.completeness.is_some() && !completeness::is_hourly(&self.job.grouping) {
             problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
         }
-        require_none(problems)
+        require_no_problems(problems)
     }
 
     /// Plans a run. With `staging`, the schemas that it fetches are stored with the dataset.
@@ -109,7 +109,7 @@ impl Load {
                 .and_then(|run| other_kind_of_files(run, job))
                 .map(str::to_owned),
         );
-        require_none(problems)?;
+        require_no_problems(problems)?;
         let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
         let mut source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
         if let Some(newest) = newest {
