@@ -142,8 +142,7 @@ impl DatasetDigest {
             snapshot => snapshot?,
         };
         // Only expiry makes the audit depend on a catalog.
-        let config = dataset.session.job().iceberg.as_ref();
-        if config.is_some_and(|config| config.keep.is_some()) {
+        if dataset.keep().is_some() {
             snapshot.read_table().await?;
         }
         let (mut new, mut known, mut is_newest) = (Vec::new(), 0, true);

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::envelope::{self, Document};
-use crate::layout::RunNumber;
+use crate::layout::{RunNumber, TABLE};
 use crate::skip::Skip;
 
 /// The build that plans and writes: the same plan, data and build give the same bytes.
@@ -593,6 +593,12 @@ impl Manifest {
         self.rewind
             .as_ref()
             .is_none_or(|rewind| rewind.to > RunNumber(0))
+    }
+
+    /// Returns true for a path below the run whose fate a table decides.
+    #[doc(hidden)]
+    pub fn is_of_table(&self, path: &str) -> bool {
+        self.table.is_some() && path.split('/').next() == Some(TABLE)
     }
 
     /// The files of rows, as they were published.

@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::followers::iceberg::follower::TableFollower;
 pub use crate::followers::iceberg::{TableContents, TableFile};
 use crate::followers::{Access, DatasetHead, TableCheck};
+use crate::quantity::Period;
 use crate::run::session::Session;
 use crate::scan::progress::Quiet;
 
@@ -57,6 +58,11 @@ impl OpenDataset {
     ) -> Result<Option<TableFollower>, Error> {
         let at = DatasetHead::new(&self.place, Some(newest), access);
         self.session.iceberg().follower(at).await
+    }
+
+    /// The age at which the job's table expires rows.
+    pub fn keep(&self) -> Option<Period> {
+        self.session.job().iceberg.as_ref()?.keep
     }
 
     /// Compares a plan with each kind of table, and changes nothing.

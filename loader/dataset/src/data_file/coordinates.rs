@@ -43,15 +43,23 @@ pub struct Coordinates {
 }
 
 impl Coordinates {
+    /// Returns the names of the partition and of the event time, if any, in a run's data files.
+    #[must_use]
+    pub const fn names_in(run: &Manifest) -> [&'static str; 2] {
+        match run.table {
+            Some(_) => [KAFKA_PARTITION, EVENT_TIME],
+            None => [PARTITION, ""],
+        }
+    }
+
     /// Returns the columns to read from a run's files of one kind.
     #[must_use]
     pub fn columns(run: &Manifest, kind: FileKind) -> SchemaRef {
-        let is_table = run.table.is_some();
+        let [partition, event_time] = Self::names_in(run);
         let [topic, partition, offset] = match kind {
             FileKind::Rejected => ["topic", "partition", "offset"],
             FileKind::Data if !run.schema.coordinates => [""; 3],
-            FileKind::Data if is_table => [TOPIC, KAFKA_PARTITION, OFFSET],
-            FileKind::Data => [TOPIC, PARTITION, OFFSET],
+            FileKind::Data => [TOPIC, partition, OFFSET],
         };
         let stored = run.file_schema(kind);
         let field = |(name, data_type)| {
@@ -68,10 +76,7 @@ impl Coordinates {
                 if run.schema.cluster { CLUSTER } else { "" },
                 DataType::Utf8,
             ),
-            (
-                if is_table { EVENT_TIME } else { "" },
-                DataType::Timestamp(TimeUnit::Millisecond, None),
-            ),
+            (event_time, DataType::Timestamp(TimeUnit::Millisecond, None)),
         ];
         Arc::new(Schema::new(Vec::from(fields.map(field))))
     }

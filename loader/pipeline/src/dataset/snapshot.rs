@@ -206,7 +206,7 @@ impl Snapshot<'_> {
         let erased = self.erased.get(&Some(run.number)).into_iter().flatten();
         let erased = erased.filter(|count| !is_before(count.hour_ms, before_ms));
         // Once `keep` has been raised, later runs keep rows from before the last boundary.
-        let keep = (self.dataset.session.job().iceberg.as_ref()).and_then(|config| config.keep);
+        let keep = self.dataset.keep();
         let oldest_ms = self
             .maintained_ms
             .zip(keep)

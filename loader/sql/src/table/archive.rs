@@ -198,15 +198,13 @@ impl Archive {
 
     /// Returns the keys of the dataset, whose next run has the plan `next`.
     pub(super) fn keys(&self, next: Option<&Plan>) -> DirectoryKeys {
-        match (next, &self.newest) {
-            (Some(plan), _) => DirectoryKeys::new(
-                &plan.grouping,
-                &plan.schema,
-                plan.table.is_none() && !self.is_table,
-            ),
-            (None, Some(run)) => DirectoryKeys::new(&run.grouping, &run.schema, !self.is_table),
-            (None, None) => DirectoryKeys::default(),
-        }
+        let planned = next.map(|plan| (&plan.grouping, &plan.schema));
+        let shape =
+            planned.or_else(|| self.newest.as_ref().map(|run| (&run.grouping, &run.schema)));
+        let has_runs = !self.is_table && next.is_none_or(|plan| plan.table.is_none());
+        shape.map_or_else(DirectoryKeys::default, |(grouping, schema)| {
+            DirectoryKeys::new(grouping, schema, has_runs)
+        })
     }
 
     /// Returns the files that may hold matching rows.

@@ -231,12 +231,7 @@ impl Search {
                     format!(
                         "cannot erase by `{field}`: its values are in the names of directories, and in the manifests"
                     ),
-                    match newest.table {
-                        Some(_) => "erase by another field that these rows have",
-                        None => {
-                            "erase by another field, or `logferry convert` the dataset into one with another grouping first"
-                        }
-                    },
+                    "erase by another field that these rows have; if the dataset is plain, `logferry convert` can also give it another grouping",
                 ));
             }
         }

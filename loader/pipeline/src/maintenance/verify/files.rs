@@ -19,8 +19,7 @@ use tokio::runtime::Handle;
 use super::Problem;
 use super::avro::AvroFile;
 use super::offsets::{FileOffsets, OffsetChecker};
-use crate::columns::iceberg::KAFKA_PARTITION;
-use crate::columns::{OFFSET, PARTITION, TOPIC};
+use crate::columns::{OFFSET, TOPIC};
 use crate::encode::avro::field_names;
 use crate::error::{Error, internal};
 use crate::rejected::rejected_schema;
@@ -82,11 +81,7 @@ impl ColumnNames {
         Self {
             data,
             format: manifest.file_format,
-            partition: if manifest.table.is_some() {
-                KAFKA_PARTITION
-            } else {
-                PARTITION
-            },
+            partition: loader_dataset::data_file::Coordinates::names_in(manifest)[0],
             rejected: names(&rejected_schema()),
         }
     }

@@ -7,8 +7,8 @@ use futures::{StreamExt, TryStreamExt};
 use loader_dataset::Error as DatasetError;
 use loader_dataset::commit::prune::PrunedRun;
 use loader_dataset::commit::run_log::{Tree, list_files};
-use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, RunNumber, SUCCESS, TABLE};
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile};
+use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, RunNumber, SUCCESS};
+use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_dataset::removals::{ErasedRows, Removals};
 use loader_store::StorePath;
 
@@ -152,8 +152,7 @@ impl Verifier<'_> {
         }
         self.check_documents(directory, tree);
         for path in tree.files.keys().chain(&tree.directories) {
-            let is_of_table = manifest.table.is_some() && path.split('/').next() == Some(TABLE);
-            if !DOCUMENTS.contains(&path.as_str()) && !is_of_table {
+            if !DOCUMENTS.contains(&path.as_str()) && !manifest.is_of_table(path) {
                 self.add(&directory.join(path), left);
             }
         }
@@ -196,7 +195,7 @@ impl Verifier<'_> {
                 continue;
             }
             // The table decides which of its files must exist.
-            if length.is_none() && manifest.table.is_some() && file.kind == FileKind::Data {
+            if length.is_none() && manifest.is_of_table(&file.path) {
                 continue;
             }
             self.report.files += 1;
