@@ -269,11 +269,16 @@ fn dead_runs_are_cleared_away_and_a_live_one_is_left_alone() {
     let broker = broker_with(1, &events(0, 200, 1_000));
     // A lease lasts a minute by default.
     let job = Job::new(&broker.address, "events", "[limits]\ntask_bytes = '2KiB'\n");
+    let staging = Path::new(&job.dataset).join(".logferry/staging");
     for step in ["plan.written", "task.done", "assemble.manifest_in"] {
         let killed = job.load_killed_at(&format!("{step}=return(kill)"));
         assert_eq!(killed.status.code(), None, "{step} was not passed");
+        // The load ran on another machine, whose processes cannot be seen.
+        for run in job.staging() {
+            let lease = r#"{"pid":0,"scope":"elsewhere","timeout_ms":60000}"#;
+            fs::write(staging.join(run).join("lease"), lease).unwrap();
+        }
     }
-    let staging = Path::new(&job.dataset).join(".logferry/staging");
     let dead = job.staging();
     assert_eq!(dead.len(), 3, "{dead:?}");
     let grow_old = |run: &String| {

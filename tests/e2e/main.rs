@@ -123,6 +123,7 @@ mod operation;
 mod packages;
 mod positions;
 mod prune;
+mod resumption;
 mod rewind;
 mod rng;
 mod security;

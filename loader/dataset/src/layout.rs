@@ -270,6 +270,12 @@ impl StagingLayout {
         self.directory.join("failures")
     }
 
+    /// `staging/<uuid>/accepts-expiry`: exists if tasks in other processes may pass over offsets that retention deletes
+    #[must_use]
+    pub fn accepts_expiry(&self) -> StorePath {
+        self.directory.join("accepts-expiry")
+    }
+
     /// `staging/<uuid>/tasks`
     #[must_use]
     pub fn tasks(&self) -> StorePath {

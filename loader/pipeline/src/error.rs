@@ -479,11 +479,22 @@ impl Error {
         }
     }
 
-    /// Returns true if the plan and finished tasks should be kept for the next run. After any other error the
-    /// next run replans, so that a plan that can never succeed is not resumed forever.
+    /// Returns true if the plan and finished tasks are always kept for the next run, because it may succeed as it is.
     #[must_use]
     pub fn leaves_work(&self) -> bool {
         matches!(self.exit(), Exit::Unavailable | Exit::Stopped)
+    }
+
+    /// Returns true if finished tasks stay useful, because an option such as `--skip` or `--accept-gap` gets past the error.
+    pub(crate) fn spares_other_tasks(&self) -> bool {
+        match self {
+            Self::Refused { .. } | Self::OffsetsGone { .. } | Self::DamagedBatch { .. } => true,
+            Self::Transform(_) | Self::Yarn { .. } => {
+                matches!(self.exit(), Exit::Data | Exit::OffsetsGone)
+            }
+            Self::Source(error) => log_start_after_expiry(error).is_some(),
+            _ => false,
+        }
     }
 
     /// Reports the failure of a step after the commit as a partial success.
@@ -618,6 +629,18 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
     }
 }
 
+/// Returns the log's start, if a fetch has failed because retention has deleted its offset.
+pub(crate) fn log_start_after_expiry(error: &broker_client::Error) -> Option<i64> {
+    match *error.root() {
+        broker_client::Error::OffsetOutOfRange {
+            offset,
+            log_start_offset,
+            ..
+        } if offset < log_start_offset => Some(log_start_offset),
+        _ => None,
+    }
+}
+
 fn source_exit(error: &broker_client::Error) -> Exit {
     use broker_client::Error as Source;
     match error.root() {
@@ -635,8 +658,11 @@ fn source_exit(error: &broker_client::Error) -> Exit {
 fn source_remedy(error: &broker_client::Error) -> Option<String> {
     use broker_client::Error as Source;
     let text = match error.root() {
+        _ if log_start_after_expiry(error).is_some() => {
+            "retention overtook the load; run once with --accept-gap, which keeps the finished tasks and records the lost offsets"
+        }
         Source::OffsetOutOfRange { .. } => {
-            "retention overtook the load, or the log was truncated; run again to see which offsets are lost"
+            "the log was truncated; run again to see which offsets are lost"
         }
         Source::UnknownTopic { .. } | Source::TopicReplaced { .. } => {
             "the topic was deleted during the load; run again"

@@ -40,6 +40,8 @@ pub(crate) struct ScanSource<'a> {
     pub(crate) retry_deadline: Duration,
     /// The offsets to leave out.
     pub(crate) skips: &'a [Skip],
+    /// True if offsets that retention has deleted are skipped too.
+    pub(crate) accepts_expiry: bool,
 }
 
 impl<'a> ScanSource<'a> {
@@ -53,6 +55,7 @@ impl<'a> ScanSource<'a> {
             prefetch_bytes,
             retry_deadline: Duration::from_millis(planned.retry_deadline_ms.unsigned_abs()),
             skips: &plan.skips,
+            accepts_expiry: false,
         }
     }
 

@@ -1,7 +1,9 @@
 //! The lease of a staging directory: a file that its owner rewrites periodically. It only detects dead runs;
 //! correctness does not depend on it.
 
-use std::sync::Arc;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use loader_store::{Entry, Store, StorePath};
@@ -14,10 +16,22 @@ use crate::DatasetLocation;
 /// The minimum timeout of one renewal.
 const SHORTEST_BEAT: Duration = Duration::from_secs(5);
 
+/// The same for all processes that see each other in `/proc`: one boot, one namespace of process ids, and one user.
+static PROCESS_SCOPE: LazyLock<Option<String>> = LazyLock::new(|| {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
+    let user = fs::metadata("/proc/self").ok()?.uid();
+    let has_own_ids = fs::read_link("/proc/self").ok()?.to_str()?.parse() == Ok(std::process::id());
+    has_own_ids.then(|| format!("{} {namespace} {user}", boot.trim()))
+});
+
 /// The contents of a lease file. The file's modification time gives the lease's age.
 #[derive(Debug, Serialize, Deserialize)]
 struct LeaseText {
     pid: u32,
+    /// The owner's [`PROCESS_SCOPE`].
+    #[serde(default)]
+    scope: Option<String>,
     /// The age beyond which the owner counts as dead.
     timeout_ms: u64,
 }
@@ -26,17 +40,27 @@ struct LeaseText {
 pub(super) fn text(timeout: Duration) -> bytes::Bytes {
     let text = LeaseText {
         pid: std::process::id(),
+        scope: PROCESS_SCOPE.clone(),
         timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
     };
     // Serializing numbers cannot fail, and an empty lease only means that the timeout is unknown.
     serde_json::to_vec(&text).unwrap_or_default().into()
 }
 
-/// Returns the timeout stored in a lease, or `unknown` if it is unreadable, for example during a renewal.
-pub(super) async fn timeout_of(store: &dyn Store, lease: &Entry, unknown: Duration) -> Duration {
-    let read = store.read(&lease.path).await.ok();
-    read.and_then(|text| serde_json::from_slice::<LeaseText>(&text).ok())
-        .map_or(unknown, |text| Duration::from_millis(text.timeout_ms))
+/// Returns the timeout stored in a lease, or `unknown` if it is unreadable, for example during a renewal. Returns `None` if
+/// its owner is known to have ended.
+pub(super) async fn timeout_of(
+    store: &dyn Store,
+    lease: &Entry,
+    unknown: Duration,
+) -> Option<Duration> {
+    let read = store.read(&lease.path).await.unwrap_or_default();
+    let Ok(text) = serde_json::from_slice::<LeaseText>(&read) else {
+        return Some(unknown);
+    };
+    let is_local = text.scope.is_some() && text.scope == *PROCESS_SCOPE;
+    let has_ended = is_local && matches!(fs::exists(format!("/proc/{}", text.pid)), Ok(false));
+    (!has_ended).then(|| Duration::from_millis(text.timeout_ms))
 }
 
 /// A lease that had expired when it was checked.

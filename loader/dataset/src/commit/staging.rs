@@ -164,6 +164,33 @@ impl Staging {
         Ok(())
     }
 
+    /// Stores another plan for the same finished tasks.
+    pub async fn replace_plan(&self, plan: &Plan) -> Result<(), Error> {
+        ops::delete(&*self.location.store, &self.paths.accepts_expiry()).await?;
+        ops::delete(&*self.location.store, &self.paths.plan()).await?;
+        self.write_plan(plan).await
+    }
+
+    /// Lets tasks in other processes pass over expired offsets.
+    pub async fn accept_expiry(&self) -> Result<(), Error> {
+        let made = ops::make_directory(&*self.location.store, &self.paths.accepts_expiry()).await;
+        made.map_err(|e| self.fenced_if_gone(e))
+    }
+
+    /// Returns true if the directory has work that another load could use.
+    pub async fn has_finished_task(&self) -> bool {
+        matches!(self.count_done(&self.paths).await, Ok(1..))
+    }
+
+    async fn count_done(&self, paths: &StagingLayout) -> Result<usize, Error> {
+        let mut done = 0;
+        // The directory is gone if another driver was faster.
+        for task in ops::list_if_any(&*self.location.store, &paths.tasks()).await? {
+            done += usize::from(exists(&self.location, &task.path.join(DONE)).await?);
+        }
+        Ok(done)
+    }
+
     /// Discards an outdated plan and everything created for it.
     ///
     /// # Errors
@@ -173,7 +200,9 @@ impl Staging {
         ops::delete(store, &self.paths.plan()).await?;
         ops::delete(store, &self.paths.tasks()).await?;
         for entry in store.list(self.paths.directory()).await? {
-            if StagingLayout::out_number(entry.path.name()).is_some() {
+            if StagingLayout::out_number(entry.path.name()).is_some()
+                || entry.path == self.paths.accepts_expiry()
+            {
                 ops::delete(store, &entry.path).await?;
             }
         }
@@ -268,18 +297,10 @@ impl Staging {
     }
 
     async fn most_done_first(&self, dead: Vec<Entry>) -> Result<Vec<Entry>, Error> {
-        let store = &*self.location.store;
         let mut counted = Vec::new();
         for entry in dead {
             let paths = StagingLayout::at(entry.path.clone());
-            // The directory is gone if another driver was faster.
-            let tasks = ops::list_if_any(store, &paths.tasks()).await?;
-            let mut done = 0_usize;
-            for task in tasks {
-                let is_done = store.stat(&task.path.join(DONE)).await?.is_some();
-                done += usize::from(is_done);
-            }
-            counted.push((done, entry));
+            counted.push((self.count_done(&paths).await?, entry));
         }
         counted.sort_by_key(|(done, _)| Reverse(*done));
         Ok(counted.into_iter().map(|(_, entry)| entry).collect())
@@ -420,12 +441,10 @@ impl Staging {
             let expired = match lease {
                 Some(lease) => {
                     let age = self.age(&lease);
-                    let timeout = lease::timeout_of(store, &lease, self.lease_timeout).await;
-                    let expired = ExpiredLease::new(lease, timeout);
-                    if age < expired.timeout() {
-                        continue;
+                    match lease::timeout_of(store, &lease, self.lease_timeout).await {
+                        Some(timeout) if age < timeout => continue,
+                        timeout => timeout.map(|timeout| ExpiredLease::new(lease, timeout)),
                     }
-                    Some(expired)
                 }
                 // The lease was released, so take over immediately.
                 None if is_planned => None,
@@ -586,10 +605,10 @@ async fn free_quota(
         match store.stat(&paths.lease()).await? {
             _ if !is_ours => {}
             None => discard_dead_run(location, &entry.path).await,
-            Some(lease) => {
-                let timeout = lease::timeout_of(store, &lease, lease_timeout).await;
-                leased.push((entry, ExpiredLease::new(lease, timeout)));
-            }
+            Some(lease) => match lease::timeout_of(store, &lease, lease_timeout).await {
+                Some(timeout) => leased.push((entry, ExpiredLease::new(lease, timeout))),
+                None => discard_dead_run(location, &entry.path).await,
+            },
         }
     }
     if let Some(longest) = leased.iter().map(|(_, expired)| expired.timeout()).max() {

@@ -31,10 +31,10 @@ pub use self::single_task::SingleTask;
 use crate::columns::check_change_ignoring_case;
 use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead, TableUpdates};
-use crate::job::{EngineConfig, JobConfig};
+use crate::job::{EngineConfig, JobConfig, StartAt};
 use crate::run::engine::Engine;
 use crate::run::limits::{check_rejected, check_untaken};
-use crate::run::planner::fingerprint;
+use crate::run::planner::{fingerprint, resumption};
 use crate::run::session::{Session, threads};
 use crate::run::targets::Target;
 use crate::run::task::TaskContext;
@@ -212,6 +212,11 @@ impl Load {
         Ok((driver, staging))
     }
 
+    /// Returns true if tasks pass over the offsets that retention deletes while the load runs.
+    fn accepts_expiry(&self, newest: Option<&Manifest>) -> bool {
+        self.accept_gap || (newest.is_none() && self.job.source.start == StartAt::Earliest)
+    }
+
     /// Reports a transient store error as a stop if the stop ended its retries.
     fn or_stopped(&self, error: Error) -> Error {
         match error {
@@ -271,7 +276,10 @@ impl Load {
             };
             drop(staging.keep_lease());
             match self.stored_plan(&driver, &staging).await {
-                Ok((plan, _)) if plan.is_worth_publishing() => {
+                Ok((plan, newest)) if plan.is_worth_publishing() => {
+                    if self.accepts_expiry(newest.as_ref()) {
+                        staging.accept_expiry().await?;
+                    }
                     let uri = driver.place.store.uri(&staging.paths().plan());
                     staging.leave_for_next().await;
                     Ok(Some((plan, uri)))
@@ -331,6 +339,9 @@ impl Load {
         };
         match &outcome {
             Err(error) if error.leaves_work() => staging.leave_for_next().await,
+            Err(error) if error.spares_other_tasks() && staging.has_finished_task().await => {
+                staging.leave_for_next().await;
+            }
             Ok(Outcome::OutOfTime) => staging.leave_for_next().await,
             _ => staging.discard().await,
         }
@@ -350,10 +361,16 @@ impl Load {
             let now = self
                 .plan(driver, Some(staging.paths()), newest.as_ref())
                 .await?;
-            if plan.still_fits(&now) {
-                return Ok((plan, newest));
+            let done = finished(&driver.place, staging, &plan)
+                .await?
+                .into_keys()
+                .collect();
+            let merged = resumption::merge(&plan, &done, now, self.accepts_expiry(newest.as_ref()));
+            if let Some(merged) = merged.filter(|_| !done.is_empty()) {
+                staging.replace_plan(&merged).await?;
+                return Ok((merged, newest));
             }
-            tracing::info!("the source has changed since the dead run was planned, replanning");
+            tracing::info!("the dead run has no finished task that fits, replanning");
             staging.drop_plan().await?;
         }
         let (plan, newest) = self.stored_plan(driver, staging).await?;
@@ -387,8 +404,12 @@ impl Load {
             client: driver.client.clone(),
             registry: self.job.source.registry.clone(),
             memory: driver.session.memory(),
+            accepts_expiry: self.accepts_expiry(newest.as_ref()),
             progress: Arc::clone(&self.progress),
         };
+        if context.accepts_expiry && driver.session.is_on_yarn {
+            staging.accept_expiry().await?;
+        }
         let waiting = plan
             .tasks
             .iter()

@@ -4,6 +4,7 @@
 //! grouping, policies and the plan time. Nothing is decided later.
 
 mod positions;
+pub(crate) mod resumption;
 mod tasks;
 #[cfg(test)]
 mod tests;

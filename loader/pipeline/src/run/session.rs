@@ -33,7 +33,7 @@ const MAX_APPLICATIONS: usize = 4;
 #[derive(Debug, Clone)]
 pub struct Session {
     shared: Arc<SessionResources>,
-    is_on_yarn: bool,
+    pub(super) is_on_yarn: bool,
 }
 
 #[derive(Debug)]

@@ -47,13 +47,18 @@ pub(crate) struct TaskContext {
     pub(crate) registry: Option<RegistrySettings>,
     /// The task's part of the memory.
     pub(crate) memory: TaskMemory,
+    /// True if offsets that retention deletes meanwhile are recorded as skipped.
+    pub(crate) accepts_expiry: bool,
     /// The receiver of progress reports.
     pub(crate) progress: Arc<dyn Progress>,
 }
 
 impl TaskContext {
     fn source(&self) -> ScanSource<'_> {
-        ScanSource::of_plan(&self.client, &self.plan, self.memory.prefetch_bytes)
+        ScanSource {
+            accepts_expiry: self.accepts_expiry,
+            ..ScanSource::of_plan(&self.client, &self.plan, self.memory.prefetch_bytes)
+        }
     }
 }
 

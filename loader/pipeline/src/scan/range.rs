@@ -17,7 +17,7 @@ use loader_dataset::plan::{Isolation, TaskRange};
 use loader_dataset::skip::{self, Skip};
 
 use super::ScanSource;
-use crate::error::Error;
+use crate::error::{Error, log_start_after_expiry};
 use crate::scan::progress::Progress;
 use crate::transform::Counts;
 use crate::untaken::{Kind, Untaken};
@@ -111,6 +111,14 @@ impl<'a> RangeReader<'a> {
                     self.refuse_shortened_log().await?;
                     continue;
                 };
+                let expired = fetched.as_ref().err().and_then(log_start_after_expiry);
+                if let Some(log_start) = expired.filter(|_| source.accepts_expiry) {
+                    let rest = log_start.min(self.tally.part_end)..self.tally.part_end;
+                    self.tally.skip_to(&rest);
+                    self.fetch = (!rest.is_empty())
+                        .then(|| source.fetch(&range.topic, range.partition, rest));
+                    continue;
+                }
                 match fetched? {
                     None => self.tally.end_part(),
                     batch => return Ok(batch),

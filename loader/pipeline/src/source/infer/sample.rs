@@ -37,6 +37,7 @@ pub(super) async fn sample(
     let shares = ranges.len().max(1);
     let reader = SampleReader {
         source: ScanSource {
+            accepts_expiry: false,
             client,
             isolation: job.source.isolation,
             max_batch_bytes: in_bytes(job.source.max_batch_bytes),
@@ -56,8 +57,8 @@ pub(super) async fn sample(
                 .await
             {
                 Ok(reached) => position = reached,
-                // The task that reads the corrupt data reports it, unless the operator skips it.
-                Err(error) if error.exit() == Exit::Data => {}
+                // The task that reads the corrupt data or the expired offsets reports them, or skips them.
+                Err(error) if matches!(error.exit(), Exit::Data | Exit::OffsetsGone) => {}
                 Err(error) => return Err(error),
             }
         }
