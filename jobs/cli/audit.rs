@@ -29,7 +29,7 @@ use crate::{atomic_write, config, shutdown};
 pub(super) struct Audit {
     #[command(flatten)]
     subject: AuditTarget,
-    /// Report on this hour only: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
+    /// Report on this hour or day only: `dt=2026-11-30/hour=13`, `2026-11-30T13` or `2026-11-30`, in the job's time zone.
     #[arg(long, conflicts_with_all = ["from", "to"])]
     hour: Option<String>,
     /// Start of the report: an RFC 3339 time, a time before now such as -6h, or a day in UTC [default: 48 hours before its end].

@@ -1,10 +1,12 @@
 //! `logferry files`
 
+use std::ops::Range;
+
 use clap::Args;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::FileKind;
-use loader_pipeline::dataset::OpenDataset;
+use loader_dataset::manifest::{FileKind, PublishedFile};
+use loader_pipeline::dataset::{OpenDataset, Snapshot};
 use loader_pipeline::error::Exit;
 use serde::Serialize;
 
@@ -23,6 +25,9 @@ pub(super) struct Files {
     /// List only the runs after this one. Exits with 66 if it was rewound, or if a later run was pruned.
     #[arg(long, value_name = "RUN", value_parser = run_number)]
     since_run: Option<RunNumber>,
+    /// List only the files of this day in the grouping's zone, such as 2026-11-30 or `yesterday`. Exits with 66 if one was pruned.
+    #[arg(long, conflicts_with_all = ["since_run", "rejected"])]
+    day: Option<String>,
     /// Topic of the dataset, if the job has one dataset per topic.
     #[arg(long, conflicts_with = "dataset")]
     topic: Option<String>,
@@ -65,19 +70,26 @@ impl Files {
         };
         let (place, mut snapshot, mut out) =
             (&dataset.place, dataset.snapshot().await?, Out::new());
-        // The manifests are read a second time, so that memory holds only one of them.
-        let runs = self.runs(location, &mut snapshot.runs).await?;
-        for run in runs.into_iter().rev() {
-            if snapshot.is_table && !self.rejected {
-                return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
+        if snapshot.is_table && !self.rejected {
+            return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
                     .try_this("read the table, or the snapshots that it has gained (see `logferry docs tables`); --rejected still lists the rejected records"));
-            }
+        }
+        let day = self.day(&snapshot)?;
+        // The manifests are read a second time, so that memory holds only one of them.
+        let runs = match &day {
+            Some(day) => runs_of_day(location, &mut snapshot, day).await?,
+            None => self.runs(location, &mut snapshot.runs).await?,
+        };
+        let is_listed = |file: &&PublishedFile| {
+            file.kind == kind && day.as_ref().is_none_or(|day| is_of_day(file, day))
+        };
+        for run in runs.into_iter().rev() {
             let live = snapshot.run(run, RunState::Published).await?;
             if self.since_run.is_some() && live.pruned.iter().any(|file| file.kind == kind) {
                 return Err(gone(location, run, "was pruned by date", PASS_OVER));
             }
             let files = snapshot.stored_files(&live).await?;
-            for file in files.iter().filter(|file| file.kind == kind) {
+            for file in files.iter().filter(is_listed) {
                 let file = FileRow {
                     dataset: location,
                     run,
@@ -97,6 +109,18 @@ impl Files {
         }
         out.flush()?;
         Ok(None)
+    }
+
+    fn day(&self, snapshot: &Snapshot<'_>) -> Result<Option<Range<i64>>, Failure> {
+        let Some(text) = &self.day else {
+            return Ok(None);
+        };
+        let grouping = snapshot.newest.as_ref().map(|run| run.grouping.clone());
+        match loader_audit::day_of(text, &grouping.unwrap_or_default()) {
+            None => Err(Failure::usage(format!("`{text}` is not a day"))
+                .try_this("write it as 2026-11-30, or `yesterday`")),
+            day => Ok(day),
+        }
     }
 
     /// Returns the runs to list, newest first.
@@ -131,6 +155,46 @@ impl Files {
         }
         Ok(listed)
     }
+}
+
+fn is_of_day(file: &PublishedFile, day: &Range<i64>) -> bool {
+    let times = file.min_event_time_ms.zip(file.max_event_time_ms);
+    file.kind == FileKind::Data && times.is_some_and(|(min, max)| min < day.end && day.start <= max)
+}
+
+/// Returns the runs with rows of a day, newest first, if their files have all of that day and nothing else.
+async fn runs_of_day(
+    location: &str,
+    snapshot: &mut Snapshot<'_>,
+    day: &Range<i64>,
+) -> Result<Vec<RunNumber>, Failure> {
+    if snapshot.runs.missing() > 0 {
+        let problem = anyhow::anyhow!("{location} lacks runs, which may have rows of that day");
+        return Err(Failure::new(Exit::OffsetsGone, problem).try_this("see `logferry verify`"));
+    }
+    let mut runs = Vec::new();
+    while let Some(run) = snapshot.next_after(RunNumber(0)).await? {
+        let (number, of_day) = (run.manifest.number, |file: &&_| is_of_day(file, day));
+        let files = Vec::from_iter(run.manifest.files.iter().filter(of_day));
+        if run.state == RunState::Rewound || files.is_empty() {
+            continue;
+        }
+        if run.files.iter().filter(of_day).count() < files.len() {
+            return Err(gone(
+                location,
+                number,
+                "had rows of that day, which were pruned",
+                "choose a later day",
+            ));
+        }
+        if files.iter().any(|file| {
+            file.min_event_time_ms < Some(day.start) || file.max_event_time_ms >= Some(day.end)
+        }) {
+            return Err(Failure::usage(format!("the files of {location} mix several days")).try_this("select the day in a query, or load into a dataset that `grouping.keys` divides by day"));
+        }
+        runs.push(number);
+    }
+    Ok(runs)
 }
 
 fn gone(location: &str, run: RunNumber, problem: &str, remedy: &str) -> Failure {

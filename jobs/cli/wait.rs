@@ -16,15 +16,15 @@ const OVERTIME: Duration = Duration::from_secs(120);
 /// The incomplete topics whose findings are printed.
 const MAX_TOPICS: usize = 20;
 
-/// Wait until the audit finds an hour complete, or a deadline passes.
+/// Wait until the audit finds an hour or a day complete, or a deadline passes.
 ///
-/// Exits with 0 once the hour is complete. At the deadline it prints the reasons, and exits as `logferry audit` does.
+/// Exits with 0 once it is complete. At the deadline it prints the reasons, and exits as `logferry audit` does.
 #[derive(Debug, Args)]
 pub(super) struct Wait {
     #[command(flatten)]
     subject: AuditTarget,
-    /// The hour: `dt=2026-11-30/hour=13` or `2026-11-30T13`, in the job's time zone.
-    #[arg(long, value_name = "HOUR")]
+    /// An hour (`dt=2026-11-30/hour=13`, `2026-11-30T13`) or a day (`2026-11-30`, `yesterday`), in the job's time zone.
+    #[arg(long, value_name = "HOUR|DAY")]
     complete: String,
     /// The longest wait.
     #[arg(long, value_name = "PERIOD", default_value = "1h")]
@@ -67,11 +67,14 @@ impl Wait {
     }
 }
 
-/// Audits once. Also returns the first topics that are not complete.
+/// Audits once. Also returns the first topics that are not complete, or have rejected records.
 async fn look(scope: &Scope, question: Question) -> Result<(Summary, Vec<TopicReport>), Failure> {
     let mut incomplete = Vec::new();
     let mut each = |topic: TopicReport| {
-        if topic.total.verdict != Verdict::Complete && incomplete.len() < MAX_TOPICS {
+        let has_rejected = topic.total.tiers.iter().any(|tier| tier.rejected > 0);
+        if (has_rejected || topic.total.verdict != Verdict::Complete)
+            && incomplete.len() < MAX_TOPICS
+        {
             incomplete.push(topic);
         }
         Ok(())

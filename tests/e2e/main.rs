@@ -81,6 +81,7 @@ mod campaign;
 mod cases;
 mod columns;
 mod contention;
+mod daily_jobs;
 mod daily_use;
 mod damage;
 mod datacentres;

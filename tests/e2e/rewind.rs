@@ -162,7 +162,7 @@ fn claims_of_rewound_runs_are_withdrawn_even_for_a_suspended_load() {
     let job = Job::new(&broker.address, "t", "[completeness]\ngrace = '1m'\n");
     let claims = || files_below(&Path::new(&job.dataset).join(".logferry/complete")).len();
     job.load().expect(0);
-    assert_eq!(claims(), 1);
+    assert!(claims() > 0);
     rewind(&job, "--to 0").expect(0);
     assert_eq!(claims(), 0);
     let sleeper = asleep_at(job.load_command(&[]), "publish.after");

@@ -288,7 +288,7 @@ impl Finding {
             Cause::Uncounted => format!("no count covers {records}"),
             Cause::Unmarked => {
                 format!(
-                    "{records} came without a server or a sequence; see `logferry docs audit`"
+                    "{records} came without a server or a sequence; if their producers do not count, set `audit.allow_unmarked = true`, or see `logferry docs audit`"
                 )
             }
             Cause::Silent => format!("a server fell silent after {detail} without a closing count"),

@@ -1,8 +1,8 @@
-//! Turns the name of an hour into a range of real time.
+//! Turns the name of an hour or a day into a range of real time.
 
 use std::ops::Range;
 
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 use jiff::fmt::strtime::BrokenDownTime;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
@@ -29,7 +29,7 @@ pub fn hour_of(text: &str, grouping: &Grouping) -> Result<Range<i64>, Error> {
     let bare = text.trim().trim_matches('/');
     let start = formats.iter().find_map(|format| parse(format, bare));
     let start = start.ok_or_else(|| {
-        let remedy = "write its directory, such as dt=2026-11-30/hour=13, or 2026-11-30T13";
+        let remedy = "write its directory, such as dt=2026-11-30/hour=13, or 2026-11-30T13; or a day, such as 2026-11-30";
         Error::usage(format!("`{text}` is not an hour"), remedy)
     })?;
     let zone = grouping.time_zone().ok_or_else(|| {
@@ -43,6 +43,29 @@ pub fn hour_of(text: &str, grouping: &Grouping) -> Result<Range<i64>, Error> {
             "the clocks skip it, so it has no records and no directory",
         )
     })
+}
+
+/// Returns the milliseconds of a day in the grouping's zone; `None` unless the text is such as `2026-11-30`,
+/// `dt=2026-11-30`, `today` or `yesterday`.
+#[must_use]
+pub fn day_of(text: &str, grouping: &Grouping) -> Option<Range<i64>> {
+    let zone = grouping.time_zone()?;
+    let today = zone.to_datetime(Timestamp::now()).date();
+    let day = match text.trim().trim_matches('/').trim_start_matches("dt=") {
+        "today" => today,
+        "yesterday" => today.yesterday().ok()?,
+        date if date.len() == "2026-11-30".len() => Date::strptime("%Y-%m-%d", date).ok()?,
+        _ => return None,
+    };
+    let start = |day: Date| {
+        Some(
+            zone.to_ambiguous_timestamp(day.into())
+                .compatible()
+                .ok()?
+                .as_millisecond(),
+        )
+    };
+    Some(start(day)?..start(day.tomorrow().ok()?)?)
 }
 
 fn parse(format: &str, text: &str) -> Option<DateTime> {

@@ -43,7 +43,7 @@ mod topic;
 
 pub use error::Error;
 pub use finding::{Cause, Finding, Kind, Named, Offsets, Verdict};
-pub use hour::hour_of;
+pub use hour::{day_of, hour_of};
 pub use pass::audit;
 pub use report::{Delay, Run, ServerNumbers, Span, Summary, TierNumbers, TopicReport, Verdicts};
 pub use scope::Scope;

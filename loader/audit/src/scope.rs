@@ -10,7 +10,7 @@ use loader_pipeline::job::{AuditConfig, JobConfig, OWN_TIERS};
 
 use crate::error::Error;
 use crate::headers::MarkSources;
-use crate::hour::hour_of;
+use crate::hour::{day_of, hour_of};
 use crate::settings::{AuditSettings, Question, oldest_kept_ms};
 
 pub(crate) const PRODUCERS: &str = OWN_TIERS[0];
@@ -80,7 +80,7 @@ impl Scope {
         &self.name
     }
 
-    /// Returns the time range for the directory of one hour, which is spelled as for [`hour_of`]. If the job groups by
+    /// Returns the time range of an hour or a day, which is spelled as for [`hour_of`] or [`day_of`]. If the job groups by
     /// another time than the producers count by, the audits of this scope then also cover the other windows that may
     /// hold records of that directory.
     ///
@@ -88,10 +88,8 @@ impl Scope {
     /// Those of [`hour_of`].
     pub fn select_hour(&mut self, hour: &str) -> Result<Question, Error> {
         let job = self.job.as_ref();
-        let range = hour_of(
-            hour,
-            &job.map(|job| job.grouping.clone()).unwrap_or_default(),
-        )?;
+        let grouping = job.map(|job| job.grouping.clone()).unwrap_or_default();
+        let range = day_of(hour, &grouping).map_or_else(|| hour_of(hour, &grouping), Ok)?;
         let has_other_time = job
             .is_some_and(|job| job.grouping.keys.iter().any(|key| key.time.is_some()))
             && !MarkSources::of(&self.config, job)

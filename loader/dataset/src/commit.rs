@@ -12,7 +12,7 @@
 //! - [`run_log`]: every rename of a directory, with rebasing, fencing and lost responses;
 //! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `run_removal`: their
 //!   shared steps;
-//! - [`markers`]: advisory files for schedulers and `status`;
+//! - [`markers`], `flags`: advisory files for schedulers and `status`;
 //! - [`dataset`]: creates a dataset.
 //!
 //! This module implements docs/internals/commit-protocol.md. It must never overwrite, create missing parents inside
@@ -25,6 +25,7 @@
 
 pub mod compose;
 pub mod dataset;
+mod flags;
 pub mod latest;
 mod lease;
 pub mod markers;

@@ -208,6 +208,12 @@ impl Layout {
         self.hidden().join("trash")
     }
 
+    /// `<dataset>/.logferry/ready`: a flag for each complete hour and day
+    #[must_use]
+    pub fn ready(&self) -> StorePath {
+        self.hidden().join("ready")
+    }
+
     /// `<dataset>/.logferry/complete`
     #[must_use]
     pub fn complete(&self) -> StorePath {

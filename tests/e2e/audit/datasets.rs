@@ -240,3 +240,25 @@ fn a_record_is_late_also_in_a_partition_that_earlier_runs_found_empty() {
         ["late dataset 1 web:[[2,2]]"]
     );
 }
+
+#[test]
+fn waiting_for_a_day_names_the_setting_for_ordinary_producers_and_shows_rejected_records() {
+    let broker = broker_with(&[]);
+    let job = job(
+        &broker,
+        "[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n",
+    );
+    let time = jiff::Timestamp::from_millisecond(*PAST_MS - 24 * HOUR_MS).unwrap();
+    let lines = ["bad".to_owned(), "worse".to_owned()];
+    produce(&broker.address, "t", &["--time", &time.to_string()], &lines);
+    job.load().expect(0);
+    let day = time.strftime("%F").to_string();
+    let arguments = ["--complete", &day, "--deadline", "1s"];
+    let unproven = job.command("wait").args(arguments).output().unwrap();
+    assert_has(
+        &String::from_utf8_lossy(&unproven.stdout),
+        "`audit.allow_unmarked = true`",
+    );
+    job.edit("[limits]", "[audit]\nallow_unmarked = true\n[limits]");
+    assert_has(&job.prints("wait", &arguments), "rejected");
+}

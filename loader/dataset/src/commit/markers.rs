@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use loader_store::{Entry, StorePath, ops};
 
+use super::flags;
 use super::rewind_cleanup::is_rewound;
 use super::run_log::trash::trash;
 use crate::DatasetLocation;
@@ -20,8 +21,8 @@ pub async fn mark_published(location: &DatasetLocation, manifest: &Manifest) {
 }
 
 /// Copies the claims of a published run to `.logferry/complete/<hour>/<run>` for schedulers. Advisory: the
-/// manifest holds them.
-pub async fn mark_complete_hours(location: &DatasetLocation, manifest: &Manifest) {
+/// manifest holds them. Returns false if a flag is missing.
+pub async fn mark_complete_hours(location: &DatasetLocation, manifest: &Manifest) -> bool {
     for claim in &manifest.complete_hours {
         let directory = location.layout.complete().join(&claim.directory);
         let file = directory.join(&manifest.number.to_string());
@@ -36,13 +37,23 @@ pub async fn mark_complete_hours(location: &DatasetLocation, manifest: &Manifest
             }
         }
     }
+    let flagged = flags::write(location, manifest).await;
+    if let Err(error) = &flagged {
+        tracing::warn!(
+            error = loader_store::chain(error),
+            "cannot flag a complete hour; the next load does"
+        );
+    }
     // The run may have been rewound while this load was paused after its rename.
     if !manifest.complete_hours.is_empty()
         && matches!(is_rewound(location, manifest.number).await, Ok(true))
-        && let Err(error) = unmark_complete_hours(location, manifest).await
+        && let Err(error) = flags::retract(location)
+            .await
+            .and(unmark_complete_hours(location, manifest).await)
     {
         tracing::warn!(%error, "cannot remove the completeness markers of a rewound run");
     }
+    flagged.is_ok()
 }
 
 /// Removes the copies of a run's claims, and the directory of each hour that no other run claims.

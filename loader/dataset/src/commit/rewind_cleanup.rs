@@ -46,6 +46,7 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
     ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
     let by = read_run(location, newest.run_ref()).await?.run_ref();
     failpoint!("rewind.confirmed");
+    super::flags::retract(location).await?;
     for &run in &rewind.taken_back {
         let manifest = read_run(location, run).await?;
         let old = RemovableRun::look(location, run.number).await?;

@@ -3,14 +3,18 @@
 //! The job assumes that a record reaches the log at most `grace` after its event time. An hour is therefore
 //! complete once every partition is loaded past the first record stamped `hour end + grace`.
 //!
-//! An hour is one directory: an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
+//! An hour is an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
 //! last time, so the hour that occurs twice in autumn is one hour of 120 minutes.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::compose::CompletedTasks;
+use loader_dataset::history::Runs;
 use loader_dataset::manifest::{CompleteHour, Manifest};
-use loader_dataset::plan::PlannedPartition;
+use loader_dataset::plan::{Plan, PlannedPartition};
 
+use crate::error::Error;
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::planner::PlanRequest;
@@ -64,6 +68,40 @@ pub(crate) fn claim(
         .unwrap_or(unchanged)
 }
 
+/// Extends a dataset's first claim back to the hour of its earliest row, which only finished tasks show.
+pub(crate) async fn extend_first_claim(
+    plan: &mut Plan,
+    completed: &CompletedTasks,
+    place: &DatasetLocation,
+) -> Result<(), Error> {
+    let Some((first, until)) = plan.complete_hours.first().zip(plan.complete_before_ms) else {
+        return Ok(());
+    };
+    let files = completed
+        .reports
+        .values()
+        .flat_map(|task| task.files.values());
+    let mut from = files
+        .filter_map(|file| file.min_event_time_ms)
+        .fold(first.hour_start_ms, i64::min);
+    let earlier = Runs::of(place).await?.visit_published(|run| {
+        from = run
+            .files
+            .iter()
+            .filter_map(|file| file.min_event_time_ms)
+            .fold(from, i64::min);
+    });
+    // A load needs only the newest manifest to be valid.
+    drop(earlier.await);
+    // The margin keeps the claim within its limit when its start is rounded down.
+    let from = from.max(until - (MAX_CLAIMS - 4) * HOUR_MS);
+    let hours = HourCalendar::of(&plan.grouping);
+    if let Some(claims) = hours.and_then(|hours| hours.claim(hours.last_end(from), until)) {
+        plan.complete_hours = claims.hours;
+    }
+    Ok(())
+}
+
 /// Returns true if every partition of the dataset is in this plan and is loaded past the boundary.
 fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> bool {
     let logs = request.source.topics.iter().flat_map(|topic| {
@@ -73,7 +111,8 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
             .map(move |p| (&topic.topic, p.partition, p.offsets.as_ref().ok()))
     });
     let loaded = logs.into_iter().all(|(topic, partition, log)| {
-        let until = log.and_then(|log| log.complete_until);
+        // One record whose clock is ahead can precede a whole hour, so a range that a limit has cut proves nothing.
+        let until = log.and_then(|log| Some(log.complete_until?.max(log.job_end())));
         let planned = partitions
             .iter()
             .find(|p| p.topic == *topic && p.partition == partition);
@@ -90,8 +129,8 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
     loaded && !others
 }
 
-/// Returns true if the grouping has exactly one directory per hour, which a claim needs to name its hour.
-pub(crate) fn is_hourly(grouping: &Grouping) -> bool {
+/// Returns true if the grouping has exactly one directory per hour.
+fn is_hourly(grouping: &Grouping) -> bool {
     let first = directory(grouping, 0);
     let last = directory(grouping, HOUR_MS - 1);
     let next = directory(grouping, HOUR_MS);
@@ -105,21 +144,26 @@ pub(crate) fn newest(manifest: &Manifest) -> Option<CompleteHour> {
 }
 
 /// The hours of a grouping in real time. Its methods return None for times beyond the calendar.
-struct HourCalendar<'a> {
-    grouping: &'a Grouping,
+struct HourCalendar {
+    /// Its keys name the hours.
+    grouping: Grouping,
     zone: TimeZone,
 }
 
-impl<'a> HourCalendar<'a> {
-    fn of(grouping: &'a Grouping) -> Option<Self> {
+impl HourCalendar {
+    fn of(grouping: &Grouping) -> Option<Self> {
         let zone = grouping.time_zone()?;
+        let grouping = match is_hourly(grouping) {
+            true => grouping.clone(),
+            false => Grouping::default(),
+        };
         Some(Self { grouping, zone })
     }
 
     /// Claims the hours from `before` on that have ended at `settled_ms`.
     fn claim(&self, before: Option<i64>, settled_ms: i64) -> Option<Completeness> {
         let until = self.last_end(settled_ms)?;
-        // Earlier hours are unknown, so the first claim covers only the last full hour.
+        // `extend_first_claim` adds the earlier hours to a first claim.
         let from = before.or_else(|| self.last_end(until - 1))?;
         let until = until.min(self.last_end(from + MAX_CLAIMS * HOUR_MS)?);
         let mut hours = Vec::new();
@@ -129,7 +173,7 @@ impl<'a> HourCalendar<'a> {
             let shown = self.shown(hour_start_ms)?;
             if shown > latest {
                 latest = shown;
-                let directory = directory(self.grouping, shown)?;
+                let directory = directory(&self.grouping, shown)?;
                 hours.push(CompleteHour {
                     directory,
                     hour_start_ms,

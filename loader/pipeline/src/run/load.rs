@@ -32,6 +32,7 @@ use crate::columns::check_change_ignoring_case;
 use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead, TableUpdates};
 use crate::job::{EngineConfig, JobConfig, StartAt};
+use crate::run::completeness;
 use crate::run::engine::Engine;
 use crate::run::limits::{check_rejected, check_untaken};
 use crate::run::planner::{fingerprint, resumption};
@@ -440,6 +441,14 @@ impl Load {
         let pins = newest.as_ref().filter(|run| run.pins());
         let changes =
             pins.and_then(|run| check_change_ignoring_case(&run.schema, &plan.schema).ok());
+        let mut plan = Plan::clone(&plan);
+        if !selection.partial
+            && newest
+                .as_ref()
+                .is_none_or(|run| run.complete_before_ms.is_none())
+        {
+            completeness::extend_first_claim(&mut plan, &selection, &driver.place).await?;
+        }
         let manifest = publish(&driver.place, staging, &plan, &selection, newest).await?;
         self.progress.published(&manifest);
         for change in changes.iter().flatten() {

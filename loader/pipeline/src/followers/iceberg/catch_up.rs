@@ -35,8 +35,12 @@ impl TableFollower {
         let followed = read_followed(place).await;
         for number in (followed.0 + 1..=run.0).map(RunNumber) {
             let manifest = read_manifest(place, number).await?;
-            if !manifest.complete_hours.is_empty() && !is_rewound(place, number).await? {
-                mark_complete_hours(place, &manifest).await;
+            if !manifest.complete_hours.is_empty()
+                && !is_rewound(place, number).await?
+                && !mark_complete_hours(place, &manifest).await
+            {
+                // The next load begins at the same run.
+                return Ok(state);
             }
         }
         if followed != run {

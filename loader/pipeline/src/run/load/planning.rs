@@ -84,9 +84,6 @@ impl Load {
         {
             problems.push(problem.to_string());
         }
-        if self.job.completeness.is_some() && !completeness::is_hourly(&self.job.grouping) {
-            problems.push("`completeness` needs a grouping with one directory per hour".to_owned());
-        }
         require_no_problems(problems)
     }
 

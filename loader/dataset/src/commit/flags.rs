@@ -1,0 +1,62 @@
+//! Flags of fixed names for schedulers, by the clock of the grouping's zone: `ready/2026-11-30/13` for a complete hour, and
+//! `ready/2026-11-30/_SUCCESS` for a complete day. They are empty, so they need no space.
+
+use jiff::Timestamp;
+use loader_store::{Error as StoreError, ops};
+
+use super::latest::latest_manifest;
+use crate::layout::SUCCESS;
+use crate::manifest::Manifest;
+use crate::{DatasetLocation, Error};
+
+/// Returns the names of the day and of the hour at an instant. They sort by time, and all hours before [`SUCCESS`].
+fn names_at(run: &Manifest, ms: i64) -> Option<(String, String)> {
+    let time = Timestamp::from_millisecond(ms).ok()?;
+    let clock = run.grouping.time_zone()?.to_datetime(time);
+    Some((clock.date().to_string(), format!("{:02}", clock.hour())))
+}
+
+/// Writes the flags of the hours that a run claims, and of each day that ends with one of them.
+pub(super) async fn write(location: &DatasetLocation, run: &Manifest) -> Result<(), Error> {
+    let starts = run.complete_hours.iter().map(|hour| hour.hour_start_ms);
+    let names: Vec<_> = starts
+        .chain(run.complete_before_ms)
+        .filter_map(|ms| names_at(run, ms))
+        .collect();
+    let store = &*location.store;
+    for [(day, hour), (next_day, _)] in names.array_windows() {
+        let directory = location.layout.ready().join(day);
+        ops::make_all_directories(store, &directory).await?;
+        for name in [&**hour]
+            .into_iter()
+            .chain((next_day != day).then_some(SUCCESS))
+        {
+            let flag = directory.join(name);
+            match ops::with_retries(store, || store.put(&flag, "".into())).await {
+                Err(StoreError::AlreadyExists { .. } | StoreError::FileLease { .. }) => {}
+                written => written?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the flags that the newest run does not support, as after a rewind.
+pub(super) async fn retract(location: &DatasetLocation) -> Result<(), Error> {
+    let store = &*location.store;
+    let days = ops::list_if_any(store, &location.layout.ready()).await?;
+    if days.is_empty() {
+        return Ok(());
+    }
+    let newest = latest_manifest(location).await?;
+    let open = newest.and_then(|run| names_at(&run, run.complete_before_ms?));
+    let (open_day, open_hour) = open.unwrap_or_default();
+    for day in days.iter().filter(|day| day.name() >= &*open_day) {
+        for flag in ops::list_if_any(store, &day.path).await?.iter().rev() {
+            if (day.name(), flag.name()) >= (&open_day, &open_hour) {
+                ops::delete(store, &flag.path).await?;
+            }
+        }
+    }
+    Ok(())
+}
