@@ -40,7 +40,7 @@ struct BarProgress {
 impl BarProgress {
     fn new() -> Self {
         let bar = ProgressBar::new(0);
-        let template = "{bar:30} {human_pos}/{human_len} offsets {msg}";
+        let template = "{bar:20} {human_pos}/{human_len} offsets, {per_sec:0}, {eta} left {msg}";
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }

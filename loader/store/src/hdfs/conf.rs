@@ -111,10 +111,10 @@ impl HadoopConf {
     /// Reads the configuration from the directory in `config` or in Hadoop's environment variables.
     pub(crate) fn load(config: &StoreConfig) -> Result<Self> {
         let from_env = || {
-            let home = || std::env::var_os("HADOOP_HOME").map(|h| Path::new(&h).join("etc/hadoop"));
-            std::env::var_os("HADOOP_CONF_DIR")
-                .map(PathBuf::from)
-                .or_else(home)
+            // A crontab passes a variable that it lacks on as an empty one.
+            let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+            let home = || variable("HADOOP_HOME").map(|h| Path::new(&h).join("etc/hadoop"));
+            variable("HADOOP_CONF_DIR").map(PathBuf::from).or_else(home)
         };
         match config.hadoop_conf_dir.clone().or_else(from_env) {
             Some(dir) => Self::read(dir),
@@ -169,7 +169,12 @@ impl HadoopConf {
     fn default_authority(&self, location: &str) -> Result<&str> {
         const KEY: &str = "fs.defaultFS";
         let Some(default) = self.get(KEY) else {
-            let reason = "it has no namenode, and there is no fs.defaultFS in core-site.xml";
+            let reason = match self.dir {
+                Some(_) => "it has no namenode, and there is no fs.defaultFS in core-site.xml",
+                None => {
+                    "it has no namenode, and HADOOP_CONF_DIR, which leads to fs.defaultFS, is not set; cron and systemd do not take it from your shell"
+                }
+            };
             let (location, reason) = (location.to_owned(), reason.to_owned());
             return Err(Error::Location { location, reason });
         };

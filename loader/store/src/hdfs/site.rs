@@ -48,7 +48,7 @@ impl Site {
         if !core && !hdfs {
             return Err(refuse(
                 dir,
-                "it contains neither core-site.xml nor hdfs-site.xml",
+                "it contains neither core-site.xml nor hdfs-site.xml; set HADOOP_CONF_DIR to their directory",
             ));
         }
         let mut raw = BTreeMap::new();
