@@ -83,6 +83,12 @@ fn an_unprivileged_user_gets_an_error_naming_the_unwritable_path() {
 #[test]
 fn hdfs_that_refuses_is_named_and_well_again_has_everything() {
     let hdfs = Hdfs::start(&HdfsOptions {
+        // It also refuses the blocks of small files.
+        properties: [(
+            "dfs.namenode.fs-limits.min-block-size".into(),
+            "4194304".into(),
+        )]
+        .into(),
         datanodes: 1,
         ..HdfsOptions::default()
     })

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-pub use broker_common::causes::in_full as chain;
-
 use crate::StorePath;
+pub use broker_common::causes::in_full as chain;
 
 /// The cause of an [`enum@Error`]: an operating system error or the NameNode's response.
 pub type Cause = Box<dyn std::error::Error + Send + Sync + 'static>;
@@ -428,7 +427,7 @@ impl Error {
                  user (HADOOP_USER_NAME or a Kerberos ticket on hdfs)"
             }
             Self::Quota { .. } => {
-                "raise the quota (hdfs dfsadmin -setQuota or -setSpaceQuota) or remove old data"
+                "raise the quota (hdfs dfsadmin -setQuota or -setSpaceQuota), or remove old data: for a plain dataset, `logferry prune JOB --older-than AGE` needs no space"
             }
             Self::SafeMode { .. } => {
                 "wait until the namenode leaves safe mode (hdfs dfsadmin -safemode get), then run again"

@@ -10,16 +10,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use clients::ClientSettings;
+use errors::{Failure, Request};
 use futures::StreamExt;
 use hdfs_native::client::FileStatus;
 use hdfs_native::{Client, HdfsError};
+use namenodes::{ActiveNameNode, NameNodes};
+use writer::HdfsWriter;
 
 use crate::blocking::blocking;
 use crate::{
     Entry, EntryKind, Error, FileWriter, Operation, RenameSemantics, Result, Store, StoreConfig,
     StorePath,
 };
-
 mod access;
 mod clients;
 mod conf;
@@ -32,11 +35,7 @@ mod site;
 mod tokens;
 mod writer;
 
-use clients::ClientSettings;
-use errors::{Failure, Request};
-use namenodes::{ActiveNameNode, NameNodes};
 pub use quota::{Quota, Usage};
-use writer::HdfsWriter;
 
 /// One HDFS: a NameNode, or a name service with several.
 #[derive(Debug)]
@@ -170,14 +169,23 @@ impl HdfsStore {
         operation: Operation,
         file: &StorePath,
         overwrite: bool,
+        len: Option<usize>,
     ) -> Result<HdfsWriter> {
         let created = self.namenodes.run(true, |link| async move {
             let create = Box::pin(async {
                 let umask = self.settings.modes.umask(&link.client, file).await?;
-                let options = self.settings.write_options().overwrite(overwrite);
-                link.writing
-                    .create(file.as_str(), options.permission(0o666 & !umask))
-                    .await
+                let create = |len| {
+                    let options = self.settings.write_options(len).overwrite(overwrite);
+                    link.writing
+                        .create(file.as_str(), options.permission(0o666 & !umask))
+                };
+                match create(len).await {
+                    // The cluster's least block, or a cell of the erasure coding policy, is larger.
+                    Err(HdfsError::RPCError(_, text)) if text.contains("Specified block size") => {
+                        create(None).await
+                    }
+                    created => created,
+                }
             });
             let native = self.namenodes.limited(&link, create).await?;
             Ok(HdfsWriter::new(
@@ -256,7 +264,10 @@ impl HdfsStore {
         content: Bytes,
         overwrite: bool,
     ) -> Result<()> {
-        let mut writer = Box::new(self.create_as(operation, file, overwrite).await?);
+        let mut writer = Box::new(
+            self.create_as(operation, file, overwrite, Some(content.len()))
+                .await?,
+        );
         writer.write(content).await?;
         let len = writer.close().await?;
         self.check_policy(operation, file, len).await
@@ -420,8 +431,13 @@ impl Store for HdfsStore {
 
     async fn create(&self, file: &StorePath) -> Result<Box<dyn FileWriter>> {
         Ok(Box::new(
-            self.create_as(Operation::Create, file, false).await?,
+            self.create_as(Operation::Create, file, false, None).await?,
         ))
+    }
+
+    async fn create_sized(&self, file: &StorePath, len: usize) -> Result<Box<dyn FileWriter>> {
+        let created = self.create_as(Operation::Create, file, false, Some(len));
+        Ok(Box::new(created.await?))
     }
 
     async fn put(&self, file: &StorePath, content: Bytes) -> Result<()> {

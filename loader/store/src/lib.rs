@@ -185,6 +185,14 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     /// [`Error::ParentMissing`].
     async fn create(&self, file: &StorePath) -> Result<Box<dyn FileWriter>>;
 
+    /// Like [`Store::create`], for a file whose length is known. HDFS then reserves less of a quota for a small one.
+    ///
+    /// # Errors
+    /// Same as [`Store::create`].
+    async fn create_sized(&self, file: &StorePath, _len: usize) -> Result<Box<dyn FileWriter>> {
+        self.create(file).await
+    }
+
     /// Calls [`Store::create`], writes `content`, and calls [`FileWriter::close`]. Not atomic: during the
     /// call and after an error, other clients may see an empty or partial file.
     ///

@@ -268,10 +268,15 @@ impl Store for RetryingStore {
             .await
     }
 
+    async fn create_sized(&self, file: &StorePath, len: usize) -> Result<Box<dyn FileWriter>> {
+        self.with_retries(Operation::Create, || self.inner.create_sized(file, len))
+            .await
+    }
+
     /// Retries only `create`. A later error, such as safe mode, leaves the name taken, so the write cannot be
     /// repeated under it.
     async fn put(&self, file: &StorePath, content: Bytes) -> Result<()> {
-        let mut writer = self.create(file).await?;
+        let mut writer = self.create_sized(file, content.len()).await?;
         writer.write(content).await?;
         writer.close().await.map(drop)
     }

@@ -86,7 +86,7 @@ fn includes_variables_final_and_old_keys_reach_the_files() {
         &core,
         "<xi:include href='more.xml'/>",
     );
-    let fixed = "<property name='dfs.block.size' value='2m' final='true'/>";
+    let fixed = "<property name='dfs.block.size' value='1m' final='true'/>";
     write_site(
         &mut job,
         "more.xml",
@@ -103,7 +103,7 @@ fn includes_variables_final_and_old_keys_reach_the_files() {
     let file = format!("{}/run=*/*/*/*.parquet", path_of(&job));
     assert_eq!(
         hdfs().dfs(&["-stat", "%a %o", &file]).unwrap().trim(),
-        "600 2097152"
+        "600 1048576"
     );
 }
 
@@ -284,4 +284,39 @@ for n, name, ts in zip(rows['n'], rows['name'], rows['ts']):
         Python::with_packages("fastparquet", &["fastparquet==2026.11.0", "pandas==3.1.2"]).unwrap();
     let read = python.run(PRINT, &[&job.dataset]).unwrap();
     assert!(read.lines().eq(&lines), "fastparquet read other values");
+}
+
+#[test]
+fn a_day_of_small_files_fits_a_small_quota_and_the_advised_prune_works_at_a_full_one() {
+    let broker = OurBroker::holding(&events(0, 25, 1));
+    let job = Job::on_hdfs(&broker.address, "t", "");
+    let set_quota = |size| {
+        hdfs()
+            .dfsadmin(&["-setSpaceQuota", size, &path_of(&job)])
+            .unwrap()
+    };
+    hdfs().dfs(&["-mkdir", &path_of(&job)]).unwrap();
+    set_quota("100m");
+    job.load().expect(0);
+    broker.add(&events(25, 26, 1));
+    job.load().expect(0);
+    broker.add(&events(26, 27, 1));
+    set_quota("1k");
+    job.load().expect(69).says(&["prune JOB --older-than"]);
+    job.prints("prune", &["--older-than", "0s"]);
+    assert_eq!(job.verify()["pruned_runs"], 1);
+    assert_eq!(job.prints("files", &[]).lines().count(), 1);
+}
+
+#[test]
+fn a_job_under_cron_is_told_of_the_missing_variable() {
+    let broker = broker_with(1);
+    let mut job = Job::new(&broker.address, "events", "");
+    job.edit(&job.dataset, "hdfs:///events");
+    for name in ["HADOOP_CONF_DIR", "HADOOP_HOME"] {
+        job.set(name, "");
+    }
+    job.load()
+        .expect(2)
+        .says(&["HADOOP_CONF_DIR", "is not set"]);
 }

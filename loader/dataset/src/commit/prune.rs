@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use loader_store::Error::{NoSpace, Quota};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -26,7 +27,7 @@ use crate::error::Error;
 use crate::layout::{MANIFEST, PRUNED, REWOUND, RunNumber};
 use crate::manifest::{BUILD, Manifest, RunRef};
 
-/// `_pruned.json`: the run's data was deleted on purpose.
+/// `_pruned.json`: the run's data was deleted on purpose. The file is empty if there was no space for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PrunedRun {
@@ -64,6 +65,14 @@ impl PrunedRun {
         manifest: &Manifest,
     ) -> Result<Option<Self>, Error> {
         let path = location.layout.run(manifest.number).join(PRUNED);
+        if location
+            .store
+            .stat(&path)
+            .await?
+            .is_some_and(|marker| marker.len == 0 && !marker.is_directory())
+        {
+            return Ok(Some(Self::of(manifest)));
+        }
         let Some(marker) = envelope::read::<Self>(&*location.store, &path).await? else {
             return Ok(None);
         };
@@ -190,7 +199,13 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
                 if let Some(catalog) = &mut catalog {
                     catalog.hide(*number).await?;
                 }
-                run.mark(PRUNED, envelope::encode(&gone)?).await?;
+                match run.mark(PRUNED, envelope::encode(&gone)?).await {
+                    // An empty file needs no block.
+                    Err(Error::Store(Quota { .. } | NoSpace { .. })) => {
+                        run.mark(PRUNED, "".into()).await?;
+                    }
+                    marked => marked?,
+                }
                 run.delete_data().await?;
                 tracing::info!(%number, "pruned a run");
             }

@@ -10,6 +10,10 @@ use super::errors::Failure;
 use super::modes::UmaskChooser;
 use crate::{Result, StoreConfig};
 
+/// A multiple of the default least block, and of the cells of Hadoop's erasure coding policies.
+const BLOCK_STEP: u64 = 2 << 20;
+const MAX_SMALL_BLOCK: u64 = 32 << 20;
+
 /// The settings of a store.
 #[derive(Debug)]
 pub(super) struct ClientSettings {
@@ -90,10 +94,13 @@ impl ClientSettings {
         Ok(builder)
     }
 
-    pub(super) fn write_options(&self) -> WriteOptions {
+    /// While a file is open, a whole block counts against the quota. So a small file of known length gets a small block.
+    pub(super) fn write_options(&self, len: Option<usize>) -> WriteOptions {
         let mut options = WriteOptions::default().create_parent(false);
         options.replication = self.replication;
-        options.block_size = self.block_size;
+        let fitting = len.map(|len| (len.max(1) as u64).next_multiple_of(BLOCK_STEP));
+        let small = fitting.filter(|bytes| *bytes <= MAX_SMALL_BLOCK);
+        options.block_size = small.into_iter().chain(self.block_size).min();
         options
     }
 }

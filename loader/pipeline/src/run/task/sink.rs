@@ -178,8 +178,17 @@ impl AttemptFile {
         &self,
         store: &dyn Store,
         first: &[UploadChunk],
+        is_whole: bool,
     ) -> loader_store::Result<Box<dyn FileWriter>> {
-        let mut writer = store.create(&self.path()).await?;
+        let path = self.path();
+        let mut writer = match is_whole {
+            true => {
+                store
+                    .create_sized(&path, first.iter().map(UploadChunk::len).sum())
+                    .await?
+            }
+            false => store.create(&path).await?,
+        };
         for piece in first {
             self.write(&mut *writer, piece).await?;
         }
@@ -202,7 +211,7 @@ impl AttemptFile {
     ) -> loader_store::Result<u64> {
         let mut tries = store.patience().tries();
         loop {
-            let closed = async { self.open(store, all).await?.close().await };
+            let closed = async { self.open(store, all, true).await?.close().await };
             match closed.await {
                 Ok(length) => return Ok(length),
                 Err(error) if tries.again(&error).await => self.give_up(store).await,
@@ -222,7 +231,7 @@ impl AttemptFile {
         };
         let mut tries = store.patience().tries();
         let mut writer = loop {
-            match self.open(store, std::slice::from_ref(&first)).await {
+            match self.open(store, std::slice::from_ref(&first), false).await {
                 Ok(writer) => break writer,
                 Err(error) if tries.again(&error).await => self.give_up(store).await,
                 Err(error) => return Err(error),
