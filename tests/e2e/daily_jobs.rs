@@ -8,7 +8,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::harness::{Job, Loaded, OurBroker, assert_success, at_time, list, produce, spawn, wait};
+use crate::harness::{
+    Job, Loaded, OurBroker, assert_success, at_time, events, list, logferry, produce, spawn, wait,
+};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -89,6 +91,33 @@ fn a_clock_that_is_ahead_completes_no_hour_of_a_load_that_is_cut_short() {
     assert_eq!(job.status()["complete"], Value::Null);
     load_at(&job, "2025-06-01 11:45");
     assert_eq!(flags(&job, "2025-06-01"), ["10", "11", "12"]);
+}
+
+#[test]
+fn the_day_that_retention_has_cut_is_not_flagged() {
+    let (broker, job) = job_in_berlin("");
+    add_hours(&broker, "2025-06-01T08:00", 48);
+    crate::audit::delete_records_of(&broker.address, "t", 3);
+    load_at(&job, "2025-06-03 12:00");
+    assert!(!is_whole(&job, "2025-06-01") && is_whole(&job, "2025-06-02"));
+}
+
+#[test]
+fn a_resumed_load_writes_the_flags_that_a_killed_one_left_out() {
+    let broker = OurBroker::holding(&events(0, 5, 4));
+    let job = Job::new(&broker.address, "t", "[completeness]\ngrace = '1m'\n");
+    job.load_killed_at("publish.after=return(kill)");
+    broker.add(&events(5, 6, 4));
+    let task = job.prints("load", &["--plan-only"]);
+    assert_success(
+        &logferry()
+            .args(["load", "task"])
+            .args(task.split_whitespace())
+            .output()
+            .unwrap(),
+    );
+    job.load().expect(0);
+    assert!(list(&Path::new(&job.dataset).join(".logferry/ready")).len() > 1);
 }
 
 #[test]

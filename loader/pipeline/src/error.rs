@@ -659,7 +659,7 @@ fn source_remedy(error: &broker_client::Error) -> Option<String> {
     use broker_client::Error as Source;
     let text = match error.root() {
         _ if log_start_after_expiry(error).is_some() => {
-            "retention overtook the load; run once with --accept-gap, which keeps the finished tasks and records the lost offsets"
+            "retention overtook the load; run once with --accept-gap, which loads the rest and records the lost offsets"
         }
         Source::OffsetOutOfRange { .. } => {
             "the log was truncated; run again to see which offsets are lost"
@@ -711,6 +711,7 @@ fn transform_remedy(error: &TransformError) -> Option<String> {
         TransformError::BadRecord { .. } => {
             "to load the other records, set `records.bad_records = \"reject\"`, which allows 1 % of a run unless \
              you raise `limits.max_rejected_percent`; nothing was published\n     \
+             to leave out only this record and keep the finished tasks, load once with --skip TOPIC-PARTITION@OFFSET\n     \
              if the event time is outside the window, raise `grouping.max_past` or `grouping.max_future`\n     \
              if a field changed its type, replace its column by a new one, in the form { name = \"price_v2\", \
              field = \"price\", type = \"float64\" }; `logferry schema JOB` prints all columns to declare"

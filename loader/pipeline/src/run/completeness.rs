@@ -6,6 +6,8 @@
 //! An hour is an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
 //! last time, so the hour that occurs twice in autumn is one hour of 120 minutes.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use loader_dataset::DatasetLocation;
@@ -18,6 +20,7 @@ use crate::error::Error;
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::planner::PlanRequest;
+use crate::untaken::Kind;
 
 const HOUR_MS: i64 = 3_600_000;
 /// All current zone offsets and transitions are multiples of this.
@@ -68,7 +71,8 @@ pub(crate) fn claim(
         .unwrap_or(unchanged)
 }
 
-/// Extends a dataset's first claim back to the hour of its earliest row, which only finished tasks show.
+/// Extends a dataset's first claim back to the hour of its earliest row, which only finished tasks show. It leaves out
+/// the days of which retention or `source.start` may have cut off a part.
 pub(crate) async fn extend_first_claim(
     plan: &mut Plan,
     completed: &CompletedTasks,
@@ -77,26 +81,52 @@ pub(crate) async fn extend_first_claim(
     let Some((first, until)) = plan.complete_hours.first().zip(plan.complete_before_ms) else {
         return Ok(());
     };
-    let files = completed
+    // The first offset and the earliest event time of each partition.
+    let mut firsts = BTreeMap::<(String, i32), (i64, i64)>::new();
+    let mut note = |topic: &str, partition, offset: i64, ms: Option<i64>| {
+        let ms = ms.unwrap_or(first.hour_start_ms);
+        let known = firsts
+            .entry((topic.to_owned(), partition))
+            .or_insert((offset, ms));
+        *known = (offset.min(known.0), ms.min(known.1));
+    };
+    for file in completed
         .reports
         .values()
-        .flat_map(|task| task.files.values());
-    let mut from = files
-        .filter_map(|file| file.min_event_time_ms)
-        .fold(first.hour_start_ms, i64::min);
+        .flat_map(|task| task.files.values())
+    {
+        for at in &file.ranges {
+            note(
+                at.topic.as_str(),
+                at.partition,
+                at.start,
+                file.min_event_time_ms,
+            );
+        }
+    }
+    let mut has_loss =
+        completed.untaken().total(Kind::SkippedOffsets) > 0 || !plan.accepted_gaps.is_empty();
     let earlier = Runs::of(place).await?.visit_published(|run| {
-        from = run
-            .files
-            .iter()
-            .filter_map(|file| file.min_event_time_ms)
-            .fold(from, i64::min);
+        has_loss |= run.counts.skipped > 0 || run.accepted_gaps > 0;
+        for file in &run.files {
+            for at in &file.ranges {
+                note(at.topic, at.partition, at.start, file.min_event_time_ms);
+            }
+        }
     });
     // A load needs only the newest manifest to be valid.
-    drop(earlier.await);
+    let is_whole = earlier.await.is_ok() && !has_loss;
+    let Some(hours) = HourCalendar::of(&plan.grouping).filter(|_| is_whole) else {
+        return Ok(());
+    };
+    let cut = firsts.values().filter(|(offset, _)| *offset > 0);
+    let after_cuts = cut.filter_map(|(_, ms)| hours.next_midnight(*ms)).max();
+    let earliest = after_cuts.or_else(|| firsts.values().map(|(_, ms)| *ms).min());
+    let from = earliest.unwrap_or(i64::MAX).min(first.hour_start_ms);
     // The margin keeps the claim within its limit when its start is rounded down.
     let from = from.max(until - (MAX_CLAIMS - 4) * HOUR_MS);
-    let hours = HourCalendar::of(&plan.grouping);
-    if let Some(claims) = hours.and_then(|hours| hours.claim(hours.last_end(from), until)) {
+
+    if let Some(claims) = hours.claim(hours.last_end(from), until) {
         plan.complete_hours = claims.hours;
     }
     Ok(())
@@ -185,6 +215,17 @@ impl HourCalendar {
             hours,
             complete_before_ms,
         })
+    }
+
+    fn next_midnight(&self, ms: i64) -> Option<i64> {
+        let day = self
+            .zone
+            .to_datetime(Timestamp::from_millisecond(ms).ok()?)
+            .date();
+        let midnight = self
+            .zone
+            .to_ambiguous_timestamp(day.tomorrow().ok()?.into());
+        Some(midnight.compatible().ok()?.as_millisecond())
     }
 
     /// Returns the latest instant up to `ms` after which the local clock never returns to an earlier hour.

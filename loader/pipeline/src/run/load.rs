@@ -35,7 +35,7 @@ use crate::job::{EngineConfig, JobConfig, StartAt};
 use crate::run::completeness;
 use crate::run::engine::Engine;
 use crate::run::limits::{check_rejected, check_untaken};
-use crate::run::planner::{fingerprint, resumption};
+use crate::run::planner::fingerprint;
 use crate::run::session::{Session, threads};
 use crate::run::targets::Target;
 use crate::run::task::TaskContext;
@@ -357,24 +357,10 @@ impl Load {
         taken: Option<ResumedRun>,
     ) -> Result<(Plan, Option<Manifest>), Error> {
         staging.clean_up(&self.job.name).await?;
-        if let Some(ResumedRun { plan, newest, .. }) = taken {
-            // The claim served as the acknowledged write between the two reads of the newest run.
-            let now = self
-                .plan(driver, Some(staging.paths()), newest.as_ref())
-                .await?;
-            let done = finished(&driver.place, staging, &plan)
-                .await?
-                .into_keys()
-                .collect();
-            let merged = resumption::merge(&plan, &done, now, self.accepts_expiry(newest.as_ref()));
-            if let Some(merged) = merged.filter(|_| !done.is_empty()) {
-                staging.replace_plan(&merged).await?;
-                return Ok((merged, newest));
-            }
-            tracing::info!("the dead run has no finished task that fits, replanning");
-            staging.drop_plan().await?;
-        }
-        let (plan, newest) = self.stored_plan(driver, staging).await?;
+        let (plan, newest) = match taken {
+            Some(dead) => Box::pin(self.resumed_plan(driver, staging, dead)).await?,
+            None => self.stored_plan(driver, staging).await?,
+        };
         if let Some(manifest) = &newest {
             // A kill right after the rename may have left these undone.
             markers::mark_published(&driver.place, manifest).await;

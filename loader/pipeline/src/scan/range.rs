@@ -114,6 +114,11 @@ impl<'a> RangeReader<'a> {
                 let expired = fetched.as_ref().err().and_then(log_start_after_expiry);
                 if let Some(log_start) = expired.filter(|_| source.accepts_expiry) {
                     let rest = log_start.min(self.tally.part_end)..self.tally.part_end;
+                    tracing::warn!(
+                        "retention has deleted {}-{} up to offset {log_start} during the load; the run records the unread offsets as skipped",
+                        range.topic,
+                        range.partition
+                    );
                     self.tally.skip_to(&rest);
                     self.fetch = (!rest.is_empty())
                         .then(|| source.fetch(&range.topic, range.partition, rest));

@@ -3,7 +3,8 @@
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manifest};
-use loader_dataset::commit::staging::Staging;
+use loader_dataset::commit::run_log::finished;
+use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::{Plan, PlannedPartition};
@@ -16,7 +17,7 @@ use crate::followers::{Access, DatasetHead, Planning, hive};
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::run::completeness;
-use crate::run::planner::{PlanRequest, checked_skips, plan};
+use crate::run::planner::{PlanRequest, checked_skips, plan, resumption};
 use crate::run::targets::is_matched;
 use crate::source::infer::{self, InferenceInput, PinnedSchema};
 use crate::source::schemas::SchemaResolver;
@@ -210,6 +211,30 @@ impl Load {
             }
         }
         Ok(())
+    }
+
+    /// Stores a plan that has the finished tasks of a dead run, if they still fit.
+    pub(super) async fn resumed_plan(
+        &self,
+        driver: &Driver,
+        staging: &Staging,
+        ResumedRun { plan, newest, .. }: ResumedRun,
+    ) -> Result<(Plan, Option<Manifest>), Error> {
+        let done = finished(&driver.place, staging, &plan).await?;
+        if !done.is_empty() {
+            // The claim served as the acknowledged write between the two reads of the newest run.
+            let (base, done) = (newest.as_ref(), done.into_keys().collect());
+            let now = self.plan(driver, Some(staging.paths()), base).await?;
+            if let Some(merged) = resumption::merge(&plan, &done, now, self.accepts_expiry(base)) {
+                staging.replace_plan(&merged).await?;
+                return Ok((merged, newest));
+            }
+            tracing::warn!(
+                "discarding the finished tasks of an earlier load: a log, its leader, the columns or --skip have changed since"
+            );
+        }
+        staging.drop_plan().await?;
+        self.stored_plan(driver, staging).await
     }
 
     /// Reads the newest run, plans, stores the plan and reads again, until the newest run is unchanged.
