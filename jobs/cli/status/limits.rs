@@ -96,7 +96,7 @@ impl<'a> LimitsVerdict<'a> {
         target: &Target,
     ) -> Result<[Option<String>; 2], Error> {
         let dataset = OpenDataset::open(session, &target.location).await?;
-        match Box::pin(dataset.status(&target.topics, session.client().await)).await {
+        match dataset.status(&target.topics, session.client().await).await {
             // A new topic has no age before its first load.
             Err(Error::NoDataset { .. })
                 if target.is_from_pattern(session.job()) && has_begun(session).await? =>

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use loader_pipeline::dataset::{OpenDataset, StepProgress};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::job::placeholders::placeholder;
@@ -63,35 +64,37 @@ impl Job {
 
     /// Opens the datasets, or the one of `topic`, without asking the source. Fails if there is none.
     #[doc(hidden)]
-    pub async fn datasets(
-        &self,
-        topic: Option<&str>,
-    ) -> Result<Vec<(Target, OpenDataset)>, Failure> {
-        let (session, template) = (self.session(), &self.config.output.dataset);
-        let mut targets = targets::in_store(&session).await?;
-        if targets.is_empty() {
-            let problem = format!("there is no dataset at {template} for any topic of the job");
-            return Err(Failure::usage(problem).try_this(
+    pub fn datasets<'a>(
+        &'a self,
+        topic: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<(Target, OpenDataset)>, Failure>> {
+        Box::pin(async move {
+            let (session, template) = (self.session(), &self.config.output.dataset);
+            let mut targets = targets::in_store(&session).await?;
+            if targets.is_empty() {
+                let problem = format!("there is no dataset at {template} for any topic of the job");
+                return Err(Failure::usage(problem).try_this(
                 "check `output.dataset`; to create the datasets, run `logferry load JOB --create`",
             ));
-        }
-        if let Some(topic) = topic {
-            let own = placeholder(&self.config).map(|name| template.replace(name, topic));
-            targets.retain(|target| {
-                matches!(&target.topics[..], [only] if only.as_str() == topic)
-                    || own.as_ref() == Some(&target.location)
-            });
-        }
-        if targets.is_empty() {
-            return Err(Failure::usage("the job has no dataset of that topic alone")
-                .try_this("check --topic; leave it out if the topics share a dataset"));
-        }
-        let mut datasets = Vec::new();
-        for target in targets {
-            let dataset = self.dataset(&session, &target.location).await?;
-            datasets.push((target, dataset));
-        }
-        Ok(datasets)
+            }
+            if let Some(topic) = topic {
+                let own = placeholder(&self.config).map(|name| template.replace(name, topic));
+                targets.retain(|target| {
+                    matches!(&target.topics[..], [only] if only.as_str() == topic)
+                        || own.as_ref() == Some(&target.location)
+                });
+            }
+            if targets.is_empty() {
+                return Err(Failure::usage("the job has no dataset of that topic alone")
+                    .try_this("check --topic; leave it out if the topics share a dataset"));
+            }
+            let mut datasets = Vec::new();
+            for target in targets {
+                let dataset = self.dataset(&session, &target.location).await?;
+                datasets.push((target, dataset));
+            }
+            Ok(datasets)
+        })
     }
 
     /// Opens the one dataset that a run's number refers to.

@@ -1,5 +1,6 @@
 //! The columns of a dataset: as its newest run has them, or as a first load would.
 
+use futures::future::BoxFuture;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::followers::hive::{Shape, ddl};
@@ -13,28 +14,30 @@ use crate::failure::Failure;
 pub use loader_pipeline::followers::hive::ddl::Dialect;
 
 /// Returns the columns, the statements that create their table in a `dialect`, and any warnings.
-pub async fn describe(
-    session: &Session,
-    target: &Target,
+pub fn describe<'a>(
+    session: &'a Session,
+    target: &'a Target,
     dialect: Option<Dialect>,
-) -> Result<(TableSchema, Option<String>, Vec<String>), Failure> {
-    let (job, place) = (session.job(), session.locate(&target.location).await?);
-    if job.iceberg.is_some() && dialect.is_some() {
-        return Err(Failure::usage(
-            "the job's loads create its Iceberg table themselves, so it needs no statements",
-        )
-        .try_this("leave out --ddl; `logferry docs tables` shows how to read the table"));
-    }
-    let newest = latest_if_any(&place).await?.filter(|run| run.pins());
-    let (shape, warnings, schema) = if let Some(run) = newest {
-        let warnings = dropped_field_warnings(&run.schema, &run.untaken);
-        (Shape::of_run(job, &place, &run), warnings, run.schema)
-    } else {
-        let plan = Load::new(job, target, now_ms()).dry_run(session).await?;
-        let client = session.client().await?;
-        let warnings = dropped_field_warnings_of_plan(&client, job, &place, &plan).await;
-        (Shape::of_plan(job, &place, &plan), warnings, plan.schema)
-    };
-    let statements = dialect.map(|dialect| shape.map(|shape| ddl::statements(&shape, dialect)));
-    Ok((schema, statements.transpose()?, warnings))
+) -> BoxFuture<'a, Result<(TableSchema, Option<String>, Vec<String>), Failure>> {
+    Box::pin(async move {
+        let (job, place) = (session.job(), session.locate(&target.location).await?);
+        if job.iceberg.is_some() && dialect.is_some() {
+            return Err(Failure::usage(
+                "the job's loads create its Iceberg table themselves, so it needs no statements",
+            )
+            .try_this("leave out --ddl; `logferry docs tables` shows how to read the table"));
+        }
+        let newest = latest_if_any(&place).await?.filter(|run| run.pins());
+        let (shape, warnings, schema) = if let Some(run) = newest {
+            let warnings = dropped_field_warnings(&run.schema, &run.untaken);
+            (Shape::of_run(job, &place, &run), warnings, run.schema)
+        } else {
+            let plan = Load::new(job, target, now_ms()).dry_run(session).await?;
+            let client = session.client().await?;
+            let warnings = dropped_field_warnings_of_plan(&client, job, &place, &plan).await;
+            (Shape::of_plan(job, &place, &plan), warnings, plan.schema)
+        };
+        let statements = dialect.map(|dialect| shape.map(|shape| ddl::statements(&shape, dialect)));
+        Ok((schema, statements.transpose()?, warnings))
+    })
 }

@@ -4,6 +4,7 @@ mod snapshot;
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::manifest::Manifest;
@@ -46,8 +47,8 @@ impl OpenDataset {
         }
     }
 
-    pub async fn open(session: &Session, location: &str) -> Result<Self, Error> {
-        Ok(Self::new(session, session.locate(location).await?))
+    pub fn open<'a>(session: &'a Session, location: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move { Ok(Self::new(session, session.locate(location).await?)) })
     }
 
     /// Returns the follower of the Iceberg table that owns the files of `newest`; `None` for a plain dataset.

@@ -149,18 +149,20 @@ pub fn latest_if_any(location: &DatasetLocation) -> BoxFuture<'_, Result<Option<
 ///
 /// # Errors
 /// [`Error::Damaged`] if it is invalid, [`Error::Inconsistent`] if it is missing or belongs to another run.
-pub async fn read_manifest(
+pub fn read_manifest(
     location: &DatasetLocation,
     number: RunNumber,
-) -> Result<Manifest, Error> {
-    let path = location.layout.manifest(number);
-    let file = read_manifest_file(location, &path).await?;
-    checked_manifest(
-        path,
-        number,
-        envelope::decode(&file),
-        |manifest: &Manifest| manifest.number,
-    )
+) -> BoxFuture<'_, Result<Manifest, Error>> {
+    Box::pin(async move {
+        let path = location.layout.manifest(number);
+        let file = read_manifest_file(location, &path).await?;
+        checked_manifest(
+            path,
+            number,
+            envelope::decode(&file),
+            |manifest: &Manifest| manifest.number,
+        )
+    })
 }
 
 /// Reads the bytes of a manifest, with retries.

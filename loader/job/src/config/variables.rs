@@ -53,6 +53,7 @@ fn strange_variables(names: impl IntoIterator<Item = String>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
 
     #[test]
     fn a_variable_that_only_looks_like_a_setting_is_reported() {

@@ -157,8 +157,10 @@ impl Snapshot<'_> {
     }
 
     /// Reads a run whose state is known.
-    pub async fn run(&self, number: RunNumber, state: RunState) -> Result<LiveRun, Error> {
-        Ok(self.live(read_manifest(&self.dataset.place, number).await?, state))
+    pub fn run(&self, number: RunNumber, state: RunState) -> BoxFuture<'_, Result<LiveRun, Error>> {
+        Box::pin(
+            async move { Ok(self.live(read_manifest(&self.dataset.place, number).await?, state)) },
+        )
     }
 
     fn live(&self, manifest: Manifest, state: RunState) -> LiveRun {

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use arrow_schema::Fields;
+use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::staging::Staging;
@@ -122,30 +123,36 @@ impl Erasure {
 
     /// Erases from one dataset. It can be killed at any point and repeated.
     #[doc(hidden)]
-    pub async fn run(&self, dataset: &OpenDataset) -> Result<ErasureReport, Error> {
-        if self.values.is_empty() {
-            return Err(refused(
-                "the list of values is empty",
-                "give at least one value",
-            ));
-        }
-        if self.fields.is_empty() || self.values.iter().any(String::is_empty) {
-            return Err(refused(
-                "there is no field, or a value is empty",
-                "name at least one field, and only values with text",
-            ));
-        }
-        Dataset::require(&dataset.place).await?;
-        if self.dry_run {
-            return Box::pin(self.steps(dataset, None)).await;
-        }
-        let staging = exclude_others(&dataset.place, lease_timeout(dataset.session.job())).await?;
-        let erased = match Box::pin(self.steps(dataset, Some(&staging))).await {
-            Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
-            erased => erased,
-        };
-        staging.discard().await;
-        erased
+    pub fn run<'a>(
+        &'a self,
+        dataset: &'a OpenDataset,
+    ) -> BoxFuture<'a, Result<ErasureReport, Error>> {
+        Box::pin(async move {
+            if self.values.is_empty() {
+                return Err(refused(
+                    "the list of values is empty",
+                    "give at least one value",
+                ));
+            }
+            if self.fields.is_empty() || self.values.iter().any(String::is_empty) {
+                return Err(refused(
+                    "there is no field, or a value is empty",
+                    "name at least one field, and only values with text",
+                ));
+            }
+            Dataset::require(&dataset.place).await?;
+            if self.dry_run {
+                return Box::pin(self.steps(dataset, None)).await;
+            }
+            let staging =
+                exclude_others(&dataset.place, lease_timeout(dataset.session.job())).await?;
+            let erased = match Box::pin(self.steps(dataset, Some(&staging))).await {
+                Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
+                erased => erased,
+            };
+            staging.discard().await;
+            erased
+        })
     }
 
     /// Without `staging` it only counts.

@@ -9,6 +9,7 @@ mod placeholders;
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{read_last, read_manifest, run_numbers};
 use loader_dataset::commit::markers::unmark_runs;
@@ -65,35 +66,40 @@ impl RunLoss {
     /// [`Error::Refused`] if no run is left, or erased rows would return; [`Error::Table`] if a table would lose rows;
     /// [`Error::Fenced`] if a run appears meanwhile.
     #[doc(hidden)]
-    pub async fn accept(&self, dataset: &OpenDataset) -> Result<MissingRuns, Error> {
-        let place = &dataset.place;
-        Dataset::require(place).await?;
-        // Read these before listing again, or a run published in between would appear to be missing.
-        let table = self.table_position(dataset).await?;
-        let last = read_last(place)
-            .await?
-            .max(table.as_ref().map(|position| position.run));
-        let existing = run_numbers(place).await?;
-        let references = RunReferences::read(place, &existing).await?;
-        let last = last.max(references.uuids.keys().last().copied());
-        let mut missing = MissingRuns {
-            runs: missing_numbers(&existing, last)?,
-            continues_from: None,
-        };
-        if let Some((last, newest)) = missing.runs.last().zip(existing.last())
-            && last > newest
-        {
-            let kept = references.newest_kept.clone();
-            let newest = read_manifest(place, *newest).await?;
-            missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
-            let history = RewindHistory::of_lost_runs(kept, &newest, *last);
-            Box::pin(self.check_reload(dataset, &history, &newest, table.as_ref())).await?;
-        }
-        if !self.dry_run {
-            Box::pin(placeholders::publish_all(dataset, &missing, &references)).await?;
-            Box::pin(finish(dataset, self.access_or(Access::Write))).await?;
-        }
-        Ok(missing)
+    pub fn accept<'a>(
+        &'a self,
+        dataset: &'a OpenDataset,
+    ) -> BoxFuture<'a, Result<MissingRuns, Error>> {
+        Box::pin(async move {
+            let place = &dataset.place;
+            Dataset::require(place).await?;
+            // Read these before listing again, or a run published in between would appear to be missing.
+            let table = self.table_position(dataset).await?;
+            let last = read_last(place)
+                .await?
+                .max(table.as_ref().map(|position| position.run));
+            let existing = run_numbers(place).await?;
+            let references = RunReferences::read(place, &existing).await?;
+            let last = last.max(references.uuids.keys().last().copied());
+            let mut missing = MissingRuns {
+                runs: missing_numbers(&existing, last)?,
+                continues_from: None,
+            };
+            if let Some((last, newest)) = missing.runs.last().zip(existing.last())
+                && last > newest
+            {
+                let kept = references.newest_kept.clone();
+                let newest = read_manifest(place, *newest).await?;
+                missing.continues_from = Some(kept.as_ref().map_or(RunNumber(0), |run| run.number));
+                let history = RewindHistory::of_lost_runs(kept, &newest, *last);
+                Box::pin(self.check_reload(dataset, &history, &newest, table.as_ref())).await?;
+            }
+            if !self.dry_run {
+                Box::pin(placeholders::publish_all(dataset, &missing, &references)).await?;
+                Box::pin(finish(dataset, self.access_or(Access::Write))).await?;
+            }
+            Ok(missing)
+        })
     }
 
     const fn access_or(&self, usual: Access) -> Access {

@@ -4,6 +4,7 @@
 //! record the boundary ─► drop the Hive partitions ─► each directory to the trash, by one rename
 //! ```
 
+use futures::future::BoxFuture;
 use jiff::civil::Date;
 use loader_dataset::commit::dataset::make_directories;
 use loader_dataset::commit::prune::refuse_table;
@@ -34,58 +35,60 @@ pub struct PrunedFiles {
 ///
 /// # Errors
 /// [`Error::Refused`] for a table, or a dataset without a time in its paths; any error of the store or the Metastore.
-pub async fn prune_days(
+pub fn prune_days(
     dataset: &OpenDataset,
     before: Date,
     dry_run: bool,
-) -> Result<PrunedFiles, Error> {
-    let (place, mut report) = (&dataset.place, PrunedFiles::default());
-    let mut snapshot = dataset.snapshot().await?;
-    let Some(newest) = snapshot.newest.clone() else {
-        return Ok(report);
-    };
-    refuse_table(place, &newest)?;
-    if newest.grouping.keys.iter().all(|key| key.time.is_none()) {
-        return Err(refused(
-            "the dataset's files are not grouped by time, so they have no days",
-            "prune whole runs with --older-than",
-        ));
-    }
-    let midnight = newest
-        .grouping
-        .time_zone()
-        .and_then(|zone| zone.to_ambiguous_timestamp(before.into()).compatible().ok());
-    let midnight = midnight.ok_or_else(|| {
-        refused(
-            format!("{before} is not a day in {}", newest.grouping.zone),
-            "name another date",
-        )
-    })?;
-    let days = PrunedDays::new(newest.number, midnight.as_millisecond());
-    let (earlier, mut affected) = (snapshot.removals.clone(), Vec::new());
-    snapshot.removals.add_prune(days);
-    while !snapshot.runs.are_all_pruned()
-        && let Some(mut run) = snapshot.next_after(RunNumber(0)).await?
-    {
-        affected.extend(run.pruned.first().map(|_| run.manifest.number));
-        run.pruned
-            .retain(|file| !earlier.is_file_pruned(&run.manifest, file));
-        report.files += run.pruned.len();
-        report.rows += rows_in(&run.pruned, FileKind::Data);
-        report.bytes += bytes_in(&run.pruned);
-    }
-    if dry_run {
-        return Ok(report);
-    }
-    make_directories(place).await?;
-    if report.files > 0 {
-        days.record(place, now_ms()).await?;
-        failpoint!("prune.days_recorded");
-    }
-    let at = DatasetHead::new(place, Some(&newest), Access::Write);
-    dataset.session.catch_up(at).await?;
-    for number in affected {
-        snapshot.removals.delete_pruned(place, number).await?;
-    }
-    Ok(report)
+) -> BoxFuture<'_, Result<PrunedFiles, Error>> {
+    Box::pin(async move {
+        let (place, mut report) = (&dataset.place, PrunedFiles::default());
+        let mut snapshot = dataset.snapshot().await?;
+        let Some(newest) = snapshot.newest.clone() else {
+            return Ok(report);
+        };
+        refuse_table(place, &newest)?;
+        if newest.grouping.keys.iter().all(|key| key.time.is_none()) {
+            return Err(refused(
+                "the dataset's files are not grouped by time, so they have no days",
+                "prune whole runs with --older-than",
+            ));
+        }
+        let midnight = newest
+            .grouping
+            .time_zone()
+            .and_then(|zone| zone.to_ambiguous_timestamp(before.into()).compatible().ok());
+        let midnight = midnight.ok_or_else(|| {
+            refused(
+                format!("{before} is not a day in {}", newest.grouping.zone),
+                "name another date",
+            )
+        })?;
+        let days = PrunedDays::new(newest.number, midnight.as_millisecond());
+        let (earlier, mut affected) = (snapshot.removals.clone(), Vec::new());
+        snapshot.removals.add_prune(days);
+        while !snapshot.runs.are_all_pruned()
+            && let Some(mut run) = snapshot.next_after(RunNumber(0)).await?
+        {
+            affected.extend(run.pruned.first().map(|_| run.manifest.number));
+            run.pruned
+                .retain(|file| !earlier.is_file_pruned(&run.manifest, file));
+            report.files += run.pruned.len();
+            report.rows += rows_in(&run.pruned, FileKind::Data);
+            report.bytes += bytes_in(&run.pruned);
+        }
+        if dry_run {
+            return Ok(report);
+        }
+        make_directories(place).await?;
+        if report.files > 0 {
+            days.record(place, now_ms()).await?;
+            failpoint!("prune.days_recorded");
+        }
+        let at = DatasetHead::new(place, Some(&newest), Access::Write);
+        dataset.session.catch_up(at).await?;
+        for number in affected {
+            snapshot.removals.delete_pruned(place, number).await?;
+        }
+        Ok(report)
+    })
 }

@@ -116,29 +116,31 @@ impl Rewind {
 
     /// Like [`Self::run`], but returns the error of a table that lags beside the report.
     #[doc(hidden)]
-    pub async fn run_on(
-        &self,
-        dataset: &OpenDataset,
-    ) -> Result<(RewindReport, Option<Error>), Error> {
-        let OpenDataset { session, place, .. } = dataset;
-        Dataset::require(place).await?;
-        let newest = latest_manifest(place).await?;
-        let at = |usual: Access| {
-            let access = usual.or_if(self.accept_table, Access::AcceptUntraceable);
-            DatasetHead::new(place, newest.as_ref(), access)
-        };
-        let report = Box::pin(self.undo(session, at(Access::Read))).await;
-        let (at, mut lag) = (at(Access::Write), None);
-        // Even with nothing to undo, an earlier rewind may have left a table behind.
-        for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
-            if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {
-                lag = Some(error.after_commit(
-                    &format!("the {} table still has the rewound rows", follower.kind()),
-                    "the next load tries again to remove the rewound rows",
-                ));
+    pub fn run_on<'a>(
+        &'a self,
+        dataset: &'a OpenDataset,
+    ) -> BoxFuture<'a, Result<(RewindReport, Option<Error>), Error>> {
+        Box::pin(async move {
+            let OpenDataset { session, place, .. } = dataset;
+            Dataset::require(place).await?;
+            let newest = latest_manifest(place).await?;
+            let at = |usual: Access| {
+                let access = usual.or_if(self.accept_table, Access::AcceptUntraceable);
+                DatasetHead::new(place, newest.as_ref(), access)
+            };
+            let report = Box::pin(self.undo(session, at(Access::Read))).await;
+            let (at, mut lag) = (at(Access::Write), None);
+            // Even with nothing to undo, an earlier rewind may have left a table behind.
+            for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
+                if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {
+                    lag = Some(error.after_commit(
+                        &format!("the {} table still has the rewound rows", follower.kind()),
+                        "the next load tries again to remove the rewound rows",
+                    ));
+                }
             }
-        }
-        Ok((report?, lag))
+            Ok((report?, lag))
+        })
     }
 
     async fn undo(&self, session: &Session, at: DatasetHead<'_>) -> Result<RewindReport, Error> {

@@ -119,49 +119,53 @@ pub fn status<'a>(
 impl OpenDataset {
     /// See [`status`].
     #[doc(hidden)]
-    pub async fn status(
-        &self,
-        topics: &[TopicName],
+    pub fn status<'a>(
+        &'a self,
+        topics: &'a [TopicName],
         client: Result<Client, broker_client::Error>,
-    ) -> Result<Status, Error> {
-        let (place, job, mut held) = (&self.place, self.session.job(), self.snapshot().await?);
-        let source = match client {
-            Ok(client) => up_to_high_watermarks(&client, job, topics, held.newest.as_ref()).await,
-            Err(error) => Err(error.into()),
-        };
-        let continued = job.source.continues_cluster.as_deref();
-        let states = held.newest.as_ref().map_or(&[][..], |run| &run.partitions);
-        let stuck = |source| unavailable(states, source, continued);
-        let status = Status {
-            location: place.uri(),
-            runs: held.runs.unread().len(),
-            pruned_runs: held.runs.pruned(),
-            last_load_ms: read_last_checked(place).await,
-            partitions: partitions(states, source.as_ref().ok(), continued),
-            unavailable: source.iter().flat_map(stuck).collect(),
-            staging: staging(place).await?,
-            source_error: source.as_ref().err().map(|error| chain(error)),
-            small_files: files::small_files(&held).await,
-            table: Box::pin(TableStatus::of(&mut held)).await?,
-            pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
-            ..Status::default()
-        };
-        let Some(newest) = held.next_after(RunNumber(0)).await? else {
-            return Ok(status);
-        };
-        let (live_rows, run) = (held.live_rows(&newest).await?, newest.manifest);
-        Ok(Status {
-            newest_run: Some(run.number),
-            planned_at_ms: Some(run.planned_at_ms),
-            last_load_ms: status.last_load_ms.max(Some(run.planned_at_ms)),
-            counts: run.counts(),
-            live_rows,
-            files: run.files.len(),
-            complete: completeness::newest(&run),
-            untaken: run.untaken,
-            rewind: run.rewind,
-            left_out: run.left_out,
-            ..status
+    ) -> BoxFuture<'a, Result<Status, Error>> {
+        Box::pin(async move {
+            let (place, job, mut held) = (&self.place, self.session.job(), self.snapshot().await?);
+            let source = match client {
+                Ok(client) => {
+                    up_to_high_watermarks(&client, job, topics, held.newest.as_ref()).await
+                }
+                Err(error) => Err(error.into()),
+            };
+            let continued = job.source.continues_cluster.as_deref();
+            let states = held.newest.as_ref().map_or(&[][..], |run| &run.partitions);
+            let stuck = |source| unavailable(states, source, continued);
+            let status = Status {
+                location: place.uri(),
+                runs: held.runs.unread().len(),
+                pruned_runs: held.runs.pruned(),
+                last_load_ms: read_last_checked(place).await,
+                partitions: partitions(states, source.as_ref().ok(), continued),
+                unavailable: source.iter().flat_map(stuck).collect(),
+                staging: staging(place).await?,
+                source_error: source.as_ref().err().map(|error| chain(error)),
+                small_files: files::small_files(&held).await,
+                table: Box::pin(TableStatus::of(&mut held)).await?,
+                pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
+                ..Status::default()
+            };
+            let Some(newest) = held.next_after(RunNumber(0)).await? else {
+                return Ok(status);
+            };
+            let (live_rows, run) = (held.live_rows(&newest).await?, newest.manifest);
+            Ok(Status {
+                newest_run: Some(run.number),
+                planned_at_ms: Some(run.planned_at_ms),
+                last_load_ms: status.last_load_ms.max(Some(run.planned_at_ms)),
+                counts: run.counts(),
+                live_rows,
+                files: run.files.len(),
+                complete: completeness::newest(&run),
+                untaken: run.untaken,
+                rewind: run.rewind,
+                left_out: run.left_out,
+                ..status
+            })
         })
     }
 }

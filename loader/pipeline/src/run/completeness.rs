@@ -160,7 +160,7 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
 }
 
 /// Returns true if the grouping has exactly one directory per hour.
-fn is_hourly(grouping: &Grouping) -> bool {
+pub(super) fn is_hourly(grouping: &Grouping) -> bool {
     let first = directory(grouping, 0);
     let last = directory(grouping, HOUR_MS - 1);
     let next = directory(grouping, HOUR_MS);

@@ -146,41 +146,45 @@ impl Load {
 
     /// Brings the job's tables up to date after [`Self::publish`]. They can catch up while the source is down.
     #[doc(hidden)]
-    pub async fn update_tables(
-        &self,
-        session: &Session,
-        loaded: &Result<Outcome, Error>,
-    ) -> Result<TableUpdates, Error> {
-        if let Err(
-            Error::Stopped
-            | Error::Store(_)
-            | Error::NoDataset { .. }
-            | Error::PublishUnknown { .. },
-        ) = loaded
-        {
-            return Ok(TableUpdates::default());
-        }
-        let place = session.locate(&self.location).await?;
-        let at = DatasetHead::new(&place, None, Access::Write);
-        let Some(kind) = session.followers(at).first().map(|one| one.kind()) else {
-            return Ok(TableUpdates::default());
-        };
-        let update = async {
-            let newest = match loaded {
-                Ok(Outcome::Published(run)) => Some((**run).clone()),
-                _ => latest_if_any(&place).await?,
+    pub fn update_tables<'a>(
+        &'a self,
+        session: &'a Session,
+        loaded: &'a Result<Outcome, Error>,
+    ) -> BoxFuture<'a, Result<TableUpdates, Error>> {
+        Box::pin(async move {
+            if let Err(
+                Error::Stopped
+                | Error::Store(_)
+                | Error::NoDataset { .. }
+                | Error::PublishUnknown { .. },
+            ) = loaded
+            {
+                return Ok(TableUpdates::default());
+            }
+            let place = session.locate(&self.location).await?;
+            let at = DatasetHead::new(&place, None, Access::Write);
+            let Some(kind) = session.followers(at).first().map(|one| one.kind()) else {
+                return Ok(TableUpdates::default());
             };
-            let newest = newest.as_ref();
-            session.catch_up(DatasetHead { newest, ..at }).await
-        };
-        let updated = self.stop.run_until_cancelled(update).await;
-        match updated.unwrap_or_else(|| Err(refused("a signal stopped the update", "load again"))) {
-            Err(error) if loaded.is_ok() => Err(error.after_commit(
-                &format!("the {kind} table of {} is not up to date", self.location),
-                "the published runs are safe, and the next load registers them",
-            )),
-            updated => Ok(updated.unwrap_or_default()),
-        }
+            let update = async {
+                let newest = match loaded {
+                    Ok(Outcome::Published(run)) => Some((**run).clone()),
+                    _ => latest_if_any(&place).await?,
+                };
+                let newest = newest.as_ref();
+                session.catch_up(DatasetHead { newest, ..at }).await
+            };
+            let updated = self.stop.run_until_cancelled(update).await;
+            match updated
+                .unwrap_or_else(|| Err(refused("a signal stopped the update", "load again")))
+            {
+                Err(error) if loaded.is_ok() => Err(error.after_commit(
+                    &format!("the {kind} table of {} is not up to date", self.location),
+                    "the published runs are safe, and the next load registers them",
+                )),
+                updated => Ok(updated.unwrap_or_default()),
+            }
+        })
     }
 
     /// Performs one run, and leaves the tables behind.
