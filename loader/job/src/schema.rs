@@ -13,12 +13,14 @@ use loader_pipeline::source::infer::{dropped_field_warnings, dropped_field_warni
 use crate::failure::Failure;
 pub use loader_pipeline::followers::hive::ddl::Dialect;
 
-/// Returns the columns, the statements that create their table in a `dialect`, and any warnings.
+/// The columns, the statements that create their table if a dialect was given, and any warnings.
+type Description = (TableSchema, Option<String>, Vec<String>);
+
 pub fn describe<'a>(
     session: &'a Session,
     target: &'a Target,
     dialect: Option<Dialect>,
-) -> BoxFuture<'a, Result<(TableSchema, Option<String>, Vec<String>), Failure>> {
+) -> BoxFuture<'a, Result<Description, Failure>> {
     Box::pin(async move {
         let (job, place) = (session.job(), session.locate(&target.location).await?);
         if job.iceberg.is_some() && dialect.is_some() {
