@@ -273,11 +273,7 @@ fn dead_runs_are_cleared_away_and_a_live_one_is_left_alone() {
     for step in ["plan.written", "task.done", "assemble.manifest_in"] {
         let killed = job.load_killed_at(&format!("{step}=return(kill)"));
         assert_eq!(killed.status.code(), None, "{step} was not passed");
-        // The load ran on another machine, whose processes cannot be seen.
-        for run in job.staging() {
-            let lease = r#"{"pid":0,"scope":"elsewhere","timeout_ms":60000}"#;
-            fs::write(staging.join(run).join("lease"), lease).unwrap();
-        }
+        job.move_leases_to_another_machine();
     }
     let dead = job.staging();
     assert_eq!(dead.len(), 3, "{dead:?}");

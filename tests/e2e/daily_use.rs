@@ -66,6 +66,7 @@ fn a_load_says_that_it_waits_for_a_dead_one() {
     let broker = OurBroker::holding(&events(0, 3, 50));
     let job = Job::new(&broker.address, "t", QUICK);
     job.load_killed_at("task.done=return(kill)");
+    job.move_leases_to_another_machine();
     pause(Duration::from_millis(300));
     assert_has(
         &job.load().expect(0).stderr,

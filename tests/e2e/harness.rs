@@ -459,6 +459,15 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
         list(&Path::new(&self.dataset).join(".logferry/staging"))
     }
 
+    /// Makes it look as if the dead loads had run where their processes cannot be seen.
+    pub(crate) fn move_leases_to_another_machine(&self) {
+        for run in self.staging() {
+            let lease = format!("{}/.logferry/staging/{run}/lease", self.dataset);
+            let text = fs::read_to_string(&lease).unwrap();
+            fs::write(lease, text.replace(r#""scope":""#, r#""scope":"other "#)).unwrap();
+        }
+    }
+
     /// Reads a local dataset with pyarrow. Returns the row count and the distinct `(partition, offset)`
     /// pairs, which differ in number if there are duplicates.
     pub(crate) fn coordinates(&self) -> (usize, BTreeSet<(i64, i64)>) {

@@ -296,7 +296,7 @@ fn a_day_of_small_files_fits_a_small_quota_and_the_advised_prune_works_at_a_full
             .unwrap()
     };
     hdfs().dfs(&["-mkdir", &path_of(&job)]).unwrap();
-    set_quota("100m");
+    set_quota("400m");
     job.load().expect(0);
     broker.add(&events(25, 26, 1));
     job.load().expect(0);

@@ -221,14 +221,14 @@ impl Load {
         ResumedRun { plan, newest, .. }: ResumedRun,
     ) -> Result<(Plan, Option<Manifest>), Error> {
         let done = finished(&driver.place, staging, &plan).await?;
+        // The claim served as the acknowledged write between the two reads of the newest run.
+        let (base, done) = (newest.as_ref(), done.into_keys().collect());
+        let now = self.plan(driver, Some(staging.paths()), base).await?;
+        if let Some(merged) = resumption::merge(&plan, &done, now, self.accepts_expiry(base)) {
+            staging.replace_plan(&merged).await?;
+            return Ok((merged, newest));
+        }
         if !done.is_empty() {
-            // The claim served as the acknowledged write between the two reads of the newest run.
-            let (base, done) = (newest.as_ref(), done.into_keys().collect());
-            let now = self.plan(driver, Some(staging.paths()), base).await?;
-            if let Some(merged) = resumption::merge(&plan, &done, now, self.accepts_expiry(base)) {
-                staging.replace_plan(&merged).await?;
-                return Ok((merged, newest));
-            }
             tracing::warn!(
                 "discarding the finished tasks of an earlier load: a log, its leader, the columns or --skip have changed since"
             );

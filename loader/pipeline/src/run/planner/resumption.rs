@@ -76,6 +76,11 @@ pub(crate) fn merge(
     }
     (now.tasks, now.table) = (merged.tasks, merged.table);
     (now.schema, now.guessed_columns) = (merged.schema, merged.guessed_columns);
+    if finished.is_empty() {
+        // There is no work to save, so the old plan only serves as it is, and then gives the same bytes (I5).
+        now.planned_at_ms = old.planned_at_ms;
+        return (now == *old).then_some(now);
+    }
     Some(now)
 }
 
