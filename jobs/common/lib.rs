@@ -1,4 +1,4 @@
-//! What the programs `logferry` and `logferry-sql` share: arguments, signals, logging and exit codes.
+//! Code shared by the programs `logferry` and `logferry-sql`: arguments, signals, logging and exit codes.
 //!
 //! This crate is internal. Only the items that `jobs` re-exports are a stable interface.
 

@@ -47,7 +47,7 @@ pub struct Finding {
     pub check: String,
     /// `ok`, `warning` or `failed`.
     pub result: &'static str,
-    /// What was found.
+    /// The check's finding, as shown to the user.
     pub text: String,
     /// The suggested fix of a failure.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -31,7 +31,7 @@ pub trait JobProgress: StepProgress {
 
 impl JobProgress for Quiet {}
 
-/// A job. Each operation connects anew, so a program may keep the job for as long as it runs.
+/// A load job and its operations. Each operation opens its own connections, so callers can reuse one `Job`.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Job {

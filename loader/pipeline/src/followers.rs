@@ -45,7 +45,7 @@ pub(crate) trait Follower: Send + Sync {
     -> Result<(), Error>;
 }
 
-/// What a planned run would do to a table, and any warnings.
+/// A description of a planned run's effect on a table, and any warnings.
 pub(crate) type TableCheck = Result<(String, Vec<String>), Error>;
 
 /// A dataset as a command presents it to a follower.

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 
-/// Marks the complete hours of a run that readers see at once. A table marks those of its runs when it has them.
+/// Marks the complete hours of a published run. For an Iceberg table, the loader marks them after the table's commit.
 pub async fn mark_published(location: &DatasetLocation, manifest: &Manifest) {
     if manifest.table.is_none() {
         mark_complete_hours(location, manifest).await;

@@ -1,4 +1,4 @@
-//! What a dataset holds now: its runs, less what rewinds, prunes, expiry and erasures have taken.
+//! The current contents of a dataset: its runs, without the data that was rewound, pruned, expired or erased.
 //!
 //! Every reader but `verify` asks this module, so they agree. It reads older manifests and the catalog only on demand.
 

@@ -160,7 +160,7 @@ impl Session {
         &self.shared.iceberg
     }
 
-    /// Returns the followers of a dataset: those of the job, and the table that already owns its files.
+    /// Returns the tables to update: those that the job configures, and an Iceberg table that the dataset belongs to.
     pub(crate) fn followers(&self, at: DatasetHead<'_>) -> Vec<Box<dyn Follower + '_>> {
         let has_table = self.job().iceberg.is_some() || at.pin().is_some();
         let hive = self.job().hive.as_ref().map(|_| Box::new(self.hive()) as _);
