@@ -65,11 +65,15 @@ impl MaskKey {
 
     /// Returns the HMAC-SHA-256 of a value in hexadecimal.
     pub(crate) fn hash(&self, value: &[u8]) -> String {
-        let mut digits = String::with_capacity(64);
-        for word in hmac::sign(&self.0, value).as_ref().as_chunks().0 {
-            let _infallible = write!(digits, "{:032x}", u128::from_be_bytes(*word));
-        }
-        digits
+        // `format!` would take as long as the hash.
+        let digit = |value: u8| value + b'0' + u8::from(value > 9) * (b'a' - b'0' - 10);
+        let hash = hmac::sign(&self.0, value);
+        let pairs = Vec::from_iter(
+            hash.as_ref()
+                .iter()
+                .map(|byte| [digit(byte >> 4), digit(byte & 0xf)]),
+        );
+        String::from_utf8(pairs.into_flattened()).unwrap_or_default()
     }
 }
 

@@ -118,13 +118,9 @@ fn inside(
     Ok(match (column_type, array.data_type()) {
         _ if rules.is_empty() => Arc::clone(array),
         (ColumnType::Json, _) => map_strings(array, |json| stored_json(rewriter, rules, json)),
-        (ColumnType::String, _) if rules.has_names() => map_strings(array, |text| {
-            Some(
-                rewriter
-                    .text(rules, text, 0)
-                    .map_or(Cow::Borrowed(text), Cow::Owned),
-            )
-        }),
+        (ColumnType::String, _) if rules.has_names() => {
+            rewrite_strings(array, |text| rewriter.text(rules, text, 0))
+        }
         (ColumnType::Binary, DataType::Binary) if rules.has_names() => {
             let stored = array.as_binary::<i32>().iter().map(|bytes| {
                 let rewritten = rewriter.bytes(rules, bytes?).map(String::into_bytes);
@@ -164,6 +160,24 @@ fn stored_json<'a>(
 ) -> Option<Cow<'a, str>> {
     let rewritten = rewriter.json(rules, json, 0).ok()?;
     Some(rewritten.map_or(Cow::Borrowed(json), Cow::Owned))
+}
+
+/// Replaces the strings for which `rewrite` returns one. Most arrays have none, and are not copied.
+fn rewrite_strings(array: &ArrayRef, rewrite: impl FnMut(&str) -> Option<String>) -> ArrayRef {
+    let strings = array.as_string_opt::<i32>();
+    let rewritten: Vec<_> = strings
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(rewrite)
+        .collect();
+    if strings.is_some() && rewritten.iter().all(Option::is_none) {
+        return Arc::clone(array);
+    }
+    let mut rewritten = rewritten.into_iter();
+    map_strings(array, |text| {
+        Some(rewritten.next()?.map_or(Cow::Borrowed(text), Cow::Owned))
+    })
 }
 
 fn map_strings<'a>(

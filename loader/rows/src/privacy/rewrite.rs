@@ -111,6 +111,7 @@ impl<'a> Rewriter<'a> {
         }
         if !text.is_empty()
             && text.len().is_multiple_of(4)
+            && memchr::memchr3(b' ', b'.', b':', text.as_bytes()).is_none()
             && let Ok(bytes) = STANDARD.decode(text)
             && let Some(decoded) = as_text(&bytes)
         {

@@ -3,8 +3,8 @@
 use std::io::Read as _;
 use std::sync::LazyLock;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, NO_PAD};
+use base64::{Engine as _, alphabet};
 use percent_encoding::percent_decode_str;
 use regex::Regex;
 
@@ -25,6 +25,17 @@ const MAGIC_NUMBERS: [&[u8]; 6] = [
     b"\xff\x06\0\0",
 ];
 
+/// A word may have been cut off in the middle of a byte.
+const CUT_OFF: GeneralPurposeConfig = NO_PAD.with_decode_allow_trailing_bits(true);
+static STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CUT_OFF);
+static URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, CUT_OFF);
+/// True for the bytes of either alphabet. Every string is searched, and a table needs no branches.
+static IS_BASE64: LazyLock<[bool; 256]> = LazyLock::new(|| {
+    std::array::from_fn(|byte| {
+        u8::try_from(byte).is_ok_and(|byte| byte.is_ascii_alphanumeric() || b"+/-_".contains(&byte))
+    })
+});
+
 /// Colour codes, tabs and the escapes of string literals, which may surround a key.
 static ESCAPES: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r"(\x1b|\\u001b)\[[0-9;]*m|\\u00[0-9a-f]{2}|\\[nrt]|\t").ok());
@@ -41,16 +52,20 @@ pub(super) fn as_text(bytes: &[u8]) -> Option<&str> {
 pub(super) fn has_address(text: &str) -> bool {
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '.' && c != ':');
     words.any(|word| {
-        let word = word.trim_end_matches(['.', ':']);
-        is_address(word) || word.split(':').any(is_address)
+        let word = word.trim_end_matches('.');
+        let bare = word.trim_end_matches(['.', ':']);
+        (!bare.is_empty() && is_address(word))
+            || is_address(bare)
+            || bare.split(':').any(is_address)
     })
 }
 
 /// Returns true if the text uses the name of a private field as a key, or has encoded bytes that may.
 pub(super) fn may_hide_fields(rules: &Rules<'_>, text: &str) -> bool {
+    let is_base64 = &*IS_BASE64;
     let words = text
         .as_bytes()
-        .split(|byte| !byte.is_ascii_alphanumeric() && !matches!(byte, b'+' | b'/' | b'-' | b'_'));
+        .split(|byte| is_base64.get(usize::from(*byte)) != Some(&true));
     has_key(rules, text)
         || words
             .filter(|word| word.len() >= MIN_ENCODED_BYTES)
@@ -65,11 +80,15 @@ pub(super) fn may_hide_fields(rules: &Rules<'_>, text: &str) -> bool {
 
 /// Finds a name as query strings, logfmt, XML, YAML and the literals of programming languages write a key.
 pub(super) fn has_key(rules: &Rules<'_>, text: &str) -> bool {
-    if !text
-        .bytes()
-        .any(|byte| matches!(byte, b'=' | b':' | b'<' | b';' | b'%'))
-    {
-        return false;
+    let bytes = text.as_bytes();
+    if memchr::memchr(b'%', bytes).is_none() {
+        let may_have_name = !text.is_ascii()
+            || rules
+                .names()
+                .any(|name| contains_in_any_case(bytes, name.as_bytes()));
+        if !may_have_name || !text.contains(['=', ':', '<', ';']) {
+            return false;
+        }
     }
     let text = percent_decode_str(text).decode_utf8_lossy().to_lowercase();
     let text = ESCAPES.as_ref().map_or_else(
@@ -89,23 +108,30 @@ pub(super) fn has_key(rules: &Rules<'_>, text: &str) -> bool {
     })
 }
 
+fn contains_in_any_case(text: &[u8], name: &[u8]) -> bool {
+    name.first().is_some_and(|first| {
+        memchr::memchr2_iter(first.to_ascii_lowercase(), first.to_ascii_uppercase(), text)
+            .filter_map(|at| text.get(at..at + name.len()))
+            .any(|found| found.eq_ignore_ascii_case(name))
+    })
+}
+
 fn encodes_fields(rules: &Rules<'_>, word: &[u8]) -> bool {
     let decoded = from_hex(word).or_else(|| {
-        // The word may have been cut off.
-        let whole = word.split_at(word.len() - word.len() % 4).0;
-        let shortened = (whole.len() < word.len()).then_some(whole);
-        [word].into_iter().chain(shortened).find_map(|word| {
-            STANDARD_NO_PAD
-                .decode(word)
-                .or_else(|_| URL_SAFE_NO_PAD.decode(word))
-                .ok()
-        })
+        let engine = memchr::memchr2(b'-', b'_', word).map_or(&STANDARD, |_| &URL_SAFE);
+        // A last letter on its own is no byte.
+        let len = word.len() - usize::from(word.len() % 4 == 1);
+        engine.decode(word.get(..len)?).ok()
     });
     decoded.is_some_and(|bytes| match as_text(&bytes) {
         Some(text) => may_hide_fields(rules, text),
         None => {
-            let mut printable = bytes.split(|byte| !matches!(byte, b' '..=b'~'));
-            is_compressed(&bytes) || printable.any(|run| run.len() >= MIN_PRINTABLE_BYTES)
+            // Random bytes would make a branch for each of them slow.
+            let mut runs = bytes.iter().scan(0, |run, byte| {
+                *run = (*run + 1) * usize::from(matches!(byte, b' '..=b'~'));
+                Some(*run)
+            });
+            is_compressed(&bytes) || runs.any(|run| run >= MIN_PRINTABLE_BYTES)
         }
     })
 }
@@ -113,8 +139,18 @@ fn encodes_fields(rules: &Rules<'_>, word: &[u8]) -> bool {
 /// Also reads the digits after `\x` and `0x`.
 fn from_hex(word: &[u8]) -> Option<Vec<u8>> {
     let ([b'x', digits @ ..] | [b'0', b'x', digits @ ..] | digits) = word;
-    let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
-    digits.chunks(2).map(byte).collect()
+    let value = |digit: u8| (digit & 0xf) + 9 * (digit >> 6);
+    let bytes = digits
+        .as_chunks()
+        .0
+        .iter()
+        .map(|[high, low]| value(*high) << 4 | value(*low));
+    // A count needs no branch for each digit.
+    let valid = digits
+        .iter()
+        .filter(|digit| digit.is_ascii_hexdigit())
+        .count();
+    (valid == digits.len()).then(|| bytes.collect())
 }
 
 fn is_compressed(bytes: &[u8]) -> bool {
@@ -127,4 +163,13 @@ fn is_compressed(bytes: &[u8]) -> bool {
     };
     MAGIC_NUMBERS.iter().any(|magic| bytes.starts_with(magic))
         || (matches!(bytes, [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..]) && inflates())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_address_may_end_with_its_colons() {
+        assert!(super::has_address("via 2001:db8::."));
+        assert!(!super::has_address("one :: two"));
+    }
 }
