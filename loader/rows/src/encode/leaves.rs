@@ -8,15 +8,9 @@ use std::sync::Arc;
 use arrow_array::cast::AsArray as _;
 use arrow_array::{Array, ArrayRef, ListArray, MapArray, RecordBatch, StructArray};
 use arrow_schema::{ArrowError, DataType, Field, FieldRef, Fields, Schema};
-use arrow_select::concat::concat;
 
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
-
-/// The maximum number of rows of a step: as many as the Parquet writer puts into a page.
-const STEP_ROWS: usize = 20_000;
-/// The maximum bytes of a step, unless it is a single row. A step stays in the processor's cache.
-const STEP_BYTES: usize = 256 << 10;
 
 /// One leaf of a schema.
 #[derive(Debug)]
@@ -73,20 +67,6 @@ impl Leaf {
         Ok(pick(batch.columns(), &self.field, &self.path)?)
     }
 
-    /// Hands the leaf's values to `write` in steps that depend on the values alone, not on the source's pieces.
-    pub(super) fn in_steps(
-        &self,
-        source: &mut dyn LeafSource,
-        mut write: impl FnMut(&ArrayRef) -> Result<(), EncodeError>,
-    ) -> Result<(), EncodeError> {
-        let cut = RowGroupCut::new(STEP_ROWS, STEP_BYTES);
-        let last = self.in_parts(source, 0, cut, |parts| write(&joined(parts)?))?;
-        match last.is_empty() {
-            true => Ok(()),
-            false => write(&joined(last)?),
-        }
-    }
-
     /// Hands the leaf's values after the first `skipped` rows to `write` in the groups that `cut` makes, each as slices of
     /// the source's pieces. Returns the last group instead, which further rows might extend.
     pub(super) fn in_parts(
@@ -114,20 +94,6 @@ impl Leaf {
         }
         Ok(parts)
     }
-}
-
-/// Joins parts into an array that shows nothing of the rows around them. The Parquet writer cuts pages differently
-/// when an array, or the child of a list, merely could hold nulls.
-fn joined(mut parts: Vec<ArrayRef>) -> Result<ArrayRef, ArrowError> {
-    if let [only] = parts.as_slice() {
-        let idle_nulls = only.nulls().is_some() && only.null_count() == 0;
-        if !idle_nulls && !only.data_type().is_nested() {
-            return Ok(Arc::clone(only));
-        }
-        // `concat` copies only if there are two.
-        parts.push(only.slice(0, 0));
-    }
-    concat(&parts.iter().map(|part| &**part).collect::<Vec<_>>())
 }
 
 fn leaves_among(fields: &Fields) -> Vec<Leaf> {
@@ -254,7 +220,7 @@ fn reduce(array: &ArrayRef, field: &Field, path: &[usize]) -> Result<ArrayRef, A
     }
 }
 
-fn misfit(field: &Field) -> ArrowError {
+pub(super) fn misfit(field: &Field) -> ArrowError {
     ArrowError::SchemaError(format!(
         "the rows do not match the field `{}`",
         field.name()

@@ -10,7 +10,7 @@
 
 pub mod avro;
 mod dictionary;
-mod flat;
+mod direct;
 mod hive3;
 mod leaves;
 mod nan;

@@ -13,7 +13,7 @@ use parquet::file::statistics::Statistics;
 
 /// Returns true if an array has NaN at any depth, even below a null parent. The keys of maps are strings.
 ///
-/// A list or a map must not be a slice of a longer one, which `Leaf::in_steps` guarantees.
+/// A list or a map must not be a slice of a longer one, which `library::joined` guarantees.
 pub(super) fn has_nan(values: &ArrayRef) -> bool {
     match values.data_type() {
         DataType::Float32 => values

@@ -5,9 +5,11 @@
 //! depends on the library version. Parquet's own logical types carry the types.
 //!
 //! One leaf at a time also means that one page, one dictionary and one compressor are alive at a time,
-//! however many columns and files there are. If memory allows, a file of flat columns can also encode its pages
+//! however many columns and files there are. If memory allows, a file can also encode its pages
 //! [while rows arrive](ParquetEncoder::write_full_pages), with the same result.
 
+mod column;
+mod library;
 mod settings;
 
 use std::fmt;
@@ -15,14 +17,9 @@ use std::io::Write;
 use std::sync::Arc;
 
 use arrow_array::RecordBatch;
-use arrow_schema::{DataType, Field, Schema, SchemaRef};
-use broker_common::sync::Mutex;
-use parquet::arrow::arrow_writer::{
-    ArrowColumnWriter, ArrowRowGroupWriterFactory, InMemoryPageStoreFactory, PageStore,
-    PageStoreArgs, PageStoreFactory, compute_leaves,
-};
-use parquet::basic::{Encoding, Type as PhysicalType};
-use parquet::errors::ParquetError;
+use arrow_schema::{DataType, SchemaRef};
+use parquet::arrow::arrow_writer::{InMemoryPageStoreFactory, PageStore, PageStoreFactory};
+use parquet::basic::Encoding;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{
     DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT, EnabledStatistics, WriterProperties,
@@ -30,10 +27,11 @@ use parquet::file::properties::{
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::ColumnPath;
 
+use self::column::{ColumnFactory, OpenColumn};
 pub use self::settings::{Compatibility, Compression, DictionaryRule, ParquetSettings};
 use super::dictionary::{ColumnSample, SAMPLE_ROWS};
-use super::flat::{FlatColumn, PageBuffers, is_flat};
-use super::{EncodeError, Leaf, LeafSource, contains_type, hive3, nan};
+use super::direct::PageBuffers;
+use super::{EncodeError, Leaf, LeafSource, contains_type};
 use crate::quantity::in_bytes;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
@@ -41,7 +39,7 @@ pub use crate::released::ParquetOptions;
 
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
-pub const CREATED_BY: &str = "logferry version 6";
+pub const CREATED_BY: &str = "logferry version 7";
 
 /// Writes one Parquet file, and returns the bytes of each row group in a `W`.
 ///
@@ -53,9 +51,7 @@ pub struct ParquetEncoder<W: Write = Vec<u8>> {
     /// Created at the first row group, which decides its properties.
     file: Option<SerializedFileWriter<W>>,
     /// The columns of the next row group that have begun.
-    open_columns: Vec<FlatColumn>,
-    /// True once a column is known to need the library's writer.
-    needs_library_writer: bool,
+    open_columns: Vec<OpenColumn>,
     rows: u64,
 }
 
@@ -93,17 +89,17 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             settings: settings.clone(),
             file: None,
             open_columns: Vec::new(),
-            needs_library_writer: false,
+
             rows: 0,
         })
     }
 
-    /// Returns true if this many rows fill a page of every column, and [`Self::write_full_pages`] supports the columns.
+    /// Returns true if this many rows fill a page of every column.
     #[must_use]
     pub const fn has_full_pages(&self, rows: usize) -> bool {
         // The sample that decides the properties must be complete before the first page.
         const { assert!(SAMPLE_ROWS <= DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT) };
-        rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT && !self.needs_library_writer
+        rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT
     }
 
     /// Encodes the full pages among the first rows of the next row group, and stops after a column that takes
@@ -123,51 +119,41 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         }
         let leaves = Leaf::all(&self.schema);
         let file = self.take_file(rows, &leaves)?;
-        let file = self.file.insert(file);
-        let (properties, columns) = (
-            file.properties(),
-            leaves.iter().zip(file.schema_descr().columns()),
-        );
-        if !columns
-            .clone()
-            .all(|(leaf, column)| is_flat(leaf, column, properties))
-        {
-            self.needs_library_writer = true;
-            return Ok(0);
-        }
-        for (leaf, column) in columns.skip(self.open_columns.len()) {
-            self.open_columns.push(FlatColumn::new(
-                leaf,
-                column,
-                properties,
-                new_page_store(pages)?,
-            ));
-        }
+        let mut factory = self.column_factory(&file, pages);
+        self.file = Some(file);
         let (mut bytes, mut buffers) = (self.pending_bytes(), PageBuffers::default());
-        for (leaf, column) in leaves.iter().zip(&mut self.open_columns) {
-            bytes -= column.bytes();
-            column.write_full_pages(leaf, rows, &mut buffers)?;
-            bytes += column.bytes();
+        for leaf in &leaves {
+            match self.open_columns.get(leaf.number) {
+                Some(column) => bytes -= column.bytes(),
+                None => self.open_columns.push(factory.open(leaf)?),
+            }
+            if let Some(column) = self.open_columns.get_mut(leaf.number) {
+                column.advance(leaf, rows, &mut buffers)?;
+                bytes += column.bytes();
+            }
             if bytes > max_bytes {
                 break;
             }
         }
+        if self.open_columns.len() < leaves.len() {
+            return Ok(0);
+        }
         let done = self
             .open_columns
-            .iter()
-            .map(|column| column.encoded_rows)
+            .iter_mut()
+            .map(|column| *column.encoded_rows())
             .min()
             .unwrap_or(0);
         self.open_columns
             .iter_mut()
-            .for_each(|column| column.encoded_rows -= done);
+            .for_each(|column| *column.encoded_rows() -= done);
         Ok(done)
     }
 
     /// The memory that [`Self::write_full_pages`] has taken since the last row group.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        self.open_columns.iter().map(FlatColumn::bytes).sum()
+        self.open_columns.iter().map(OpenColumn::bytes).sum()
     }
 
     /// Encodes one row group and returns `output` with the bytes that are ready for the file. The pages of each leaf
@@ -185,59 +171,12 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let leaves = Leaf::all(&self.schema);
         let mut file = self.take_file(rows, &leaves)?;
         *file.inner_mut() = output;
-        let properties = Arc::clone(file.properties());
-        let compatibility = self.settings.compatibility;
-        let mut descriptors = file
-            .schema_descr()
-            .columns()
-            .to_vec()
-            .into_iter()
-            .peekable();
+        let mut factory = self.column_factory(&file, pages);
         let (mut group, mut buffers) = (file.next_row_group()?, PageBuffers::default());
         let mut open_columns = std::mem::take(&mut self.open_columns).into_iter();
         for leaf in &leaves {
-            if let Some(column) = descriptors
-                .peek()
-                .filter(|column| is_flat(leaf, column, &properties))
-            {
-                let flat = match open_columns.next() {
-                    Some(flat) => flat,
-                    None => FlatColumn::new(leaf, column, &properties, new_page_store(pages)?),
-                };
-                let (bytes, chunk) = flat.finish(leaf, rows, &mut buffers)?;
-                group.append_column(&bytes, chunk)?;
-                descriptors.next();
-                continue;
-            }
-            let is_int96 = compatibility.is_int96(leaf.field.data_type());
-            let field = match is_int96 {
-                true => hive3::int96_field(&leaf.field),
-                false => Field::clone(&leaf.field),
-            };
-            let mut writers = writers_of(&field, compatibility, &properties, pages)?
-                .split_off(leaf.repeated_keys);
-            let mut has_nan = false;
-            leaf.in_steps(rows, |step| {
-                has_nan = has_nan || nan::has_nan(step);
-                let columns = match is_int96 {
-                    true => compute_leaves(&field, &hive3::int96_values(step, &field)?)?,
-                    false => compute_leaves(&field, step)?,
-                };
-                for (values, writer) in columns.iter().skip(leaf.repeated_keys).zip(&mut writers) {
-                    writer.write(values)?;
-                }
-                Ok(())
-            })?;
-            for (writer, column) in writers.into_iter().zip(&mut descriptors) {
-                let mut chunk = writer.close()?;
-                if column.physical_type() == PhysicalType::INT96 {
-                    hive3::relabel(chunk.close_mut(), column)?;
-                }
-                if has_nan {
-                    nan::remove_bounds(chunk.close_mut())?;
-                }
-                chunk.append_to_row_group(&mut group)?;
-            }
+            let column = open_columns.next().map_or_else(|| factory.open(leaf), Ok)?;
+            column.finish(leaf, rows, &mut buffers, &mut group)?;
         }
         self.rows += group.close()?.num_rows().unsigned_abs();
         Ok(std::mem::take(self.file.insert(file).inner_mut()))
@@ -252,6 +191,21 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let mut file = self.take_file(&mut no_rows, &[])?;
         file.finish()?;
         Ok((std::mem::take(file.inner_mut()), self.rows))
+    }
+
+    fn column_factory<'a>(
+        &self,
+        file: &SerializedFileWriter<W>,
+        pages: &'a Arc<dyn PageStoreFactory>,
+    ) -> ColumnFactory<'a> {
+        let begun = self.open_columns.iter().map(OpenColumn::chunks).sum();
+        let columns = Vec::from_iter(file.schema_descr().columns().iter().skip(begun).cloned());
+        ColumnFactory {
+            columns: columns.into_iter(),
+            compatibility: self.settings.compatibility,
+            properties: Arc::clone(file.properties()),
+            pages,
+        }
     }
 
     /// Takes the file out, or begins it with the properties that `rows` decide. The file's first four bytes stay in
@@ -341,51 +295,6 @@ impl ParquetEncoder {
         let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
         self.write_leaves(&mut rows, &pages, Vec::new())
     }
-}
-
-/// The library creates the writers of all columns of a file at once, each with a compressor and a hash table.
-/// A throwaway file with one leaf yields only that leaf's writer.
-fn writers_of(
-    leaf: &Field,
-    compatibility: Compatibility,
-    properties: &Arc<WriterProperties>,
-    pages: &Arc<dyn PageStoreFactory>,
-) -> Result<Vec<ArrowColumnWriter>, EncodeError> {
-    let schema = Arc::new(Schema::new(vec![leaf.clone()]));
-    let file_type = compatibility.file_type(&schema)?;
-    let file = SerializedFileWriter::new(std::io::sink(), file_type, Arc::clone(properties))?;
-    let factory = ArrowRowGroupWriterFactory::new(&file, schema);
-    Ok(factory
-        .with_page_store_factory(Arc::clone(pages))
-        .create_column_writers(0)?)
-}
-
-/// Only the library can ask a factory for a store. It does so for a throwaway writer, from which the store is withheld.
-fn new_page_store(pages: &Arc<dyn PageStoreFactory>) -> Result<Box<dyn PageStore>, EncodeError> {
-    struct Withholding(Arc<dyn PageStoreFactory>, Mutex<Option<Box<dyn PageStore>>>);
-
-    impl fmt::Debug for Withholding {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            self.0.fmt(f)
-        }
-    }
-
-    impl PageStoreFactory for Withholding {
-        fn create(&self, column: &PageStoreArgs<'_>) -> Result<Box<dyn PageStore>, ParquetError> {
-            *self.1.lock() = Some(self.0.create(column)?);
-            InMemoryPageStoreFactory.create(column)
-        }
-    }
-
-    let withholding = Arc::new(Withholding(Arc::clone(pages), Mutex::new(None)));
-    let (field, factory) = (
-        Field::new("", DataType::Boolean, false),
-        Arc::clone(&withholding) as _,
-    );
-    writers_of(&field, Compatibility::Standard, &Arc::default(), &factory)?;
-    let store = withholding.1.lock().take();
-    Ok(store
-        .ok_or_else(|| ParquetError::General("the writer asked for no page store".to_owned()))?)
 }
 
 /// Returns true if Parquet stores the type as INT32 or INT64.

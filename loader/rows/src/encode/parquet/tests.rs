@@ -2,13 +2,15 @@ use arrow_array::builder::{ListBuilder, StringBuilder};
 use arrow_array::cast::AsArray;
 use arrow_array::types::Float64Type;
 use arrow_array::{
-    ArrayRef, Float64Array, Int64Array, ListArray, RecordBatch, StringArray, StructArray,
+    ArrayRef, Decimal128Array, Float64Array, Int64Array, ListArray, RecordBatch, StringArray,
+    StructArray,
 };
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::{DataType, Field, Schema};
 use bytes::Bytes;
 use bytesize::ByteSize;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::basic::Type as PhysicalType;
 use parquet::basic::{Compression as Codec, LogicalType, TimeUnit};
 use parquet::file::metadata::ParquetMetaData;
 use proptest::prelude::*;
@@ -258,7 +260,7 @@ fn the_footer_names_no_build_and_types_are_parquets_own() {
     let batch = RecordBatch::new_empty(Arc::clone(&schema));
     let (_, metadata) = read(file(&batch, &options(), &[1]));
     let footer = metadata.file_metadata();
-    assert_eq!(footer.created_by(), Some("logferry version 6"));
+    assert_eq!(footer.created_by(), Some("logferry version 7"));
     let calendar = KeyValue::new("writer.date.proleptic".to_owned(), "true".to_owned());
     assert_eq!(footer.key_value_metadata(), Some(&vec![calendar]));
     let (_, without_dates) = read(file(&batch.project(&[0, 5]).unwrap(), &options(), &[1]));
@@ -391,11 +393,26 @@ fn files_for_hive_3_have_its_types_and_the_same_values() {
 #[test]
 fn pages_that_are_encoded_while_rows_arrive_give_the_same_bytes() {
     let (all, options) = (rows(70_000, 100), ParquetSettings::default());
+    // The library's writer takes decimals.
+    let prices: ArrayRef = Arc::new(Decimal128Array::from_iter_values(0..70_000));
+    let names = all
+        .schema_ref()
+        .fields()
+        .iter()
+        .map(|field| &**field.name());
+    let all = RecordBatch::try_from_iter(
+        names
+            .zip(all.columns().iter().cloned())
+            .chain([("price", prices)]),
+    )
+    .unwrap();
     let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
     for (columns, max_bytes, frees_rows) in [
         (&[0, 1, 2][..], usize::MAX, true),
         (&[0, 1, 2], 1, false),
-        (&[0, 1, 2, 3], usize::MAX, false),
+        (&[0, 1, 2, 3], usize::MAX, true),
+        (&[4, 3, 4], usize::MAX, true),
+        (&[4, 3, 4], 1, false),
     ] {
         let batch = all.project(columns).unwrap();
         let mut encoder = ParquetEncoder::in_memory(batch.schema(), &options).unwrap();

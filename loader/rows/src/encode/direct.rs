@@ -1,4 +1,4 @@
-//! Encodes a column of numbers, times or strings straight from Arrow's buffers.
+//! Encodes a leaf of numbers, times, booleans or strings straight from Arrow's buffers.
 //!
 //! ```text
 //! pieces ─► the parts of one page ─► levels, and plain values or dictionary indices ─► ChunkWriter ─► row group
@@ -7,13 +7,16 @@
 
 mod bounds;
 mod chunk;
+mod compressor;
 mod dictionary;
 mod hybrid;
-mod page_cache;
+mod levels;
 mod values;
 
+use std::sync::Arc;
+
 use arrow_array::{Array, ArrayRef};
-use arrow_schema::{DataType, TimeUnit};
+use arrow_schema::{DataType, FieldRef, TimeUnit};
 use parquet::arrow::arrow_writer::PageStore;
 use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
@@ -21,17 +24,24 @@ use parquet::schema::types::ColumnDescPtr;
 
 use self::bounds::{Bounds, PageSummary};
 use self::chunk::{ChunkWriter, EncodedChunk};
+use self::compressor::PageCompressor;
 use self::dictionary::Dictionary;
-use self::page_cache::PageCache;
-use self::values::{ByteArray, Double, FlatType, Float, Int32, Int64};
+use self::levels::{PageLevels, inner_field};
+use self::values::{Boolean, ByteArray, Double, Float, Int32, Int64, ValueType};
 use super::{EncodeError, Leaf, LeafSource, RowGroupCut};
 
 /// Returns false if a column needs the library's writer.
-pub(super) fn is_flat(leaf: &Leaf, column: &ColumnDescPtr, properties: &WriterProperties) -> bool {
+pub(super) fn is_direct(
+    leaf: &Leaf,
+    column: &ColumnDescPtr,
+    properties: &WriterProperties,
+) -> bool {
     use TimeUnit::{Microsecond, Millisecond, Nanosecond};
+    let innermost = std::iter::successors(Some(&*leaf.field), |field| inner_field(field)).last();
     let is_stored_as_in_arrow = matches!(
-        leaf.field.data_type(),
-        DataType::Utf8
+        innermost.unwrap_or(&leaf.field).data_type(),
+        DataType::Boolean
+            | DataType::Utf8
             | DataType::Binary
             | DataType::Int32
             | DataType::Int64
@@ -52,19 +62,20 @@ pub(super) fn is_flat(leaf: &Leaf, column: &ColumnDescPtr, properties: &WriterPr
 /// The buffers that the columns of a file use in turn.
 #[derive(Default)]
 pub(super) struct PageBuffers {
-    /// The definition levels of the page, then its dictionary indices.
+    levels: PageLevels,
+    /// The dictionary indices of the page.
     numbers: Vec<u32>,
     page: Vec<u8>,
-    cache: PageCache,
+    compressor: PageCompressor,
 }
 
-/// The chunk of one flat column. Its bytes are the same whether its rows come at once or in several calls.
-pub(super) struct FlatColumn {
+/// The chunk of one leaf. Its bytes are the same whether its rows come at once or in several calls.
+pub(super) struct DirectColumn {
     chunk: ChunkWriter,
     write_page: fn(&mut Self, &[ArrayRef], &mut PageBuffers) -> Result<(), EncodeError>,
     page_limit: RowGroupCut,
-    is_optional: bool,
-    is_time: bool,
+    field: FieldRef,
+
     dictionary: Dictionary,
     /// False once the dictionary is full.
     uses_dictionary: bool,
@@ -72,8 +83,8 @@ pub(super) struct FlatColumn {
     pub(super) encoded_rows: usize,
 }
 
-impl FlatColumn {
-    /// Begins the chunk of a column that [`is_flat`]. Its pages wait in `pages`, because the dictionary precedes them.
+impl DirectColumn {
+    /// Begins the chunk of a column that [`is_direct`]. Its pages wait in `pages`, because the dictionary precedes them.
     pub(super) fn new(
         leaf: &Leaf,
         column: &ColumnDescPtr,
@@ -87,8 +98,8 @@ impl FlatColumn {
                 PhysicalType::INT64 => Self::write::<Int64>,
                 PhysicalType::FLOAT => Self::write::<Float>,
                 PhysicalType::DOUBLE => Self::write::<Double>,
+                PhysicalType::BOOLEAN => Self::write::<Boolean>,
                 PhysicalType::BYTE_ARRAY
-                | PhysicalType::BOOLEAN
                 | PhysicalType::INT96
                 | PhysicalType::FIXED_LEN_BYTE_ARRAY => Self::write::<ByteArray>,
             },
@@ -96,10 +107,11 @@ impl FlatColumn {
                 properties.data_page_row_count_limit(),
                 properties.data_page_size_limit(),
             ),
-            is_optional: column.max_def_level() > 0,
-            is_time: matches!(leaf.field.data_type(), DataType::Timestamp(..)),
+            field: Arc::clone(&leaf.field),
+
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
-            uses_dictionary: properties.dictionary_enabled(column.path()),
+            uses_dictionary: properties.dictionary_enabled(column.path())
+                && column.physical_type() != PhysicalType::BOOLEAN,
             encoded_rows: 0,
         }
     }
@@ -127,7 +139,8 @@ impl FlatColumn {
         if !last.is_empty() {
             (self.write_page)(&mut self, &last, buffers)?;
         }
-        self.chunk.finish(self.dictionary.page())
+        self.chunk
+            .finish(self.dictionary.page(), &mut buffers.compressor)
     }
 
     /// The memory of its pages and its dictionary.
@@ -135,27 +148,51 @@ impl FlatColumn {
         self.chunk.bytes() + self.dictionary.bytes()
     }
 
-    fn write<T: FlatType>(
+    /// Fills the levels of a page, and returns its counts and its values.
+    fn split(
+        &self,
+        parts: &[ArrayRef],
+        levels: &mut PageLevels,
+    ) -> Result<(PageSummary, Vec<ArrayRef>), EncodeError> {
+        levels.repetition.reset(self.chunk.column.max_rep_level());
+        levels.definition.reset(self.chunk.column.max_def_level());
+        let values = parts
+            .iter()
+            .map(|part| levels.add(&self.field, part).map(values::with_whole_bytes));
+        let values: Vec<_> = values.collect::<Result<_, _>>()?;
+        let present: usize = values
+            .iter()
+            .map(|part| part.len() - part.null_count())
+            .sum();
+        if present != levels.definition.at_max() {
+            return Err(self.chunk.null_in_required_column());
+        }
+        let summary = PageSummary {
+            rows: parts.iter().map(|part| part.len()).sum(),
+            entries: levels.definition.len(),
+            nulls: levels.definition.len() - present,
+            string_bytes: None,
+            histograms: [levels.repetition.histogram(), levels.definition.histogram()],
+        };
+        Ok((summary, values))
+    }
+
+    fn write<T: ValueType>(
         &mut self,
         parts: &[ArrayRef],
         buffers: &mut PageBuffers,
     ) -> Result<(), EncodeError> {
-        let mut summary = PageSummary {
-            rows: parts.iter().map(|part| part.len()).sum(),
-            nulls: parts.iter().map(|part| part.null_count()).sum(),
-            ..PageSummary::default()
-        };
-        buffers.page.clear();
-        match self.is_optional {
-            true => buffers.write_levels(parts, &summary),
-            false if summary.nulls > 0 => return Err(self.chunk.null_in_required_column()),
-            false => {}
-        }
         let PageBuffers {
+            levels,
             numbers,
             page,
-            cache,
+            compressor,
         } = buffers;
+        let (mut summary, values) = self.split(parts, levels)?;
+        let parts = values.as_slice();
+        page.clear();
+        levels.repetition.write(page);
+        levels.definition.write(page);
         let mut bounds = Bounds::<T>::default();
         summary.string_bytes = parts.iter().map(T::string_bytes).sum();
         self.uses_dictionary =
@@ -166,8 +203,9 @@ impl FlatColumn {
             hybrid::encode(numbers, width, page);
             Encoding::RLE_DICTIONARY
         } else {
+            let start = page.len();
             page.reserve(
-                summary.rows * T::WIDTH.unwrap_or(size_of::<u32>())
+                (summary.entries - summary.nulls) * T::WIDTH.unwrap_or(size_of::<u32>())
                     + summary.string_bytes.unwrap_or(0),
             );
             for part in parts {
@@ -176,41 +214,12 @@ impl FlatColumn {
                     (0..count).for_each(|_| T::write_plain(value, page));
                 });
             }
+            T::finish_plain(page, start);
             Encoding::PLAIN
         };
         self.encoded_rows += summary.rows;
-        self.chunk.add_page::<T>(
-            page,
-            encoding,
-            &summary,
-            &bounds,
-            self.is_time.then_some(cache),
-        )
-    }
-}
-
-impl PageBuffers {
-    fn write_levels(&mut self, parts: &[ArrayRef], summary: &PageSummary) {
-        self.page.extend([0; 4]);
-        if summary.nulls == 0 || summary.nulls == summary.rows {
-            hybrid::repeat(
-                u32::from(summary.nulls == 0),
-                summary.rows,
-                1,
-                &mut self.page,
-            );
-        } else {
-            self.numbers.clear();
-            for part in parts {
-                match part.nulls() {
-                    Some(nulls) => self.numbers.extend(nulls.iter().map(u32::from)),
-                    None => self.numbers.extend(std::iter::repeat_n(1, part.len())),
-                }
-            }
-            hybrid::encode(&self.numbers, 1, &mut self.page);
-        }
-        let length = u32::try_from(self.page.len() - 4).unwrap_or(u32::MAX);
-        self.page.splice(..4, length.to_le_bytes());
+        self.chunk
+            .add_page::<T>(page, encoding, &summary, &bounds, compressor)
     }
 }
 

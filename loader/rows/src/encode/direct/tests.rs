@@ -1,10 +1,13 @@
 use std::sync::Arc;
 
 use arrow_array::{
-    BinaryArray, Date32Array, Float32Array, Float64Array, Int32Array, Int64Array, RecordBatch,
-    StringArray, Time32MillisecondArray, Time64MicrosecondArray, TimestampMicrosecondArray,
-    TimestampMillisecondArray, TimestampNanosecondArray,
+    BinaryArray, BooleanArray, Date32Array, Float32Array, Float64Array, Int32Array, Int64Array,
+    ListArray, RecordBatch, StringArray, StructArray, Time32MillisecondArray,
+    Time64MicrosecondArray, TimestampMicrosecondArray, TimestampMillisecondArray,
+    TimestampNanosecondArray,
 };
+use arrow_buffer::OffsetBuffer;
+use arrow_schema::Field;
 use bytes::Bytes;
 use parquet::arrow::arrow_reader::{ArrowReaderOptions, ParquetRecordBatchReaderBuilder};
 use parquet::arrow::arrow_writer::{ArrowWriterOptions, InMemoryPageStore, compute_leaves};
@@ -54,6 +57,7 @@ fn any_array() -> impl Strategy<Value = ArrayRef> {
         of!(StringArray, texts),
         of!(StringArray, "a{0,2}"),
         of!(BinaryArray, bytes),
+        of!(BooleanArray, any::<bool>()),
         of!(Int32Array, int()),
         of!(Date32Array, int()),
         of!(Time32MillisecondArray, int()),
@@ -75,8 +79,45 @@ fn any_array() -> impl Strategy<Value = ArrayRef> {
     ]
 }
 
+/// Puts up to three structs and lists around an array. Null ones may cover values.
+fn nested_array() -> impl Strategy<Value = ArrayRef> {
+    let layer = (any::<(bool, bool)>(), column(0_usize..4));
+    (any_array(), vec(layer, 0..4)).prop_map(|(mut array, layers)| {
+        for ((is_list, is_optional), lengths) in layers {
+            let field = Arc::new(Field::new(
+                "element",
+                array.data_type().clone(),
+                is_optional || array.null_count() > 0,
+            ));
+            let nulls = |rows| {
+                Some(
+                    lengths
+                        .iter()
+                        .cycle()
+                        .take(rows)
+                        .map(Option::is_some)
+                        .collect(),
+                )
+            };
+            let (rows, mut left) = (array.len(), array.len());
+            array = if is_list {
+                let offsets =
+                    OffsetBuffer::from_lengths(lengths.iter().enumerate().map(|(row, length)| {
+                        let length = length.unwrap_or(row % 2).min(left);
+                        left -= length;
+                        length
+                    }));
+                Arc::new(ListArray::new(field, offsets, array, nulls(lengths.len())))
+            } else {
+                Arc::new(StructArray::new([field].into(), vec![array], nulls(rows)))
+            };
+        }
+        array
+    })
+}
+
 /// Writes a column with the library's writer, and applies our rule for NaN.
-fn by_library(batch: &RecordBatch, properties: &WriterProperties) -> Vec<u8> {
+fn by_library(batch: &RecordBatch, properties: &WriterProperties, has_nan: bool) -> Vec<u8> {
     let options = ArrowWriterOptions::new()
         .with_properties(properties.clone())
         .with_skip_arrow_metadata(true);
@@ -89,7 +130,7 @@ fn by_library(batch: &RecordBatch, properties: &WriterProperties) -> Vec<u8> {
         writer.write(&leaves.unwrap()[0]).unwrap();
     }
     let (mut chunk, mut group) = (writer.close().unwrap(), file.next_row_group().unwrap());
-    if nan::has_nan(batch.column(0)) {
+    if has_nan {
         nan::remove_bounds(chunk.close_mut()).unwrap();
     }
     chunk.append_to_row_group(&mut group).unwrap();
@@ -109,8 +150,8 @@ fn by_us(batch: &RecordBatch, properties: &WriterProperties, piece_rows: usize) 
         .collect();
     let mut group = file.next_row_group().unwrap();
     let (leaf, mut buffers) = (Leaf::all(&batch.schema()).remove(0), PageBuffers::default());
-    assert!(is_flat(&leaf, &schema.column(0), properties));
-    let mut column = FlatColumn::new(
+    assert!(is_direct(&leaf, &schema.column(0), properties));
+    let mut column = DirectColumn::new(
         &leaf,
         &schema.column(0),
         properties,
@@ -148,13 +189,20 @@ fn contents(file: Vec<u8>) -> (ArrayRef, String) {
             (
                 chunk.num_values(),
                 chunk.statistics(),
-                chunk.definition_level_histogram()
+                chunk.definition_level_histogram(),
+                chunk.repetition_level_histogram()
             ),
             (
                 chunk.unencoded_byte_array_data_bytes(),
                 pages.unencoded_byte_array_data_bytes()
             ),
-            (metadata.column_index(), first_rows),
+            // The library takes a page of lists for empty if it has as many nulls as rows.
+            (
+                metadata
+                    .column_index()
+                    .filter(|_| chunk.column_descr().max_rep_level() == 0),
+                first_rows
+            ),
         )
     );
     let batch = reader.with_batch_size(1 << 20).build().unwrap().next();
@@ -162,11 +210,11 @@ fn contents(file: Vec<u8>) -> (ArrayRef, String) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(400) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(600) })]
 
     #[test]
     fn values_statistics_and_page_indexes_equal_those_of_the_library(
-        array in any_array(),
+        array in nested_array(),
         (is_optional, has_dictionary) in any::<(bool, bool)>(),
         page_rows in select(&[1_usize, 7, 64, 20_000]),
         piece_rows in 1_usize..300,
@@ -179,12 +227,13 @@ proptest! {
             .set_data_page_row_count_limit(page_rows)
             .set_dictionary_enabled(has_dictionary)
             .set_compression(compression);
-        let expected = contents(by_library(&batch, &properties.clone().build()));
+        let by_library = |has_nan| contents(by_library(&batch, &properties.clone().build(), has_nan));
+        let expected = by_library(nan::has_nan(&by_library(false).0));
         let properties = properties.set_dictionary_page_size_limit(dictionary_bytes).build();
         let file = by_us(&batch, &properties, piece_rows);
         prop_assert_eq!(&file, &by_us(&batch, &properties, usize::MAX));
         let found = contents(file);
-        prop_assert_eq!(&found.0, batch.column(0));
+        prop_assert_eq!(&found.0, &expected.0);
         prop_assert_eq!(found.1, expected.1);
     }
 }

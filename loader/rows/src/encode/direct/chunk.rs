@@ -1,13 +1,13 @@
-//! Compresses the pages of a column chunk, and describes the chunk for the footer.
+//! Collects the pages of a column chunk, and describes the chunk for the footer.
 
 use std::collections::VecDeque;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use broker_common::sync::Mutex;
 use bytes::{Buf as _, Bytes};
 use parquet::arrow::arrow_writer::{PageKey, PageStore};
-use parquet::basic::{Compression, Encoding, EncodingMask, PageType};
+use parquet::basic::{Compression, Encoding, EncodingMask, LogicalType, PageType};
 use parquet::column::page::{CompressedPage, Page, PageWriter as _};
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::{ParquetError, Result};
@@ -17,15 +17,15 @@ use parquet::file::writer::{SerializedPageWriter, TrackedWrite};
 use parquet::schema::types::ColumnDescPtr;
 
 use super::bounds::{Bounds, ChunkStatistics, PageSummary, signed};
-use super::page_cache::PageCache;
-use super::values::FlatType;
+use super::compressor::PageCompressor;
+use super::values::ValueType;
 use crate::encode::EncodeError;
 
 /// The bytes of a chunk, and its description.
 pub(in crate::encode) type EncodedChunk = (ChunkBytes, ColumnCloseResult);
 
 pub(super) struct ChunkWriter {
-    column: ColumnDescPtr,
+    pub(super) column: ColumnDescPtr,
     compression: Compression,
     pages: StoredPages,
     statistics: ChunkStatistics,
@@ -67,16 +67,16 @@ impl ChunkWriter {
         ParquetError::General(format!("the required column `{name}` has a null")).into()
     }
 
-    pub(super) fn add_page<T: FlatType>(
+    pub(super) fn add_page<T: ValueType>(
         &mut self,
         body: &[u8],
         encoding: Encoding,
         summary: &PageSummary,
         bounds: &Bounds<'_, T>,
-        cache: Option<&mut PageCache>,
+        compressor: &mut PageCompressor,
     ) -> Result<(), EncodeError> {
-        let (offset, num_values) = (self.bytes, narrow(summary.rows)?);
-        let page = self.serialize(body, cache, |buf| Page::DataPage {
+        let (offset, num_values) = (self.bytes, narrow(summary.entries)?);
+        let page = self.serialize(body, compressor, |buf| Page::DataPage {
             buf,
             num_values,
             encoding,
@@ -99,15 +99,14 @@ impl ChunkWriter {
     fn serialize(
         &mut self,
         body: &[u8],
-        cache: Option<&mut PageCache>,
+        compressor: &mut PageCompressor,
         page: impl FnOnce(Bytes) -> Page,
     ) -> Result<Bytes> {
-        let codec = self.compression;
-        let compressed = || Ok(compress(codec, body)?.into());
-        let page = page(match cache {
-            Some(cache) => cache.compressed(body, compressed)?,
-            None => compressed()?,
-        });
+        let is_time = matches!(
+            self.column.logical_type_ref(),
+            Some(LogicalType::Timestamp { .. })
+        );
+        let page = page(compressor.compressed(self.compression, body, is_time)?);
         self.count(page.page_type(), page.encoding());
         let mut bytes = TrackedWrite::new(Vec::with_capacity(page.buffer().len() + 32));
         let written = SerializedPageWriter::new(&mut bytes)
@@ -134,9 +133,10 @@ impl ChunkWriter {
     pub(super) fn finish(
         mut self,
         dictionary: Option<(&[u8], u32)>,
+        compressor: &mut PageCompressor,
     ) -> Result<EncodedChunk, EncodeError> {
         if let Some((body, num_values)) = dictionary {
-            self.pages.current = self.serialize(body, None, |buf| Page::DictionaryPage {
+            self.pages.current = self.serialize(body, compressor, |buf| Page::DictionaryPage {
                 buf,
                 num_values,
                 encoding: Encoding::PLAIN,
@@ -170,24 +170,6 @@ impl ChunkWriter {
 
 fn narrow<N: TryFrom<usize>>(size: usize) -> Result<N> {
     N::try_from(size).map_err(|_| ParquetError::General(format!("a page is too large: {size}")))
-}
-
-fn compress(compression: Compression, body: &[u8]) -> Result<Vec<u8>> {
-    Ok(match compression {
-        Compression::UNCOMPRESSED => body.to_vec(),
-        Compression::ZSTD(level) => zstd::bulk::compress(body, level.compression_level())?,
-        Compression::SNAPPY => snap::raw::Encoder::new().compress_vec(body)?,
-        Compression::LZ4_RAW => lz4_flex::block::compress(body),
-        Compression::GZIP(level) => {
-            let level = flate2::Compression::new(level.compression_level());
-            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
-            encoder.write_all(body)?;
-            encoder.finish()?
-        }
-        Compression::LZO | Compression::LZ4 | Compression::BROTLI(_) => {
-            return Err(ParquetError::NYI(format!("the compression {compression}")));
-        }
-    })
 }
 
 /// The pages of a chunk in file order.

@@ -10,7 +10,7 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::statistics::{Statistics, ValueStatistics};
 use parquet::schema::types::ColumnDescPtr;
 
-use super::values::{FlatType, fixed};
+use super::values::{ValueType, fixed};
 
 /// The most bytes of a string that a bound keeps.
 const MAX_BOUND_BYTES: usize = 64;
@@ -34,7 +34,7 @@ impl<T> Default for Bounds<'_, T> {
     }
 }
 
-impl<'a, T: FlatType> Bounds<'a, T> {
+impl<'a, T: ValueType> Bounds<'a, T> {
     #[inline]
     pub(super) fn add(&mut self, value: &'a [u8]) {
         match &mut self.extremes {
@@ -51,7 +51,11 @@ impl<'a, T: FlatType> Bounds<'a, T> {
 #[derive(Default)]
 pub(super) struct PageSummary {
     pub(super) rows: usize,
+    /// The values and the nulls. An empty list counts as a null.
+    pub(super) entries: usize,
     pub(super) nulls: usize,
+    /// Of the repetition levels and of the definition levels.
+    pub(super) histograms: [Option<LevelHistogram>; 2],
     /// `None` for numbers.
     pub(super) string_bytes: Option<usize>,
 }
@@ -92,9 +96,16 @@ impl ChunkStatistics {
         self.total.rows
     }
 
-    pub(super) fn add_page<T: FlatType>(&mut self, page: &PageSummary, bounds: &Bounds<'_, T>) {
+    pub(super) fn add_page<T: ValueType>(&mut self, page: &PageSummary, bounds: &Bounds<'_, T>) {
         self.total.rows += page.rows;
+        self.total.entries += page.entries;
         self.total.nulls += page.nulls;
+        for (total, added) in self.total.histograms.iter_mut().zip(&page.histograms) {
+            match total.as_mut().zip(added.as_ref()) {
+                Some((total, added)) => total.add(added),
+                None => total.clone_from(added),
+            }
+        }
         self.total.string_bytes = page
             .string_bytes
             .map(|bytes| bytes + self.total.string_bytes.unwrap_or(0));
@@ -117,10 +128,11 @@ impl ChunkStatistics {
                 .index
                 .append(true, Vec::new(), Vec::new(), signed(page.nulls)),
         }
-        self.index.append_histograms(&None, &self.levels(page));
+        self.index
+            .append_histograms(&page.histograms[0], &page.histograms[1]);
     }
 
-    fn extend<T: FlatType>(&mut self, min: Vec<u8>, max: Vec<u8>) {
+    fn extend<T: ValueType>(&mut self, min: Vec<u8>, max: Vec<u8>) {
         if let Some((last_min, last_max)) = &self.previous {
             self.ascends &= !T::is_less(&min, last_min) && !T::is_less(&max, last_max);
             self.descends &= !T::is_less(last_min, &min) && !T::is_less(last_max, &max);
@@ -135,11 +147,6 @@ impl ChunkStatistics {
             greatest.clone_from(&max);
         }
         self.previous = Some((min, max));
-    }
-
-    fn levels(&self, counts: &PageSummary) -> Option<LevelHistogram> {
-        let levels = [counts.nulls, counts.rows - counts.nulls].map(signed);
-        (self.column.max_def_level() > 0).then(|| levels.to_vec().into())
     }
 
     /// Returns the start of a text, which ends between two characters.
@@ -207,16 +214,17 @@ impl ChunkStatistics {
             PhysicalType::INT64 => self.typed(|bytes| i64::from_le_bytes(fixed(bytes))),
             PhysicalType::FLOAT => self.typed(|bytes| f32::from_le_bytes(fixed(bytes))),
             PhysicalType::DOUBLE => self.typed(|bytes| f64::from_le_bytes(fixed(bytes))),
-            PhysicalType::BYTE_ARRAY
-            | PhysicalType::BOOLEAN
-            | PhysicalType::INT96
-            | PhysicalType::FIXED_LEN_BYTE_ARRAY => self.typed(|bytes| ByteArray::from(bytes)),
+            PhysicalType::BOOLEAN => self.typed(|bytes| bytes == [1]),
+            PhysicalType::BYTE_ARRAY | PhysicalType::INT96 | PhysicalType::FIXED_LEN_BYTE_ARRAY => {
+                self.typed(|bytes| ByteArray::from(bytes))
+            }
         };
         let metadata = metadata
             .set_statistics(statistics)
-            .set_num_values(signed(self.total.rows))
+            .set_num_values(signed(self.total.entries))
             .set_unencoded_byte_array_data_bytes(self.total.string_bytes.map(signed))
-            .set_definition_level_histogram(self.levels(&self.total));
+            .set_repetition_level_histogram(self.total.histograms[0].take())
+            .set_definition_level_histogram(self.total.histograms[1].take());
         self.index
             .set_boundary_order(match (self.ascends, self.descends) {
                 (true, _) => BoundaryOrder::ASCENDING,

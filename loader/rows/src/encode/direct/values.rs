@@ -1,11 +1,13 @@
 //! Parquet's physical types, over values that are bytes in Arrow's buffers.
 
+use std::sync::Arc;
+
 use arrow_array::cast::AsArray as _;
-use arrow_array::{Array, ArrayRef};
+use arrow_array::{Array, ArrayRef, UInt8Array};
 use arrow_buffer::{ArrowNativeType as _, NullBuffer};
 
 /// The layout and the order of a physical type.
-pub(super) trait FlatType {
+pub(super) trait ValueType {
     /// The bytes of each value; `None` if they vary.
     const WIDTH: Option<usize>;
 
@@ -28,6 +30,9 @@ pub(super) trait FlatType {
         }
         out.extend_from_slice(value);
     }
+
+    /// Ends the plain values that begin at `_start` in a page.
+    fn finish_plain(_page: &mut Vec<u8>, _start: usize) {}
 
     /// Passes each value that is not null to `visit`, with the number of its repetitions in a row. Only a part with a
     /// single value counts as repeated.
@@ -105,12 +110,41 @@ impl<'a> Values<'a> {
 
 pub(super) struct ByteArray;
 
-impl FlatType for ByteArray {
+impl ValueType for ByteArray {
     const WIDTH: Option<usize> = None;
 
     #[inline]
     fn is_less(one: &[u8], other: &[u8]) -> bool {
         one < other
+    }
+}
+
+/// Its values have [whole bytes](with_whole_bytes) until their page ends.
+pub(super) struct Boolean;
+
+impl ValueType for Boolean {
+    const WIDTH: Option<usize> = Some(1);
+
+    #[inline]
+    fn is_less(one: &[u8], other: &[u8]) -> bool {
+        one.first() < other.first()
+    }
+
+    fn finish_plain(page: &mut Vec<u8>, start: usize) {
+        let values = page.split_off(start);
+        page.extend(
+            values
+                .chunks(8)
+                .map(|bits| bits.iter().rfold(0, |byte, bit| byte << 1 | bit)),
+        );
+    }
+}
+
+/// Gives each boolean a byte, and returns any other array as it is.
+pub(super) fn with_whole_bytes(values: ArrayRef) -> ArrayRef {
+    match values.as_boolean_opt() {
+        Some(bits) => Arc::new(UInt8Array::from_unary(bits, u8::from)),
+        None => values,
     }
 }
 
@@ -124,7 +158,7 @@ macro_rules! number_type {
     ($name:ident, $native:ty $(, $float:item)*) => {
         pub(super) struct $name;
 
-        impl FlatType for $name {
+        impl ValueType for $name {
             const WIDTH: Option<usize> = Some(size_of::<$native>());
 
             #[inline]

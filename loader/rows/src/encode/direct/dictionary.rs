@@ -7,7 +7,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use super::bounds::Bounds;
-use super::values::FlatType;
+use super::values::ValueType;
 
 pub(super) struct Dictionary {
     entries: HashTable<Entry>,
@@ -32,7 +32,7 @@ struct Entry {
 
 impl Entry {
     #[inline]
-    fn value<'a, T: FlatType>(&self, plain: &'a [u8]) -> &'a [u8] {
+    fn value<'a, T: ValueType>(&self, plain: &'a [u8]) -> &'a [u8] {
         let start = self.start as usize;
         let end = T::WIDTH.map_or(self.end as usize, |width| start + width);
         plain.get(start..end).unwrap_or_default()
@@ -52,7 +52,7 @@ impl Dictionary {
     }
 
     /// Fills `indices` and `bounds` from the values of a page. Returns false if they do not fit; no page may follow then.
-    pub(super) fn index_page<'a, T: FlatType>(
+    pub(super) fn index_page<'a, T: ValueType>(
         &mut self,
         parts: &'a [ArrayRef],
         indices: &mut Vec<u32>,
@@ -75,7 +75,7 @@ impl Dictionary {
     }
 
     #[inline]
-    fn index<'a, T: FlatType>(
+    fn index<'a, T: ValueType>(
         &mut self,
         value: &'a [u8],
         bounds: &mut Bounds<'a, T>,
@@ -100,7 +100,7 @@ impl Dictionary {
     }
 
     #[inline(never)]
-    fn insert<T: FlatType>(&mut self, value_hash: u64, value: &[u8]) -> Option<u32> {
+    fn insert<T: ValueType>(&mut self, value_hash: u64, value: &[u8]) -> Option<u32> {
         if self.plain.len() + value.len() > self.max_bytes {
             return None;
         }
