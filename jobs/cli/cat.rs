@@ -26,7 +26,7 @@ use self::decoding::RecordDecoder;
 use self::filter::Filter;
 use self::format::OutputFormat;
 use self::printer::Printer;
-use self::reading::{MAX_OPEN, OpenRange, PartitionRange, added_partitions};
+use self::reading::{MAX_OPEN, OpenRange, PartitionRange, added_partitions, reading_ahead};
 use super::formats::FormatArguments;
 use super::ranges::RangeArgs;
 use super::topics::topic_name;
@@ -199,7 +199,10 @@ impl Cat {
     ) -> Result<bool, Failure> {
         let next = |mut open: OpenRange| async move { (open.next().await, open) };
         let mut added = pin!(added_partitions(client, watched, &parts));
-        let mut waiting = parts.into_iter().map(|part| next(part.open(client, None)));
+        let sharing = reading_ahead(client, parts.iter().filter(|_| !self.follow).cloned());
+        let mut waiting = parts
+            .into_iter()
+            .map(|part| next(part.open(&sharing, None)));
         let at_once = if self.follow { usize::MAX } else { MAX_OPEN };
         let mut fetches: FuturesUnordered<_> = waiting.by_ref().take(at_once).collect();
         while !printer.has_reached_count() {

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 /// The minimum and initial response size, over all partitions.
 const MIN_BYTES: usize = 64 << 10;
-/// The maximum response size.
+/// The maximum response size of a near source.
 const MAX_BYTES: usize = 8 << 20;
+/// The same for a distant one.
+const MAX_DISTANT_BYTES: usize = 32 << 20;
 /// The intended time to deliver one response. Nothing else from that leader is delivered meanwhile.
 const ROUND: Duration = Duration::from_secs(1);
 
@@ -14,6 +16,8 @@ const ROUND: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct FetchPacing {
     answer_bytes: usize,
+    /// The size that the delay to the source calls for.
+    pub(crate) useful_bytes: usize,
     /// The target's base latency: round trips and transactions.
     base_latency: Duration,
 }
@@ -22,6 +26,7 @@ impl Default for FetchPacing {
     fn default() -> Self {
         Self {
             answer_bytes: MIN_BYTES,
+            useful_bytes: 0,
             base_latency: Duration::ZERO,
         }
     }
@@ -31,6 +36,11 @@ impl FetchPacing {
     /// Bytes of the next response.
     pub(crate) const fn answer_bytes(&self) -> usize {
         self.answer_bytes
+    }
+
+    /// The bytes to allow each partition, if this many had records in the last response.
+    pub(crate) fn partition_bytes(&self, busy: usize) -> usize {
+        self.answer_bytes.min(self.useful_bytes) / busy.max(1)
     }
 
     /// Records the time that the target took to append `bytes`.
@@ -43,8 +53,11 @@ impl FetchPacing {
         if for_bytes > ROUND {
             self.answer_bytes = (self.answer_bytes / 2).max(MIN_BYTES);
         } else if for_bytes < ROUND / 4 && is_filled {
-            self.answer_bytes = (self.answer_bytes * 2).min(MAX_BYTES);
+            self.answer_bytes *= 2;
         }
+        self.answer_bytes = self
+            .answer_bytes
+            .min(self.useful_bytes.clamp(MAX_BYTES, MAX_DISTANT_BYTES));
     }
 }
 

@@ -157,7 +157,8 @@ impl SourceFetcher {
             self.exchange(&deliveries);
             // A long wait for the rate limit must not delay recording completed appends.
             let asks = deliveries.is_empty() || self.context.rate_limit.is_paid();
-            let mut request = asks.then(|| self.request()).flatten();
+            self.pace.useful_bytes = leader.useful_bytes();
+            let mut request = asks.then(|| self.request(deliveries.len())).flatten();
             let is_by_name = request
                 .as_mut()
                 .is_some_and(|request| self.name_topics(leader, request));
@@ -213,7 +214,8 @@ impl SourceFetcher {
         }
     }
 
-    fn request(&mut self) -> Option<FetchRequest> {
+    /// `busy` is the number of partitions that had records in the last response.
+    fn request(&mut self, busy: usize) -> Option<FetchRequest> {
         let limits = FetchLimits {
             max_bytes: self
                 .context
@@ -223,7 +225,16 @@ impl SourceFetcher {
             max_wait: MAX_WAIT,
             isolation: self.context.isolation(),
         };
-        self.copies.request(limits.into(), Instant::now())
+        let share = i32::try_from(self.pace.partition_bytes(busy)).unwrap_or(i32::MAX);
+        let mut request = self.copies.request(limits.into(), Instant::now())?;
+        for asked in request
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
+        {
+            asked.partition_max_bytes = asked.partition_max_bytes.max(share);
+        }
+        Some(request)
     }
 
     /// Adds the topics' names to a request and returns true, unless the leader knows them all by id.

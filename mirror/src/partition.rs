@@ -13,7 +13,7 @@ use crate::dyn_target::TargetPartition;
 use crate::error::PartitionError;
 use crate::status::{State, StatusHandle};
 
-/// The default fetch size per partition.
+/// The least fetch size per partition.
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
 
 /// One partition that is copied.

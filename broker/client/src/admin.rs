@@ -383,8 +383,10 @@ impl Client {
                 }
             }
             let mut sizes = BTreeMap::new();
-            for (node_id, partitions) in led {
-                let asked = self.sizes_at(topic, node_id, &partitions).await;
+            let calls = led
+                .iter()
+                .map(|(node_id, partitions)| self.sizes_at(topic, *node_id, partitions));
+            for asked in futures::future::join_all(calls).await {
                 if asked.as_ref().is_err_and(Error::wants_refresh) {
                     self.inner.metadata.forget(topic, entry.generation);
                 }

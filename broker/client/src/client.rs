@@ -20,6 +20,7 @@ use crate::connection::ConnectionSettings;
 use crate::error::{Error, ErrorKind, Result};
 use crate::metadata::{Leader, MetadataCache};
 use crate::pool::{ConnectionPool, ConnectionPurpose};
+use crate::read_ahead::ReadAhead;
 use crate::request_context::RequestContext;
 use crate::tasks::TaskSpawner;
 
@@ -28,6 +29,7 @@ use crate::tasks::TaskSpawner;
 #[derive(Debug, Clone)]
 pub struct Client {
     pub(crate) inner: Arc<ClientState>,
+    pub(crate) read_ahead: Option<Arc<ReadAhead>>,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ impl Client {
                 .iter()
                 .map(|address| Arc::from(address.as_str()));
             let client = Self {
+                read_ahead: None,
                 inner: Arc::new(ClientState {
                     bootstrap: bootstrap.collect(),
                     pool: ConnectionPool::new(settings, tasks.clone()),

@@ -40,8 +40,8 @@ pub struct ClientConfig {
     pub metadata_max_age: Duration,
     /// The size limit of a fetch response (`fetch.max.bytes`). Default: 50 MiB.
     pub fetch_max_bytes: usize,
-    /// The size limit per partition in a fetch response (`max.partition.fetch.bytes`). Default: 4 MiB. The
-    /// first batch is returned in full even if it is larger.
+    /// The size limit per partition in a fetch response (`max.partition.fetch.bytes`). Default: 32 MiB. Only a
+    /// distant broker is asked for more than 2 MiB. The first batch is returned in full even if it is larger.
     pub fetch_partition_max_bytes: usize,
     /// The time that the broker may delay an empty response (`fetch.max.wait.ms`). Default: 500 ms.
     pub fetch_max_wait: Duration,
@@ -66,7 +66,7 @@ impl Default for ClientConfig {
             unknown_topic_grace: Duration::from_secs(3),
             metadata_max_age: Duration::from_secs(300),
             fetch_max_bytes: 50 << 20,
-            fetch_partition_max_bytes: 4 << 20,
+            fetch_partition_max_bytes: 32 << 20,
             fetch_max_wait: Duration::from_millis(500),
             max_batch_bytes: 64 << 20,
             prefetch_bytes: 16 << 20,

@@ -21,12 +21,11 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 use broker_common::sync::Mutex;
-use broker_protocol::ByteString;
-use broker_protocol::EncodeError;
 use broker_protocol::frame::{
     self, MIN_RESPONSE_LEN, PREFIX_LEN, decode_response, encode_request, parse_length,
 };
 use broker_protocol::messages::{Message as _, Request};
+use broker_protocol::{ByteString, EncodeError};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -39,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{ClientConfig, split_address};
 use crate::error::{Error, Result};
+use crate::fetch_size::FetchSizes;
 use crate::handshake;
 use crate::quota::ThrottleState;
 use crate::sasl::Login;
@@ -65,6 +65,7 @@ pub(crate) struct ConnectionSettings {
     pub(crate) max_response_bytes: usize,
     /// True once the client has warned that a quota slows it down.
     pub(crate) has_warned_of_quota: Arc<AtomicBool>,
+    pub(crate) fetch_sizes: Arc<FetchSizes>,
 }
 
 impl ConnectionSettings {
@@ -85,6 +86,7 @@ impl ConnectionSettings {
             connect_timeout: config.connect_timeout,
             max_response_bytes: config.max_response_bytes(),
             has_warned_of_quota: Arc::default(),
+            fetch_sizes: Arc::default(),
         })
     }
 }
@@ -297,6 +299,9 @@ pub(crate) struct Connection {
     versions: Versions,
     closed: CancellationToken,
     pauses: ThrottleState,
+    /// The time that the handshake took.
+    pub(crate) round_trip: Duration,
+    pub(crate) fetch_sizes: Arc<FetchSizes>,
 }
 
 impl Drop for Connection {
@@ -337,8 +342,10 @@ impl Connection {
                 }
             };
             let mut connection = Self::start(stream, Arc::clone(&address), settings, tasks);
-            let left = deadline.saturating_duration_since(Instant::now());
+            let begun = Instant::now();
+            let left = deadline.saturating_duration_since(begun);
             connection.versions = handshake::versions(&connection, left).await?;
+            connection.round_trip = begun.elapsed();
             if let Some(login) = &settings.login {
                 login.authenticate(&connection, deadline).await?;
             }
@@ -374,6 +381,8 @@ impl Connection {
             next_correlation_id: AtomicI32::new(0),
             client_id: settings.client_id.clone(),
             versions: Versions::default(),
+            round_trip: Duration::ZERO,
+            fetch_sizes: Arc::clone(&settings.fetch_sizes),
             closed,
             pauses: ThrottleState::new(Arc::clone(&settings.has_warned_of_quota)),
         }

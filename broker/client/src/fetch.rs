@@ -1,13 +1,16 @@
-//! A single-partition fetch: its request, response and batches.
+//! A fetch: its request, response and batches.
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use broker_protocol::messages::{FetchRequest, FetchResponse, Payload};
 use broker_protocol::record::{self, Batches, RecordBatch};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
 
 use crate::aborted::{AbortedTransactions, BatchKind};
 use crate::connection::{Connection, FrameFault};
@@ -47,73 +50,130 @@ pub(crate) fn size(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-impl FetchParams<'_> {
-    /// Fetches once from the leader, and waits `limit` for the response.
-    pub(crate) async fn ask(
-        &self,
-        connection: &Connection,
-        leader: &Leader,
-        limit: Duration,
-    ) -> Result<PartitionResponse> {
-        let wanted = match connection.versions().choose::<FetchRequest>(&BY_NAME) {
-            Err(_) if leader.topic_id.is_some() => BY_ID,
-            _ => BY_NAME,
-        };
-        let call = connection.call(&wanted, limit, |version| self.request(leader, version));
-        self.read(call.await?, &leader.address)
-    }
+/// Sends a fetch, and lets its response size the next ones.
+pub(crate) async fn call(
+    connection: &Connection,
+    versions: &RangeInclusive<i16>,
+    limit: Duration,
+    request: FetchRequest,
+) -> Result<FetchResponse> {
+    let begun = Instant::now();
+    let response = connection.call(versions, limit, |_| request).await;
+    let measured = response.as_ref().ok().map(|response| {
+        let partitions = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
+        (
+            partitions
+                .flat_map(|data| &data.records)
+                .map(Payload::len)
+                .sum(),
+            begun.elapsed(),
+        )
+    });
+    connection
+        .fetch_sizes
+        .note(connection.address(), connection.round_trip, measured);
+    response
+}
 
-    /// A sessionless request for this one partition.
-    fn request(&self, leader: &Leader, version: i16) -> FetchRequest {
-        let by_id = BY_ID.contains(&version);
-        let partition = FetchPartition {
-            partition: self.partition,
-            current_leader_epoch: leader.leader_epoch.unwrap_or(-1),
-            fetch_offset: self.position,
-            partition_max_bytes: size(self.partition_max_bytes),
-            ..Default::default()
+/// Fetches different partitions of one leader without a session, under the limits of the first. Returns one result for
+/// each.
+pub(crate) async fn ask_all(
+    connection: &Connection,
+    asked: &[(FetchParams<'_>, &Leader)],
+    limit: Duration,
+) -> Result<Vec<Result<PartitionResponse>>> {
+    let Some((first, leader)) = asked.first() else {
+        return Ok(Vec::new());
+    };
+    let by_id = leader.topic_id.is_some()
+        && connection
+            .versions()
+            .choose::<FetchRequest>(&BY_NAME)
+            .is_err();
+    let key =
+        |(params, leader): &(FetchParams<'_>, &Leader)| match leader.topic_id.filter(|_| by_id) {
+            Some(id) => (Default::default(), id.0),
+            None => (params.topic.to_byte_string(), Default::default()),
         };
-        let topic = FetchTopic {
-            topic: if by_id {
-                Default::default()
-            } else {
-                self.topic.to_byte_string()
-            },
-            topic_id: leader
-                .topic_id
-                .filter(|_| by_id)
-                .map_or_else(Default::default, |id| id.0),
-            partitions: vec![partition],
-        };
-        FetchRequest {
-            replica_id: -1,
-            max_wait_ms: i32::try_from(self.max_wait.as_millis()).unwrap_or(i32::MAX),
-            min_bytes: 1,
-            max_bytes: size(self.max_bytes.max(self.partition_max_bytes)),
-            isolation_level: self.isolation.code(),
-            session_id: 0,
-            session_epoch: -1,
-            topics: vec![topic],
-            ..Default::default()
+    let topics = asked
+        .chunk_by(|one, next| one.0.topic == next.0.topic)
+        .filter_map(|of_topic| {
+            let (topic, topic_id) = key(of_topic.first()?);
+            let partitions = of_topic.iter().map(|(params, leader)| FetchPartition {
+                partition: params.partition,
+                current_leader_epoch: leader.leader_epoch.unwrap_or(-1),
+                fetch_offset: params.position,
+                partition_max_bytes: size(params.partition_max_bytes),
+                ..Default::default()
+            });
+            Some(FetchTopic {
+                topic,
+                topic_id,
+                partitions: partitions.collect(),
+            })
+        });
+    let request = FetchRequest {
+        replica_id: -1,
+        max_wait_ms: i32::try_from(first.max_wait.as_millis()).unwrap_or(i32::MAX),
+        min_bytes: 1,
+        max_bytes: size(first.max_bytes.max(first.partition_max_bytes)),
+        isolation_level: first.isolation.code(),
+        session_id: 0,
+        session_epoch: -1,
+        topics: topics.collect(),
+        ..Default::default()
+    };
+    let response = call(
+        connection,
+        if by_id { &BY_ID } else { &BY_NAME },
+        limit,
+        request,
+    )
+    .await?;
+    first.check(response.error_code)?;
+    let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+    let mut found = HashMap::new();
+    for topic in response.responses {
+        for data in topic.partitions {
+            found.insert(
+                ((topic.topic.clone(), topic.topic_id), data.partition_index),
+                data,
+            );
         }
     }
-
-    /// Extracts the partition's data from the response.
-    fn read(&self, response: FetchResponse, address: &Arc<str>) -> Result<PartitionResponse> {
-        let throttle = u64::try_from(response.throttle_time_ms).unwrap_or(0);
-        self.check(response.error_code)?;
-        let found = response
-            .responses
-            .into_iter()
-            .flat_map(|topic| topic.partitions)
-            .find(|found| found.partition_index == self.partition)
+    let answer = |asked: &(FetchParams<'_>, &Leader)| {
+        let partition = found
+            .remove(&(key(asked), asked.0.partition))
             // Apache Kafka lists no partition in its response to a client above its quota.
-            .or_else(|| (throttle > 0).then(PartitionData::default))
-            .ok_or_else(|| FrameFault::Incomplete("fetched partition").at(address))?;
-        self.check(found.error_code)?;
+            .or_else(|| (!throttle.is_zero()).then(PartitionData::default))
+            .ok_or_else(|| unanswered(leader))?;
+        asked.0.check(partition.error_code)?;
         Ok(PartitionResponse {
-            throttle: Duration::from_millis(throttle),
-            partition: found,
+            throttle,
+            partition,
+        })
+    };
+    Ok(asked.iter().map(answer).collect())
+}
+
+fn unanswered(leader: &Leader) -> Error {
+    FrameFault::Incomplete("fetched partition").at(&leader.address)
+}
+
+impl FetchParams<'_> {
+    /// Fetches once from the leader, and waits `limit` for the response.
+    pub(crate) fn ask<'a>(
+        &'a self,
+        connection: &'a Connection,
+        leader: &'a Leader,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<PartitionResponse>> {
+        Box::pin(async move {
+            let only = ask_all(connection, &[(*self, leader)], limit).await?.pop();
+            only.ok_or_else(|| unanswered(leader))?
         })
     }
 
@@ -143,6 +203,15 @@ impl PartitionResponse {
 
     pub(crate) fn size_in_bytes(&self) -> usize {
         self.partition.records.as_ref().map_or(0, Payload::len)
+    }
+
+    /// Copies the records, so that they do not keep those of other partitions in memory.
+    pub(crate) fn copied(mut self) -> Self {
+        self.partition.records = self
+            .partition
+            .records
+            .map(|records| Bytes::copy_from_slice(&records.into_bytes()).into());
+        self
     }
 
     /// The batches of the response, from `position` to `end` (exclusive).

@@ -14,12 +14,15 @@ use tracing::debug;
 use crate::backoff::retry;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::fetch::{FetchParams, PartitionResponse, ReadPosition};
+use crate::fetch::{FetchParams, PartitionResponse};
 use crate::offsets::IsolationLevel;
+use crate::read_ahead::ReadAheadOptions;
 use crate::request_context::RequestContext;
 
 /// Open transactions must not hide the record.
 const ISOLATION: IsolationLevel = IsolationLevel::ReadUncommitted;
+
+const READ_AHEAD_BYTES: usize = 16 << 20;
 
 /// The result of comparing a [`RecordFingerprint`] with a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,8 +116,32 @@ impl Client {
         }))
     }
 
-    /// Like [`Self::match_record`], for many partitions, of which it reads `concurrency` at a time. Each of those
-    /// holds one connection and one batch. Cancel safe.
+    /// Returns a clone that is [reading ahead](Self::reading_ahead) for comparisons of these records, in this order.
+    #[must_use]
+    pub fn reading_records_ahead(
+        &self,
+        topic: &TopicName,
+        records: &[(i32, RecordFingerprint)],
+    ) -> Self {
+        // A single comparison fetches exactly its batch.
+        let ranges = records
+            .iter()
+            .filter(|_| records.len() > 1)
+            .map(|(partition, record)| {
+                (
+                    topic.clone(),
+                    *partition,
+                    record.offset..record.offset.saturating_add(1),
+                )
+            });
+        self.reading_ahead(
+            ranges.collect(),
+            ReadAheadOptions::new(ISOLATION, READ_AHEAD_BYTES),
+        )
+    }
+
+    /// Like [`Self::match_record`], for many partitions, which share fetches. Of the partitions that cannot, it reads
+    /// `concurrency` at a time. Cancel safe.
     ///
     /// # Errors
     /// The first error of [`Self::match_record`], so an outage takes one deadline and not one per partition.
@@ -124,9 +151,10 @@ impl Client {
         expected: &[(i32, RecordFingerprint)],
         concurrency: usize,
     ) -> Result<BTreeMap<i32, RecordMatch>> {
+        let client = &self.reading_records_ahead(topic, expected);
         stream::iter(expected.to_vec())
             .map(|(partition, expected)| async move {
-                let found = self.match_record(topic, partition, expected).await?;
+                let found = client.match_record(topic, partition, expected).await?;
                 Ok((partition, found))
             })
             .buffer_unordered(concurrency.max(1))
@@ -176,13 +204,10 @@ impl Client {
             .topic(topic)
             .partition(partition)
             .offset(offset);
-        let place = ReadPosition {
-            topic: topic.clone(),
-            partition,
-            position: offset,
-            end: offset.saturating_add(1),
-            max_batch_bytes: config.max_batch_bytes,
-        };
+        let place = self.read_position(topic.clone(), partition, offset..offset.saturating_add(1));
+        if let Some(mut held) = self.take_read_ahead(&place).await {
+            return Ok(held.batches.pop().map(|fetched| fetched.batch));
+        }
         // A broker sends the first batch whole, however little is asked for.
         let (mut asked, begun) = (1, tokio::time::Instant::now());
         loop {

@@ -137,6 +137,12 @@ impl LeaderFetch {
             .is_ok()
     }
 
+    /// Returns the size of response that keeps the link busy. It grows with the delay to the broker.
+    #[must_use]
+    pub fn useful_bytes(&self) -> usize {
+        self.connection.fetch_sizes.of(self.connection.address())
+    }
+
     /// Like [`Self::send`], but sends the request's topic names instead of its ids. The response has both.
     ///
     /// # Errors
@@ -159,10 +165,8 @@ impl LeaderFetch {
         request: FetchRequest,
     ) -> Result<FetchResponse> {
         let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
-        let response = self
-            .connection
-            .call(versions, self.limit + wait, |_| request)
-            .await?;
+        let response =
+            crate::fetch::call(&self.connection, versions, self.limit + wait, request).await?;
         RequestContext::new("Fetch").check(response.error_code, None)?;
         Ok(response)
     }

@@ -39,6 +39,7 @@ mod connection;
 pub mod consumer;
 mod error;
 mod fetch;
+mod fetch_size;
 mod fingerprint;
 mod group;
 mod handshake;
@@ -55,6 +56,7 @@ mod position;
 mod producer;
 mod quota;
 mod range;
+mod read_ahead;
 mod remedy;
 mod rename;
 mod replicas;
@@ -95,6 +97,7 @@ pub use producer::{
     Delivery, DeliveryHandle, Producer, ProducerRecord, Transaction, TransactionalWriter, Written,
 };
 pub use range::{FetchOptions, RangeFetch};
+pub use read_ahead::ReadAheadOptions;
 pub use rename::{InvalidRename, Rename};
 pub use replicas::Replicas;
 pub use sasl::{SaslConfig, SaslMechanism};

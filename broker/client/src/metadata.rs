@@ -377,11 +377,19 @@ impl Client {
         }
     }
 
+    /// Returns a partition's leader if that needs no request.
+    pub(crate) fn cached_leader(&self, topic: &TopicName, partition: i32) -> Option<Leader> {
+        self.leader_in(&*self.cached_topic(topic)?, partition).ok()
+    }
+
     fn leader_in(&self, entry: &CachedTopic, partition: i32) -> Result<Leader> {
         let topic = &entry.topic;
-        let found = topic
-            .partitions
-            .iter()
+        let usual = usize::try_from(partition)
+            .ok()
+            .and_then(|index| topic.partitions.get(index));
+        let found = usual
+            .into_iter()
+            .chain(&topic.partitions)
             .find(|found| found.partition == partition);
         let found = found.ok_or_else(|| Error::UnknownPartition {
             topic: topic.name.clone(),

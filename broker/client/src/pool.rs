@@ -100,6 +100,11 @@ impl ConnectionPool {
         slot.turns.take(Box::pin(open)).await
     }
 
+    /// Returns the size that a fetch from this broker should have.
+    pub(crate) fn fetch_bytes(&self, address: &str) -> usize {
+        self.settings.fetch_sizes.of(address)
+    }
+
     /// Leases a connection for exclusive use. Return it with [`give_back`](Self::give_back).
     pub(crate) async fn lease(&self, address: &Arc<str>) -> Result<Connection> {
         let idle = {

@@ -27,6 +27,7 @@ use crate::client::Client;
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind, Result};
 use crate::fetch::{FetchParams, FetchedBatch, PartitionResponse, ReadPosition};
+use crate::fetch_size;
 use crate::metadata::Leader;
 use crate::offsets::IsolationLevel;
 use crate::request_context::RequestContext;
@@ -58,6 +59,8 @@ pub struct RangeFetch {
     chunks: mpsc::Receiver<Result<FetchedChunk>>,
     failed: Option<Error>,
     stop: CancellationToken,
+    /// The background task, for as long as shared fetches supply the batches.
+    unstarted: Option<Box<(RangeFetcher, mpsc::Sender<Result<FetchedChunk>>)>>,
 }
 
 #[derive(Debug)]
@@ -73,7 +76,8 @@ impl Client {
     /// Reads the half-open `range` of a partition. A range that ends beyond the log waits for the log to
     /// grow, so `range.end == i64::MAX` follows the log forever. An empty range sends no requests.
     ///
-    /// Prefetching starts immediately, in a background task with a dedicated connection.
+    /// Prefetching starts immediately, in a background task with a dedicated connection. A client that is
+    /// [reading ahead](Self::reading_ahead) starts it when shared fetches no longer supply the range.
     ///
     /// Memory: at most `prefetch_bytes` are buffered, including the current response until
     /// [`RangeFetch::next`] moves past it. A single larger batch is held in full, up to `max_batch_bytes`. A
@@ -85,48 +89,45 @@ impl Client {
         range: Range<i64>,
         options: FetchOptions,
     ) -> RangeFetch {
-        let config = &self.inner.config;
-        let stop = self.inner.tasks.child_token();
         let (sender, chunks) = mpsc::channel(CHUNKS);
-        let budget = options.prefetch_bytes.unwrap_or(config.prefetch_bytes);
-        let budget = budget.clamp(1, u32::MAX as usize);
-        let place = ReadPosition {
-            topic,
-            partition,
+        let mut fetch = RangeFetch {
             position: range.start,
             end: range.end,
-            max_batch_bytes: config.max_batch_bytes,
-        };
-        if range.start < range.end {
-            let fetcher = RangeFetcher {
-                client: self.clone(),
-                place,
-                isolation: options.isolation,
-                budget: Arc::new(Semaphore::new(budget)),
-                budget_bytes: budget,
-                partition_bytes: config.fetch_partition_max_bytes.min((budget / 2).max(1)),
-                grown: None,
-                connection: None,
-                topic_id: None,
-                delays: self.policy().delays(),
-                failing: None,
-                warn_throttle: WarnThrottle::default(),
-                stalled_since: None,
-            };
-            self.inner.tasks.spawn(fetcher.run(sender, stop.clone()));
-        }
-        let chunk = FetchedChunk {
-            batches: VecDeque::new(),
-            position: range.start,
-            _held: None,
-        };
-        RangeFetch {
-            position: range.start,
-            end: range.end,
-            chunk,
+            chunk: FetchedChunk {
+                batches: VecDeque::new(),
+                position: range.start,
+                _held: None,
+            },
             chunks,
             failed: None,
-            stop,
+            stop: self.inner.tasks.child_token(),
+            unstarted: (!range.is_empty()).then(|| {
+                let place = self.read_position(topic, partition, range);
+                Box::new((RangeFetcher::new(self, place, options), sender))
+            }),
+        };
+        if self
+            .read_ahead
+            .as_ref()
+            .is_none_or(|shared| shared.isolation != options.isolation)
+        {
+            fetch.start();
+        }
+        fetch
+    }
+
+    pub(crate) fn read_position(
+        &self,
+        topic: TopicName,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> ReadPosition {
+        ReadPosition {
+            topic,
+            partition,
+            position: offsets.start,
+            end: offsets.end,
+            max_batch_bytes: self.inner.config.max_batch_bytes,
         }
     }
 }
@@ -161,11 +162,30 @@ impl RangeFetch {
             if let Some(error) = &self.failed {
                 return Err(error.clone());
             }
+            if let Some((fetcher, _)) = self.unstarted.as_deref_mut()
+                && let Some(chunk) = fetcher.take_read_ahead().await
+            {
+                self.chunk = chunk;
+                continue;
+            }
+            self.start();
             match self.chunks.recv().await {
                 Some(Ok(chunk)) => self.chunk = chunk,
                 Some(Err(error)) => self.failed = Some(error),
                 None => self.failed = Some(Error::Closed),
             }
+        }
+    }
+
+    fn start(&mut self) {
+        if let Some(unstarted) = self.unstarted.take() {
+            let (fetcher, sender) = *unstarted;
+            fetcher
+                .client
+                .inner
+                .tasks
+                .clone()
+                .spawn(fetcher.run(sender, self.stop.clone()));
         }
     }
 
@@ -182,14 +202,15 @@ impl Drop for RangeFetch {
 }
 
 /// The background task of one range.
+#[derive(Debug)]
 struct RangeFetcher {
     client: Client,
     place: ReadPosition,
     isolation: IsolationLevel,
     budget: Arc<Semaphore>,
+    /// The permits of the budget, which grows with the fetches up to `max_budget_bytes`.
     budget_bytes: usize,
-    /// The default fetch size.
-    partition_bytes: usize,
+    max_budget_bytes: usize,
     /// The increased fetch size after a batch did not fit.
     grown: Option<usize>,
     connection: Option<Connection>,
@@ -203,6 +224,60 @@ struct RangeFetcher {
 }
 
 impl RangeFetcher {
+    fn new(client: &Client, place: ReadPosition, options: FetchOptions) -> Self {
+        let prefetch_bytes = options
+            .prefetch_bytes
+            .unwrap_or(client.inner.config.prefetch_bytes);
+        Self {
+            client: client.clone(),
+            place,
+            isolation: options.isolation,
+            budget: Arc::new(Semaphore::new(0)),
+            budget_bytes: 0,
+            max_budget_bytes: prefetch_bytes.clamp(1, u32::MAX as usize),
+            grown: None,
+            connection: None,
+            topic_id: None,
+            delays: client.policy().delays(),
+            failing: None,
+            warn_throttle: WarnThrottle::default(),
+            stalled_since: None,
+        }
+    }
+
+    async fn take_read_ahead(&mut self) -> Option<FetchedChunk> {
+        let held = self.client.take_read_ahead(&self.place).await?;
+        self.check_topic_id(held.topic_id).ok()?;
+        self.place.position = held.offsets.end;
+        Some(FetchedChunk {
+            batches: held.batches.into(),
+            position: held.offsets.end,
+            _held: None,
+        })
+    }
+
+    /// Returns the size of the next fetch, and raises the budget to two of them: one arrives while the other is read.
+    fn fetch_bytes(&mut self) -> usize {
+        let leader = self
+            .client
+            .cached_leader(&self.place.topic, self.place.partition);
+        let useful = leader.map_or(fetch_size::MIN_BYTES, |leader| {
+            self.client.inner.pool.fetch_bytes(&leader.address)
+        });
+        let budget = useful
+            .saturating_mul(2)
+            .clamp(self.budget_bytes, self.max_budget_bytes);
+        self.budget.add_permits(budget - self.budget_bytes);
+        self.budget_bytes = budget;
+        let limit = self
+            .client
+            .inner
+            .config
+            .fetch_partition_max_bytes
+            .min(budget / 2);
+        self.grown.unwrap_or_else(|| useful.min(limit).max(1))
+    }
+
     async fn run(mut self, chunks: mpsc::Sender<Result<FetchedChunk>>, stop: CancellationToken) {
         tokio::select! {
             biased;
@@ -226,7 +301,7 @@ impl RangeFetcher {
 
     /// Performs one fetch and handles its result.
     async fn step(&mut self, chunks: &mpsc::Sender<Result<FetchedChunk>>) -> Result<()> {
-        let asked = self.grown.unwrap_or(self.partition_bytes);
+        let asked = self.fetch_bytes();
         let bytes = asked.min(self.budget_bytes);
         let held = Arc::clone(&self.budget)
             .acquire_many_owned(permits(bytes))
@@ -286,7 +361,7 @@ impl RangeFetcher {
         let leader = client
             .leader(&self.place.topic, self.place.partition)
             .await?;
-        self.check_topic_id(&leader)?;
+        self.check_topic_id(leader.topic_id)?;
         let connection = self.connect(&leader).await?;
         let question = FetchParams {
             topic: &self.place.topic,
@@ -329,8 +404,8 @@ impl RangeFetcher {
         leased
     }
 
-    fn check_topic_id(&mut self, leader: &Leader) -> Result<()> {
-        let Some(found) = leader.topic_id else {
+    fn check_topic_id(&mut self, found: Option<TopicId>) -> Result<()> {
+        let Some(found) = found else {
             return Ok(());
         };
         if *self.topic_id.get_or_insert(found) == found {

@@ -7,6 +7,8 @@
 
 #[path = "kafka/consumer.rs"]
 mod consumer;
+#[path = "kafka/read_ahead.rs"]
+mod read_ahead;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

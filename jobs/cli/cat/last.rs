@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::filter::Filter;
 use super::printer::{Printer, TimedLine};
-use super::reading::{MAX_OPEN, OpenRange, PartitionRange};
+use super::reading::{MAX_OPEN, OpenRange, PartitionRange, reading_ahead};
 use crate::failure::Failure;
 
 /// The number of offsets in the first step backwards.
@@ -56,7 +56,9 @@ pub(super) async fn print(
     let (least, most) = PARTITION_PREFETCH_BYTES;
     let prefetch_bytes = (PREFETCH_BYTES / parts.len().min(count).max(1)).clamp(least, most);
     let mut cursors = Vec::new();
-    for scan in find(client, parts, count, &printer.filter).await? {
+    let scans = find(client, parts, count, &printer.filter).await?;
+    let client = &reading_ahead(client, scans.iter().map(|scan| scan.chosen.clone()));
+    for scan in scans {
         printer.passed_over += scan.passed_over;
         if !scan.chosen.range.is_empty() {
             let open = scan.chosen.open(client, Some(prefetch_bytes));
@@ -89,6 +91,15 @@ async fn find(
     count: usize,
     filter: &Filter,
 ) -> Result<Vec<BackwardScan>, Failure> {
+    let first_step = |part: &PartitionRange| {
+        part.with_range(
+            part.range
+                .end
+                .saturating_sub(FIRST_STEP)
+                .max(part.range.start)..part.range.end,
+        )
+    };
+    let client = &reading_ahead(client, parts.iter().map(first_step));
     let begin = |part| async move {
         let mut scan = BackwardScan::new(part);
         scan.fill(client, filter, count).await.map(|()| scan)

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, Record, RecordBatch, Records};
-use broker_client::{BatchKind, Client, Error, FetchOptions, IsolationLevel, RangeFetch};
+use broker_client::{
+    BatchKind, Client, Error, FetchOptions, IsolationLevel, RangeFetch, ReadAheadOptions,
+};
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 
 /// The size limit of a decompressed batch.
@@ -14,6 +16,8 @@ const MAX_DECOMPRESSED: usize = 256 << 20;
 
 /// The number of ranges to read at a time, where there is a choice. Each takes a connection and a buffer.
 pub(super) const MAX_OPEN: usize = 64;
+
+const READ_AHEAD_BYTES: usize = 16 << 20;
 
 const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -23,6 +27,18 @@ pub(super) struct PartitionRange {
     pub(super) topic: TopicName,
     pub(super) partition: i32,
     pub(super) range: Range<i64>,
+}
+
+/// Returns a client with which the small ones among these ranges share fetches, if their reads begin in this order.
+pub(super) fn reading_ahead(
+    client: &Client,
+    parts: impl Iterator<Item = PartitionRange>,
+) -> Client {
+    let ranges = parts.map(|part| (part.topic, part.partition, part.range));
+    client.reading_ahead(
+        ranges.collect(),
+        ReadAheadOptions::new(IsolationLevel::ReadCommitted, READ_AHEAD_BYTES),
+    )
 }
 
 /// Yields the endless range of each partition that `topics` have or get beyond the `known` ones.

@@ -26,6 +26,7 @@ const CAP: usize = 1 << 20;
 
 async fn open_at(address: &str) -> Result<Connection> {
     let settings = ConnectionSettings {
+        fetch_sizes: Arc::default(),
         client_id: ByteString::from_static("test"),
         tls: None,
         login: None,

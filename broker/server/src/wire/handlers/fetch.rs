@@ -115,8 +115,8 @@ struct FetchRound {
     files: Option<OwnedSemaphorePermit>,
 }
 
-/// Limit on files per response, which holds one open per partition. Further partitions are served by the next
-/// fetch.
+/// A response holds one file open per partition: up to a quarter of those that are free, or this many. Further
+/// partitions are served by the next fetch.
 const FILES: usize = 64;
 
 /// A response and the resources attached to it.
@@ -415,7 +415,8 @@ fn locate(
     enough: CompletionCondition,
 ) -> FetchRound {
     let (max_bytes, isolation) = (enough.max_bytes, enough.isolation);
-    let files = u32::try_from(wanted.len().min(FILES)).unwrap_or(1);
+    let max_files = FILES.max(context.broker.fetch_files.available_permits() / 4);
+    let files = u32::try_from(wanted.len().min(max_files)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
     // Every client makes progress, at worst one partition at a time.
