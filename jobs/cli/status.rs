@@ -94,6 +94,9 @@ fn print(status: &Status) -> std::io::Result<()> {
             HumanBytes(small.average_bytes)
         ))?;
     }
+    if let Some(limit) = status.run_limit {
+        out::line(&limit.to_string())?;
+    }
     status.table.iter().try_for_each(print_table)?;
     print_partitions(status)
 }

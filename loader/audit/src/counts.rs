@@ -255,6 +255,7 @@ impl<'a> NewCounts<'a> {
         for (&partition, log) in &logs {
             let source = PartitionLog {
                 cluster,
+                client: &cluster.client,
                 topic,
                 partition,
             };
@@ -447,6 +448,7 @@ impl<'a> NewCounts<'a> {
             cluster,
             topic,
             partition,
+            ..
         } = source;
         let fault: String = fault.chars().take(400).collect();
         self.head.ignored = Some(InvalidCounts {

@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{RecordBatch, RecordFingerprint};
-use broker_client::{BatchKind, FetchOptions, FetchedBatch, OffsetSpec, RangeFetch, RecordMatch};
+use broker_client::{
+    BatchKind, Client, FetchOptions, FetchedBatch, OffsetSpec, RangeFetch, ReadAheadOptions,
+    RecordMatch,
+};
 
 use crate::clusters::Cluster;
 use crate::error::Error;
@@ -16,13 +19,64 @@ use crate::unsigned;
 pub(crate) const MAX_DECOMPRESSED: usize = 256 << 20;
 const PREFETCH_BYTES: usize = 2 << 20;
 /// The offsets that are searched for a record before a position. Transaction markers may lie between the two.
-const LOOK_BACK: u64 = 8;
+pub(crate) const LOOK_BACK: u64 = 8;
 
 /// A partition in one cluster.
 pub(crate) struct PartitionLog<'a> {
     pub(crate) cluster: &'a Cluster,
+    /// The cluster's client, which may be reading ahead.
+    pub(crate) client: &'a Client,
     pub(crate) topic: &'a TopicName,
     pub(crate) partition: i32,
+}
+
+impl Cluster {
+    /// Returns a client with which these ranges of a topic share fetches, if they are read in this order.
+    pub(crate) fn reading_ahead(&self, topic: &TopicName, ranges: &[(i32, Range<u64>)]) -> Client {
+        let name = self.local_name(topic);
+        let ranges = ranges.iter().map(|(partition, offsets)| {
+            (
+                name.clone(),
+                *partition,
+                offsets.start.cast_signed()..offsets.end.cast_signed(),
+            )
+        });
+        self.client.reading_ahead(
+            ranges.collect(),
+            ReadAheadOptions::new(self.isolation, PREFETCH_BYTES),
+        )
+    }
+
+    /// Returns the first offset of each log with this timestamp or a later one, or else its end.
+    pub(crate) async fn offsets_at(
+        &self,
+        topic: &TopicName,
+        time_ms: i64,
+        logs: &[(i32, Range<u64>)],
+    ) -> Result<Vec<u64>, Error> {
+        let filled = logs.iter().filter(|(_, log)| !log.is_empty());
+        let (name, partitions) = (
+            self.local_name(topic),
+            Vec::from_iter(filled.map(|(partition, _)| *partition)),
+        );
+        let failure = |error| self.failure(topic, error);
+        let mut listed = self
+            .client
+            .list_offsets(
+                &name,
+                &partitions,
+                OffsetSpec::Timestamp(time_ms),
+                self.isolation,
+            )
+            .await
+            .map_err(failure)?;
+        let offsets = logs.iter().map(|(partition, log)| {
+            let found = listed.remove(partition).transpose().map_err(failure)?;
+            let offset = found.and_then(|found| u64::try_from(found.offset).ok());
+            Ok(offset.map_or(log.end, |offset| offset.clamp(log.start, log.end)))
+        });
+        offsets.collect()
+    }
 }
 
 impl PartitionLog<'_> {
@@ -37,14 +91,13 @@ impl PartitionLog<'_> {
             prefetch_bytes: Some(PREFETCH_BYTES),
         };
         let offsets = offsets.start.cast_signed()..offsets.end.cast_signed();
-        let client = &self.cluster.client;
-        client.fetch_range(self.local_name(), self.partition, offsets, options)
+        self.client
+            .fetch_range(self.local_name(), self.partition, offsets, options)
     }
 
     /// Compares a fingerprint with the log.
     async fn match_record(&self, expected: RecordFingerprint) -> Result<RecordMatch, Error> {
         let found = self
-            .cluster
             .client
             .match_record(&self.local_name(), self.partition, expected)
             .await;
@@ -96,24 +149,6 @@ impl PartitionLog<'_> {
         }
     }
 
-    /// Returns the first offset with this timestamp or a later one, or else the end.
-    async fn offset_at(&self, time_ms: i64, log: &Range<u64>) -> Result<u64, Error> {
-        if log.is_empty() {
-            return Ok(log.end);
-        }
-        let Cluster {
-            client, isolation, ..
-        } = self.cluster;
-        let (partitions, at) = ([self.partition], OffsetSpec::Timestamp(time_ms));
-        let listed = client
-            .list_offsets(&self.local_name(), &partitions, at, *isolation)
-            .await;
-        let listed = listed.and_then(|mut listed| listed.remove(&self.partition).transpose());
-        let offset = listed.map_err(|error| self.failure(error))?;
-        let offset = offset.and_then(|listed| u64::try_from(listed.offset).ok());
-        Ok(offset.unwrap_or(log.end).clamp(log.start, log.end))
-    }
-
     /// Returns the first offset of a log that may matter from `time_ms` on. If the records before it are gone, they may
     /// matter too.
     pub(crate) async fn begin(
@@ -122,13 +157,28 @@ impl PartitionLog<'_> {
         log: &Range<u64>,
         settings: &AuditSettings,
     ) -> Result<(u64, Option<UnreadSpan>), Error> {
-        let first = self.offset_at(time_ms, log).await?;
+        let first = self
+            .cluster
+            .offsets_at(self.topic, time_ms, &[(self.partition, log.clone())])
+            .await?
+            .pop()
+            .unwrap_or(log.end);
+        Ok((first, self.unread_before(first, log, settings).await?))
+    }
+
+    /// Returns the time of the records before the `first` one that is read, if they are gone.
+    pub(crate) async fn unread_before(
+        &self,
+        first: u64,
+        log: &Range<u64>,
+        settings: &AuditSettings,
+    ) -> Result<Option<UnreadSpan>, Error> {
         let has_lost_earlier = match first > log.start {
             true => self.is_hole(first - 1).await?,
             false => log.start > 0,
         };
         if !has_lost_earlier {
-            return Ok((first, None));
+            return Ok(None);
         }
         let batch = self
             .fetch(first..log.end.min(first + 1))
@@ -139,13 +189,10 @@ impl PartitionLog<'_> {
         let to_ms = batch.map_or(settings.now_ms, |first| {
             first.batch.header().max_timestamp.min(settings.now_ms)
         });
-        Ok((
-            first,
-            Some(UnreadSpan {
-                from_ms: None,
-                to_ms,
-            }),
-        ))
+        Ok(Some(UnreadSpan {
+            from_ms: None,
+            to_ms,
+        }))
     }
 
     pub(crate) fn failure(&self, error: broker_client::Error) -> Error {

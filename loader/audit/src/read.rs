@@ -5,13 +5,15 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{self, RecordBatch};
-use broker_client::{BatchKind, FetchedBatch};
+use broker_client::{BatchKind, Client, FetchedBatch};
 
 use crate::archive::HourArchive;
 use crate::clusters::{Cluster, LogRanges};
 use crate::error::Error;
 use crate::ledger::{Ledger, PartitionCursor, UnreadSpan};
-use crate::partition::{MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record};
+use crate::partition::{
+    LOOK_BACK, MAX_DECOMPRESSED, PartitionLog, has_holes, has_records, last_record,
+};
 use crate::ranges::RangeSet;
 use crate::settings::AuditSettings;
 use crate::unsigned;
@@ -47,16 +49,20 @@ impl<'a> TopicReader<'a> {
     async fn read_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let partitions = self.tiers.iter().flat_map(|(_, logs)| logs.keys());
         let mut waiting: BTreeSet<i32> = partitions.copied().collect();
+        for tier in self.tiers {
+            self.begin(tier, ledger).await?;
+        }
         let mut is_first_turn = true;
         while !waiting.is_empty() {
+            let clients = Vec::from_iter(
+                self.tiers
+                    .iter()
+                    .map(|tier| self.reading_ahead(tier, &waiting, ledger)),
+            );
             for partition in std::mem::take(&mut waiting) {
-                let known = ledger.cursors.remove(&partition);
-                let mut cursor = match known {
-                    Some(cursor) => cursor,
-                    None => self.begin(partition, ledger).await?,
-                };
+                let mut cursor = ledger.cursors.remove(&partition).unwrap_or_default();
                 let turn = self
-                    .read_next_part(partition, is_first_turn, &mut cursor, ledger)
+                    .read_next_part(partition, &clients, is_first_turn, &mut cursor, ledger)
                     .await;
                 ledger.cursors.insert(partition, cursor);
                 waiting.extend(turn?.then_some(partition));
@@ -66,12 +72,35 @@ impl<'a> TopicReader<'a> {
         Ok(())
     }
 
-    /// The copies of a partition, the nearest first.
-    pub(crate) fn copies(&self, partition: i32) -> Vec<(PartitionLog<'a>, Range<u64>)> {
-        let (topic, tiers) = (self.topic, self.tiers.iter().rev());
-        let copies = tiers.filter_map(|(cluster, logs)| {
+    /// Returns a client that expects the last known record and the new ones of each partition.
+    fn reading_ahead(
+        &self,
+        (cluster, logs): &TierLogs<'_>,
+        partitions: &BTreeSet<i32>,
+        ledger: &Ledger,
+    ) -> Client {
+        let ranges = partitions.iter().filter_map(|partition| {
+            let (log, next) = (logs.get(partition)?, ledger.cursors.get(partition)?.next);
+            let start = ledger.last_records.get(partition).map_or_else(
+                || next.saturating_sub(LOOK_BACK),
+                |last| unsigned(last.offset),
+            );
+            Some((*partition, start.max(log.start)..log.end))
+        });
+        cluster.reading_ahead(self.topic, &Vec::from_iter(ranges))
+    }
+
+    /// The copies of a partition, the nearest first. They are read with `clients`, if there is one for each tier.
+    pub(crate) fn copies(
+        &self,
+        partition: i32,
+        clients: &'a [Client],
+    ) -> Vec<(PartitionLog<'a>, Range<u64>)> {
+        let (topic, tiers) = (self.topic, self.tiers.iter().enumerate().rev());
+        let copies = tiers.filter_map(|(index, (cluster, logs))| {
             let source = PartitionLog {
                 cluster,
+                client: clients.get(index).unwrap_or(&cluster.client),
                 topic,
                 partition,
             };
@@ -80,31 +109,60 @@ impl<'a> TopicReader<'a> {
         copies.collect()
     }
 
-    /// Returns the cursor of a new partition, at the first record that may matter to a window.
-    async fn begin(&self, partition: i32, ledger: &mut Ledger) -> Result<PartitionCursor, Error> {
-        let mut cursor = PartitionCursor::default();
-        let copies = self.copies(partition).into_iter();
-        if let Some((source, log)) = copies.min_by_key(|(_, log)| (log.is_empty(), log.start)) {
-            let (next, unread) = source
-                .begin(self.settings.read_from_ms(), &log, self.settings)
-                .await?;
-            cursor.next = next;
-            if let Some(UnreadSpan { from_ms, to_ms }) = unread {
+    /// Gives a cursor to each new partition whose oldest records this tier has, at the first one that may matter to a window.
+    async fn begin(
+        &self,
+        (cluster, logs): &TierLogs<'_>,
+        ledger: &mut Ledger,
+    ) -> Result<(), Error> {
+        let has_oldest = |partition| {
+            let oldest = self
+                .copies(partition, &[])
+                .into_iter()
+                .min_by_key(|(_, log)| (log.is_empty(), log.start));
+            oldest.is_some_and(|(source, _)| source.cluster.name == cluster.name)
+        };
+        let (topic, mut new) = (self.topic, Vec::from_iter(logs.clone()));
+        new.retain(|(partition, _)| {
+            !ledger.cursors.contains_key(partition) && has_oldest(*partition)
+        });
+        let firsts = cluster
+            .offsets_at(topic, self.settings.read_from_ms(), &new)
+            .await?;
+        let around = new.iter().zip(&firsts).map(|((partition, log), first)| {
+            (
+                *partition,
+                log.start.max(first.saturating_sub(1))..log.end.min(first + 1),
+            )
+        });
+        let client = &cluster.reading_ahead(topic, &Vec::from_iter(around));
+        for ((partition, log), next) in new.into_iter().zip(firsts) {
+            let source = PartitionLog {
+                cluster,
+                client,
+                topic,
+                partition,
+            };
+            if let Some(UnreadSpan { from_ms, to_ms }) =
+                source.unread_before(next, &log, self.settings).await?
+            {
                 ledger.note_unread(from_ms, to_ms);
             }
+            ledger.cursors.entry(partition).or_default().next = next;
         }
-        Ok(cursor)
+        Ok(())
     }
 
     /// Reads the next part of a partition. Returns false if there is none.
     async fn read_next_part(
         &self,
         partition: i32,
+        clients: &[Client],
         is_first_turn: bool,
         cursor: &mut PartitionCursor,
         ledger: &mut Ledger,
     ) -> Result<bool, Error> {
-        let copies = self.copies(partition);
+        let copies = self.copies(partition, clients);
         let longest = copies.iter().max_by_key(|(_, log)| log.end);
         let Some((source, log)) = longest.filter(|(_, log)| log.end != cursor.next) else {
             // A rewritten log may have grown to the same length.

@@ -24,9 +24,24 @@ pub(crate) async fn first_uncertain_offsets(
     positions: &BTreeMap<i32, &PartitionState>,
     ledger: &Ledger,
 ) -> Result<BTreeMap<i32, u64>, Error> {
-    let mut rewritten = BTreeMap::new();
+    let names = Vec::from_iter(
+        reader
+            .tiers
+            .iter()
+            .map(|(cluster, _)| cluster.local_name(reader.topic)),
+    );
+    let expected = Vec::from_iter(positions.values().copied());
+    let checkers = reader.tiers.iter().zip(&names).map(|((cluster, _), name)| {
+        PositionChecker::new(
+            &cluster.client,
+            cluster.id.as_deref().unwrap_or_default(),
+            name,
+        )
+        .expecting(&expected)
+    });
+    let (checkers, mut rewritten) = (Vec::from_iter(checkers), BTreeMap::new());
     for (&partition, position) in positions {
-        let copies = reader.copies(partition);
+        let copies = reader.copies(partition, &[]);
         // A copy that is being recreated has not reached the position yet.
         let reaching = copies
             .iter()
@@ -39,12 +54,15 @@ pub(crate) async fn first_uncertain_offsets(
             .last_record
             .filter(was_read)
             .map(|_| RecordMatch::Same);
-        let (cluster, name) = (source.cluster, source.local_name());
-        let checker = PositionChecker::new(
-            &cluster.client,
-            cluster.id.as_deref().unwrap_or_default(),
-            &name,
-        );
+        let cluster = source.cluster;
+        let Some((_, checker)) = reader
+            .tiers
+            .iter()
+            .zip(&checkers)
+            .find(|((tier, _), _)| tier.name == cluster.name)
+        else {
+            continue;
+        };
         let evidence = checker.evidence(
             position,
             cluster.leader_epoch(source.topic, partition),

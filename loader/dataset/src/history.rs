@@ -2,6 +2,8 @@
 
 mod contents;
 mod rejects;
+#[doc(hidden)]
+pub mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,10 +175,26 @@ impl<'a> Runs<'a> {
     /// Fails if a manifest is invalid.
     pub async fn visit_published(
         mut self,
+        visit: impl FnMut(RunContents<'_>),
+    ) -> Result<(), Error> {
+        self.visit_after(RunNumber(0), visit).await
+    }
+
+    /// Counts the unread runs up to this one that are not pruned.
+    fn unpruned_through(&self, last: RunNumber) -> usize {
+        self.left
+            .partition_point(|run| *run <= last)
+            .saturating_sub(self.pruned)
+    }
+
+    async fn visit_after(
+        &mut self,
+        limit: RunNumber,
         mut visit: impl FnMut(RunContents<'_>),
     ) -> Result<(), Error> {
         let location = self.location;
-        let unpruned = self.left.split_off(self.pruned.min(self.left.len()));
+        let first = self.pruned + self.unpruned_through(limit);
+        let unpruned = self.left.split_off(first.min(self.left.len()));
         let mut decoder = ContentsDecoder::default();
         for numbers in unpruned.rchunks(MAX_CONCURRENT_READS) {
             let paths: Vec<_> = numbers

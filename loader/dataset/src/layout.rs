@@ -162,6 +162,18 @@ impl Layout {
         self.hidden().join("maintained")
     }
 
+    /// `<dataset>/.logferry/summary.json`: sums over the runs of a table, for queries
+    #[must_use]
+    pub fn summary(&self) -> StorePath {
+        self.hidden().join("summary.json")
+    }
+
+    /// `<dataset>/.logferry/swept.json`: the files that the last sweep has left in the runs of a table
+    #[must_use]
+    pub fn swept(&self) -> StorePath {
+        self.hidden().join("swept.json")
+    }
+
     /// `<dataset>/.logferry/expired`: lists of files that expired snapshots have reached
     #[must_use]
     pub fn expired(&self) -> StorePath {

@@ -8,6 +8,7 @@ use loader_dataset::commit::latest::latest_if_any;
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::Error;
 use loader_pipeline::job::MetricsConfig;
+use loader_pipeline::maintenance::status::RunLimit;
 use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::load::Load;
@@ -168,8 +169,10 @@ async fn plan(
         .await
         .1
         .map(|failure| failure.to_string());
+    let limit = RunLimit::if_near(&dataset, newest.as_ref()).await;
     for text in failure
         .into_iter()
+        .chain(limit.map(|limit| limit.to_string()))
         .chain(newest.and_then(|run| Some(run.alert?.to_string())))
     {
         findings.add(

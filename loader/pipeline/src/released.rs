@@ -1336,6 +1336,7 @@ pub mod task {
     impl TaskContext {
         pub(super) fn successor(&self) -> run::task::TaskContext {
             run::task::TaskContext {
+                idle_threads: None,
                 accepts_expiry: false,
                 place: self.place.clone(),
                 staging: self.staging.clone(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use broker_avro::framing::SchemaId;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Records;
-use broker_client::{Client, FetchOptions, RangeFetch};
+use broker_client::{Client, FetchOptions, RangeFetch, ReadAheadOptions};
 use loader_dataset::plan::{Isolation, Plan, TaskRange};
 use loader_dataset::skip::Skip;
 use tokio::sync::Mutex;
@@ -60,6 +60,20 @@ impl<'a> ScanSource<'a> {
         }
     }
 
+    /// Returns a client with which these ranges share fetches, if they are read in this order.
+    pub(crate) fn reading_ahead(&self, ranges: &[TaskRange]) -> Client {
+        if ranges.len() < 2 {
+            return self.client.clone();
+        }
+        let ranges = ranges
+            .iter()
+            .map(|range| (range.topic.clone(), range.partition, range.start..range.end));
+        self.client.reading_ahead(
+            ranges.collect(),
+            ReadAheadOptions::new(isolation(self.isolation), self.prefetch_bytes),
+        )
+    }
+
     pub(crate) fn fetch(
         &self,
         topic: &TopicName,
@@ -82,8 +96,12 @@ pub(crate) trait ScanSink {
     /// Takes the pending rows in the form that the sink needs.
     fn drain(transform: &mut RecordTransform) -> Result<Self::Rows, TransformError>;
     /// Frees memory before a batch of `bytes` is decoded that exceeds the scan's own share.
-    fn make_room(&mut self, bytes: usize) -> Result<(), Error>;
+    async fn make_room(&mut self, bytes: usize) -> Result<(), Error>;
     async fn write(&mut self, rows: Self::Rows) -> Result<(), Error>;
+    /// Waits for a write that goes on in the background.
+    async fn flush(&mut self) -> Result<(), Error> {
+        Ok(())
+    }
 }
 
 /// Decodes ranges into a sink, within a share of the memory. CPU work happens on the caller's thread.
@@ -132,7 +150,7 @@ impl<S: ScanSink> Scan<'_, S> {
         let (size, mut oversize) = (records.size_in_bytes(), None);
         if size > self.pending_bytes {
             oversize = Some(self.oversize.lock().await);
-            self.sink.make_room(size)?;
+            self.sink.make_room(size).await?;
             self.transform.reserve_for_row(usize::MAX);
         } else {
             self.transform.reserve_for_row(self.pending_bytes);
@@ -149,6 +167,9 @@ impl<S: ScanSink> Scan<'_, S> {
                 }
                 None => self.drain().await?,
             }
+            if oversize.is_some() {
+                self.sink.flush().await?;
+            }
             if self.transform.needs_memory() {
                 oversize = Some(self.oversize.lock().await);
                 self.transform.reserve_for_row(usize::MAX);
@@ -163,6 +184,9 @@ impl<S: ScanSink> Scan<'_, S> {
             || self.transform.bytes_pending() >= self.pending_bytes
         {
             self.drain().await?;
+        }
+        if oversize.is_some() {
+            self.sink.flush().await?;
         }
         Ok(())
     }

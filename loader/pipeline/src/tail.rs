@@ -169,6 +169,12 @@ impl Tail {
         &self.client
     }
 
+    /// Returns a client for [`Self::read`] with which these ranges share fetches, if they are read in this order.
+    #[must_use]
+    pub fn reading_ahead(&self, ranges: &[TaskRange], buffer_bytes: usize) -> Client {
+        ScanSource::of_plan(&self.client, &self.plan, buffer_bytes).reading_ahead(ranges)
+    }
+
     /// Reads a range, which may lie outside the plan. The last item ends where the range does.
     ///
     /// The stream holds about `buffer_bytes` of fetched batches and as many of rows, and decodes on the thread that
@@ -176,6 +182,7 @@ impl Tail {
     #[must_use]
     pub fn read(
         self: &Arc<Self>,
+        client: Client,
         range: TaskRange,
         settings: TransformSettings,
         buffer_bytes: usize,
@@ -187,7 +194,10 @@ impl Tail {
                 sender,
                 end: range.start,
             };
-            if let Err(error) = tail.scan(&range, settings, buffer_bytes, sink).await {
+            if let Err(error) = tail
+                .scan(&client, &range, settings, buffer_bytes, sink)
+                .await
+            {
                 drop(errors.send(Err(error)).await);
             }
         };
@@ -198,6 +208,7 @@ impl Tail {
 
     async fn scan(
         &self,
+        client: &Client,
         range: &TaskRange,
         settings: TransformSettings,
         buffer_bytes: usize,
@@ -215,7 +226,7 @@ impl Tail {
             clock: StageClock::start(&Quiet),
         };
         scan.read(
-            ScanSource::of_plan(&self.client, &self.plan, buffer_bytes),
+            ScanSource::of_plan(client, &self.plan, buffer_bytes),
             range,
             |part, id| self.writer_schema(&range.topic, part, id),
         )
@@ -262,7 +273,7 @@ impl ScanSink for ChannelSink {
         Ok((transform.drain_in_order()?, transform.untaken()))
     }
 
-    fn make_room(&mut self, _: usize) -> Result<(), Error> {
+    async fn make_room(&mut self, _: usize) -> Result<(), Error> {
         Ok(())
     }
 

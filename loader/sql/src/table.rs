@@ -174,7 +174,11 @@ impl Table {
 
     /// Counts the values that loads have left out of the columns in a `*`.
     fn count_stored_misfits(&self, wanted: &Schema) {
-        for (path, count) in self.archive.iter().flat_map(|archive| &archive.misfits) {
+        for (path, count) in self
+            .archive
+            .iter()
+            .flat_map(|archive| &archive.summary.misfits)
+        {
             if wanted.fields().iter().any(|column| {
                 self.fields.keys_of(column).is_empty() && columns::is_within(path, column.name())
             }) {

@@ -123,6 +123,12 @@ impl HdfsStore {
         self.settings.access.uses_kerberos()
     }
 
+    /// Returns the most names in one directory, if the NameNode has the same settings as this machine.
+    #[must_use]
+    pub fn max_directory_items(&self) -> u64 {
+        self.settings.max_directory_items()
+    }
+
     /// Returns the quotas that are set on `directory` itself, and its use of them. The NameNode walks the whole
     /// tree for this, and the user must be allowed to list it.
     ///

@@ -8,9 +8,32 @@
 //! Retries are limited by [`Store::patience`]. Without a retry budget, each step is tried once.
 
 use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesOrdered;
 use uuid::Uuid;
 
 use crate::{Error, Result, Store, StorePath};
+
+/// The calls of one step that are under way at once. A NameNode's queue holds 100 for each of its handlers.
+const MAX_CONCURRENT_CALLS: usize = 64;
+
+/// Makes independent calls, several at a time, and returns their results in order. After an error it begins no more,
+/// but waits for those under way, so that none takes effect after it has returned.
+pub async fn concurrently<T, E>(
+    calls: Vec<BoxFuture<'_, std::result::Result<T, E>>>,
+) -> std::result::Result<Vec<T>, E> {
+    let (mut waiting, mut results) = (calls.into_iter(), Vec::new());
+    let mut running: FuturesOrdered<_> = waiting.by_ref().take(MAX_CONCURRENT_CALLS).collect();
+    while let Some(result) = running.next().await {
+        if result.is_err() {
+            waiting = Default::default();
+        }
+        running.extend(waiting.next());
+        results.push(result);
+    }
+    results.into_iter().collect()
+}
 
 /// Retries `call` until it succeeds or the store's retry budget runs out.
 pub async fn with_retries<T, Call>(store: &dyn Store, call: impl Fn() -> Call) -> Result<T>

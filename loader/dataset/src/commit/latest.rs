@@ -120,6 +120,23 @@ pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumbe
     Ok(checked_run_numbers(location).await?.last().copied())
 }
 
+/// Returns true if the run that a listing has shown as the newest still is. Runs are numbered without gaps.
+///
+/// # Errors
+/// Any store error.
+pub async fn is_still_newest(
+    location: &DatasetLocation,
+    number: Option<RunNumber>,
+) -> Result<bool, Error> {
+    let Some(number) = number else {
+        return Ok(latest_number(location).await?.is_none());
+    };
+    Ok(
+        !exists(location, &location.layout.run(number.next())).await?
+            && exists(location, &location.layout.run(number)).await?,
+    )
+}
+
 /// The newest run's manifest.
 ///
 /// # Errors

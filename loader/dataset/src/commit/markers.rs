@@ -1,4 +1,4 @@
-//! Advisory files for schedulers and for `status`. No load reads them.
+//! Advisory files for schedulers, `status`, queries and maintenance. No load reads them.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,14 @@ use bytes::Bytes;
 use loader_store::{Entry, StorePath, ops};
 
 use super::flags;
+use super::latest::read_manifest;
 use super::rewind_cleanup::is_rewound;
 use super::run_log::trash::trash;
 use crate::DatasetLocation;
+use crate::envelope::{self, Document};
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, RunRef};
 
 /// Marks the complete hours of a published run. For an Iceberg table, the loader marks them after the table's commit.
 pub async fn mark_published(location: &DatasetLocation, manifest: &Manifest) {
@@ -129,6 +131,36 @@ pub async fn write_number(location: &DatasetLocation, file: &StorePath, number: 
 pub async fn read_number(location: &DatasetLocation, file: &StorePath) -> Option<i64> {
     let text = location.store.read(file).await.ok()?;
     std::str::from_utf8(&text).ok()?.trim().parse().ok()
+}
+
+/// Writes a document that only saves reading the runs again. An error is only logged.
+pub async fn write_cache<D: Document + Sync>(
+    location: &DatasetLocation,
+    file: &StorePath,
+    document: &D,
+) {
+    let written = async {
+        Ok::<_, Error>(
+            location
+                .store
+                .replace(file, envelope::encode(document)?)
+                .await?,
+        )
+    };
+    if let Err(error) = written.await {
+        tracing::warn!(%error, "cannot write an advisory file");
+    }
+}
+
+/// Returns the document that [`write_cache`] wrote, if it is whole and the dataset has the last run that it covers.
+pub async fn read_cache<D: Document>(
+    location: &DatasetLocation,
+    file: &StorePath,
+    last_run: fn(&D) -> RunRef,
+) -> Option<D> {
+    let document = envelope::read_once(&*location.store, file).await.ok()??;
+    let last = last_run(&document);
+    (read_manifest(location, last.number).await.ok()?.uuid == last.uuid).then_some(document)
 }
 
 /// Returns the last run that the dataset's table is known to have.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::markers::{read_followed, read_number};
+use loader_dataset::history::summary::RunSummary;
 use loader_dataset::history::{RunContents, RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, rows_in};
@@ -226,21 +227,19 @@ impl Snapshot<'_> {
         Ok(is_known.then(|| rows.saturating_sub(erased.map(|count| count.rows).sum())))
     }
 
-    /// Calls `visit` with each unread run that readers see, newest first, and only with the data files that it still
-    /// owns. Returns the number of files that were pruned by date.
-    pub async fn visit_published(
+    /// Sums up the runs that readers see. For a plain dataset, it also calls `visit` with each of them, newest first, and
+    /// only with the data files that it still has. Also returns the number of files that were pruned by date.
+    pub async fn summarize(
         self,
         mut visit: impl FnMut(RunContents<'_>) + Send,
-    ) -> Result<usize, Error> {
-        let mut pruned = 0;
+    ) -> Result<(RunSummary, usize), Error> {
+        if self.is_table {
+            return Ok((RunSummary::of(self.runs).await?, 0));
+        }
+        let (mut summary, mut pruned) = (RunSummary::default(), 0);
         let each = |mut run: RunContents<'_>| {
-            let rejected = run
-                .files
-                .iter()
-                .filter(|file| file.kind == FileKind::Rejected);
-            run.counts.rejected = rejected.map(|file| file.rows).sum();
-            run.files
-                .retain(|file| file.kind == FileKind::Data && !self.is_table);
+            summary.add(&run);
+            run.files.retain(|file| file.kind == FileKind::Data);
             let (all, before_ms) = (run.files.len(), self.removals.pruned_before_ms(run.number));
             run.files
                 .retain(|file| !is_before(file.max_event_time_ms, before_ms));
@@ -248,6 +247,6 @@ impl Snapshot<'_> {
             visit(run);
         };
         self.runs.visit_published(each).await?;
-        Ok(pruned)
+        Ok((summary, pruned))
     }
 }

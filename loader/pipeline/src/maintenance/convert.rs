@@ -404,10 +404,10 @@ impl<'a> Conversion<'a> {
             plan.parquet.row_group_bytes,
         );
         let context = FileContext {
-            store,
-            staging: paths,
-            plan,
-            memory: &memory,
+            store: Arc::clone(store),
+            staging: paths.clone(),
+            plan: Arc::new(plan.clone()),
+            memory,
         };
         let mut files =
             TaskFiles::new(context, (task, None), paths.done(task), regrouping.schema());

@@ -185,6 +185,10 @@ impl Erasure {
         let columns = follower.open().await?.metadata().schema()?.to_arrow();
         let mut search = Search::new(self, dataset, &newest, columns.fields().clone()).await?;
         search.report.unfinished_loads = unfinished_loads;
+        if staging.is_some() {
+            // The next sweep then opens every run, also one to which a backup has returned deleted files.
+            ops::delete(&*dataset.place.store, &dataset.place.layout.swept()).await?;
+        }
         let position = Box::pin(table::erase(dataset, follower, &mut search, staging)).await?;
         // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
         let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));

@@ -1,7 +1,7 @@
 //! `logferry maintain`: keeps a dataset's table small and quick to read.
 //!
 //! ```text
-//! catch up ─► expire rows ─► merge files ─► merge manifests ─► expire snapshots ─► sweep
+//! catch up ─► expire rows ─► merge files ─► merge manifests ─► expire snapshots ─► sweep ─► sum up the runs
 //! ```
 //! Each step is one or more commits that stand by themselves, so it can be killed, repeated and run twice at once.
 
@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
+use loader_dataset::history::summary::RunSummary;
 use serde::Serialize;
 
 use crate::dataset::OpenDataset;
@@ -119,6 +120,12 @@ impl Maintenance {
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
+            if let Err(error) = RunSummary::store(place).await {
+                tracing::warn!(
+                    error = crate::error::chain(&error),
+                    "cannot sum up the runs, so queries read more of their manifests"
+                );
+            }
             write_number(place, &place.layout.maintained(), started_ms).await;
         }
         merged.map(|()| report)

@@ -17,7 +17,7 @@ use loader_dataset::manifest::{
 use loader_store::ops::list_if_any;
 use serde::Serialize;
 
-pub use self::files::{SmallFiles, TableStatus};
+pub use self::files::{RunLimit, SmallFiles, TableStatus};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, chain};
 use crate::job::{Isolation, JobConfig};
@@ -76,6 +76,9 @@ pub struct Status {
     /// Set if so many files are small that they slow queries down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub small_files: Option<SmallFiles>,
+    /// Set once the runs take half of the names that HDFS allows in a directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run_limit: Option<RunLimit>,
     /// The dataset's Iceberg table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<TableStatus>,
@@ -178,6 +181,7 @@ impl OpenDataset {
                 unavailable: source.iter().flat_map(stuck).collect(),
                 staging: staging(place).await?,
                 source_error: source.as_ref().err().map(|error| chain(error)),
+                run_limit: RunLimit::if_near(self, held.newest.as_ref()).await,
                 small_files: files::small_files(&held).await,
                 table: Box::pin(TableStatus::of(&mut held)).await?,
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),

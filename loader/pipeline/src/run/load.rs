@@ -409,7 +409,8 @@ impl Load {
             plan: Arc::clone(&plan),
             client: driver.client.clone(),
             registry: self.job.source.registry.clone(),
-            memory: driver.session.memory(),
+            memory: driver.session.memory(plan.tasks.len() - done.len()),
+            idle_threads: Some(driver.session.slots()),
             accepts_expiry: self.accepts_expiry(newest.as_ref()),
             progress: Arc::clone(&self.progress),
         };

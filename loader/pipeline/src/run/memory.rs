@@ -21,8 +21,11 @@ use crate::job::EngineConfig;
 use crate::quantity::in_bytes;
 use crate::run::task::spool::DiskBytes;
 
-/// The largest useful prefetch, in bytes.
-const MAX_PREFETCH: usize = 4 << 20;
+/// The largest useful prefetch, in bytes. The client takes more than 4 MiB of it only for a distant broker.
+const MAX_PREFETCH: usize = 64 << 20;
+/// The files that all tasks, and at least that each one, may close at once. Each has a socket and waits for its replicas.
+const MAX_CLOSING: usize = 128;
+const MIN_CLOSING: usize = 16;
 /// The largest useful amount of decoded rows to buffer before sorting, in bytes.
 const MAX_PENDING: usize = 16 << 20;
 /// A smaller part would cause tiny fetches and tiny batches.
@@ -52,6 +55,8 @@ pub struct TaskMemory {
     pub spill_dir: PathBuf,
     /// The maximum number of concurrent tasks, regardless of the number of threads.
     pub(crate) max_tasks: usize,
+    /// The files that a task closes at once.
+    pub(crate) max_closing: usize,
     /// Bytes of each encoder.
     encoder_bytes: usize,
     encoders: Arc<Semaphore>,
@@ -81,6 +86,7 @@ impl TaskMemory {
                 .saturating_sub(prefetch + 2 * pending + TASK_OVERHEAD)
                 .clamp(2 * part, 6 * part),
             max_tasks,
+            max_closing: (MAX_CLOSING / tasks).max(MIN_CLOSING),
             encoder_bytes: memory / 8 * 3 / encoders,
             spill_dir: engine.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
             outgoing: Arc::new(Semaphore::new(outgoing as usize)),

@@ -19,6 +19,7 @@ use crate::followers::iceberg::IcebergContext;
 use crate::followers::{DatasetHead, Follower, TableUpdates};
 use crate::job::JobConfig;
 use crate::job::clients::{client_config, metastore, store_config};
+use crate::job::placeholders::placeholder;
 use crate::quantity::in_bytes;
 use crate::run::engine::Engine;
 use crate::run::memory::TaskMemory;
@@ -190,8 +191,25 @@ impl Session {
         Ok(updates)
     }
 
-    pub(crate) fn memory(&self) -> TaskMemory {
-        self.shared.memory.clone()
+    /// Returns the memory of each of a run's tasks. A job's only dataset also has that of the threads without a task.
+    pub(crate) fn memory(&self, tasks: usize) -> TaskMemory {
+        let (job, mut memory) = (self.job(), self.shared.memory.clone());
+        if placeholder(job).is_none()
+            || (job.source.topics.len() == 1 && !job.source.has_patterns())
+        {
+            let among_fewer = TaskMemory::for_tasks(
+                &job.engine,
+                tasks.min(threads(job)),
+                job.output.parquet.row_group_bytes,
+            );
+            (memory.prefetch_bytes, memory.max_closing) =
+                (among_fewer.prefetch_bytes, among_fewer.max_closing);
+        }
+        memory
+    }
+
+    pub(crate) fn slots(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.shared.slots)
     }
 
     /// Runs tasks here or on YARN, until they end, `stop` is cancelled or the lease is `lost`.

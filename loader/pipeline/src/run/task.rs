@@ -9,6 +9,7 @@ mod buffer;
 mod diagnosis;
 mod encoder;
 pub(crate) mod files;
+mod overlap;
 mod row_group;
 mod sink;
 mod spill;
@@ -24,8 +25,10 @@ use loader_dataset::plan::{Plan, Task};
 use loader_dataset::report::AttemptReport;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::StorePath;
+use tokio::sync::Semaphore;
 
 use self::files::{FileContext, TaskFiles};
+use self::overlap::OverlappedFiles;
 use crate::error::Error;
 use crate::run::memory::TaskMemory;
 use crate::scan::progress::{Progress, Stage, StageClock};
@@ -47,6 +50,8 @@ pub(crate) struct TaskContext {
     pub(crate) registry: Option<RegistrySettings>,
     /// The task's part of the memory.
     pub(crate) memory: TaskMemory,
+    /// The engine's threads, of which the task may borrow an idle one.
+    pub(crate) idle_threads: Option<Arc<Semaphore>>,
     /// True if offsets that retention deletes meanwhile are recorded as skipped.
     pub(crate) accepts_expiry: bool,
     /// The receiver of progress reports.
@@ -92,17 +97,22 @@ async fn write_files(
             .with_guessed(&plan.guessed_columns)
             .with_max_pending(2 * memory.pending_bytes);
     let files = FileContext {
-        store: &context.place.store,
-        staging: &context.staging,
-        plan,
-        memory,
+        store: Arc::clone(&context.place.store),
+        staging: context.staging.clone(),
+        plan: Arc::clone(plan),
+        memory: memory.clone(),
     };
+    let files = TaskFiles::new(
+        files,
+        (task.task, task.ranges.first()),
+        directory.clone(),
+        transform.schema(),
+    );
     let mut scan = Scan {
-        sink: TaskFiles::new(
+        sink: OverlappedFiles::new(
             files,
-            (task.task, task.ranges.first()),
-            directory.clone(),
-            transform.schema(),
+            context.idle_threads.clone(),
+            Arc::clone(&context.progress),
         ),
         transform,
         pending_bytes: memory.pending_bytes,
@@ -116,13 +126,20 @@ async fn write_files(
         Some(&context.staging),
     );
     let mut ranges = Vec::with_capacity(task.ranges.len());
+    let client = context.source().reading_ahead(&task.ranges);
+    let source = ScanSource {
+        client: &client,
+        ..context.source()
+    };
     for range in &task.ranges {
         let writer_schema = |part, id| schemas.writer(plan.format_of(part), &range.topic, part, id);
-        ranges.push(scan.read(context.source(), range, writer_schema).await?);
+        ranges.push(scan.read(source, range, writer_schema).await?);
     }
+    drop(client);
     scan.drain().await?;
+    let mut files = scan.sink.files().await?;
     failpoint!("task.written");
-    let written = scan.sink.close().await?;
+    let written = files.close().await?;
     scan.clock.lap(Stage::Encode);
     report(task, ranges, written, scan.transform.untaken())
 }

@@ -1,9 +1,12 @@
 //! Decides whether a log still continues a dataset's position, and where to resume if not. Loads and the audit share
 //! these rules, which "Gaps at the source" in `docs/internals/commit-protocol.md` states.
 
+use std::collections::{BTreeMap, HashMap};
+
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, EpochEnd, Error, RecordMatch, Result};
+use futures::future::BoxFuture;
 use loader_dataset::manifest::{GapReason, PartitionState};
 use tokio::sync::OnceCell;
 
@@ -106,12 +109,16 @@ impl LogOffsets {
 /// Compares positions with the logs of one topic in one cluster.
 #[derive(Debug)]
 pub struct PositionChecker<'a> {
-    client: &'a Client,
+    client: Client,
     cluster_id: &'a str,
     /// Its name in that cluster.
     topic: &'a TopicName,
     /// The topic's last copied epoch, if it is a copy in a cluster.
     copied_epoch: OnceCell<Option<i32>>,
+    /// The epoch of each position that is expected, by partition.
+    expected_epochs: HashMap<i32, i32>,
+    /// Their ends, from one request to each leader.
+    epoch_ends: OnceCell<BTreeMap<i32, Result<EpochEnd>>>,
 }
 
 impl<'a> PositionChecker<'a> {
@@ -119,11 +126,53 @@ impl<'a> PositionChecker<'a> {
     #[must_use]
     pub fn new(client: &'a Client, cluster_id: &'a str, topic: &'a TopicName) -> Self {
         Self {
-            client,
+            client: client.clone(),
             cluster_id,
             topic,
             copied_epoch: OnceCell::new(),
+            expected_epochs: HashMap::new(),
+            epoch_ends: OnceCell::new(),
         }
+    }
+
+    /// Lets the checks of these positions share their requests. They are to begin in this order.
+    #[must_use]
+    pub fn expecting(mut self, positions: &[&PartitionState]) -> Self {
+        let records = positions
+            .iter()
+            .filter_map(|position| Some((position.key.partition, position.last_record?)));
+        self.client = self
+            .client
+            .reading_records_ahead(self.topic, &Vec::from_iter(records));
+        let with_epoch = positions
+            .iter()
+            .filter(|position| position.leader_epoch >= 0);
+        self.expected_epochs = with_epoch
+            .map(|position| (position.key.partition, position.leader_epoch))
+            .collect();
+        self
+    }
+
+    async fn epoch_end(&self, partition: i32, epoch: i32) -> Result<Option<EpochEnd>> {
+        if self.expected_epochs.get(&partition) == Some(&epoch) {
+            let ask = || {
+                Box::pin(async {
+                    self.client
+                        .offsets_for_leader_epochs(
+                            self.topic,
+                            &Vec::from_iter(self.expected_epochs.clone()),
+                        )
+                        .await
+                })
+            };
+            if let Some(Ok(end)) = self.epoch_ends.get_or_init(ask).await.get(&partition) {
+                return Ok(Some(*end));
+            }
+        }
+        // Unlike the shared request, this one retries.
+        self.client
+            .epoch_end_if_offered(self.topic, partition, epoch)
+            .await
     }
 
     /// Collects the evidence for [`LogOffsets::break_after`], to which the caller adds the log's start and end. The
@@ -131,13 +180,22 @@ impl<'a> PositionChecker<'a> {
     ///
     /// # Errors
     /// Fails if the partition's leader does not answer.
-    pub async fn evidence(
+    pub fn evidence<'b>(
+        &'b self,
+        position: &'b PartitionState,
+        leader_epoch: Option<i32>,
+        known: Option<RecordMatch>,
+    ) -> BoxFuture<'b, Result<LogOffsets>> {
+        Box::pin(self.collect_evidence(position, leader_epoch, known))
+    }
+
+    async fn collect_evidence(
         &self,
         position: &PartitionState,
         leader_epoch: Option<i32>,
         known: Option<RecordMatch>,
     ) -> Result<LogOffsets> {
-        let (client, topic, partition) = (self.client, self.topic, position.key.partition);
+        let (client, topic, partition) = (&self.client, self.topic, position.key.partition);
         let last_record = match known {
             None => self.match_record(position).await?,
             known => known,
@@ -162,7 +220,7 @@ impl<'a> PositionChecker<'a> {
             epoch if is_other_log && leader_epoch.is_some_and(|current| current < epoch) => {
                 Ok(Some(UNKNOWN_EPOCH))
             }
-            epoch => client.epoch_end_if_offered(topic, partition, epoch).await,
+            epoch => self.epoch_end(partition, epoch).await,
         };
         let mut log = LogOffsets {
             last_record,

@@ -366,8 +366,8 @@ impl<'a> InferenceInput<'a> {
         ))
     }
 
-    /// Samples the new run's ranges, or for a first run the whole logs. Each call fetches again, so that no more than one
-    /// batch is in memory, however many partitions there are.
+    /// Samples the new run's ranges, or for a first run the whole logs. Each call fetches again, so that the memory does
+    /// not grow with the partitions.
     async fn sample(&self, sampler: &mut sample::SampleVisitor<'_>) -> Result<(), Error> {
         let whole = self.source.logs().map(|(topic, partition, log)| {
             // A job that starts at the end of a log can only learn from older records.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use loader_dataset::manifest::{LeftOut, Manifest, PartitionState};
 use loader_dataset::plan::Isolation;
 
@@ -25,6 +25,8 @@ use crate::source::start_offsets;
 
 /// The maximum number of positions checked concurrently. Each check holds one record batch.
 const MAX_CONCURRENT_CHECKS: usize = 8;
+/// The topics that are looked up at once, each with its own checks.
+const MAX_CONCURRENT_TOPICS: usize = 4;
 
 /// The state of the source.
 #[derive(Debug, Clone, Default)]
@@ -154,7 +156,11 @@ pub async fn take(
     complete_at_ms: Option<i64>,
 ) -> Result<SourceSnapshot, Error> {
     client.require_supported_version().await?;
-    let Some(cluster_id) = client.cluster().await?.cluster_id else {
+    let (cluster, found) = futures::try_join!(
+        client.cluster().boxed(),
+        client.topics(Some(topics)).boxed()
+    )?;
+    let Some(cluster_id) = cluster.cluster_id else {
         return Err(config(
             "the brokers report no cluster id, which is required to track positions".to_owned(),
         ));
@@ -164,7 +170,6 @@ pub async fn take(
         topics: Vec::new(),
         missing: Vec::new(),
     };
-    let found = client.topics(Some(topics)).await?;
     let known = KnownPositions::new(
         previous.map_or(&[], |manifest| &manifest.partitions),
         (
@@ -173,6 +178,14 @@ pub async fn take(
         ),
         found.iter().map(|topic| (&topic.name, topic.topic_id)),
     );
+    let lookup = &OffsetLookup {
+        client,
+        job,
+        cluster_id: &snapshot.cluster_id,
+        known: &known,
+        complete_at_ms,
+    };
+    let mut lookups = Vec::new();
     for metadata in found {
         match metadata.error {
             Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
@@ -187,19 +200,13 @@ pub async fn take(
                     message: None,
                 }));
             }
-            None => {
-                let lookup = OffsetLookup {
-                    client,
-                    job,
-                    cluster_id: &snapshot.cluster_id,
-                    known: &known,
-                    complete_at_ms,
-                };
-                let topic = lookup.topic(&metadata).await?;
-                snapshot.topics.push(topic);
-            }
+            None => lookups.push(async move { lookup.topic(&metadata).await }.boxed()),
         }
     }
+    snapshot.topics = futures::stream::iter(lookups)
+        .buffered(MAX_CONCURRENT_TOPICS)
+        .try_collect()
+        .await?;
     Ok(snapshot)
 }
 
@@ -226,14 +233,15 @@ impl OffsetLookup<'_> {
         // not used because the epochs are needed.
         let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
         let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
-        let mut starts = self.starts(topic, new, &all).await?;
-        let mut complete = self.list_at(topic, &led, self.complete_at_ms).await?;
-        let mut job_ends = self.job_ends(metadata, &led).await?;
-        let mut checked = self.check_positions(metadata).await;
-        let sizes = self.sizes(topic).await;
-        let settings = readable_settings(self.client, topic)
-            .await?
-            .unwrap_or_default();
+        let (mut starts, mut complete, mut job_ends, mut checked, sizes, settings) = futures::try_join!(
+            self.starts(topic, new, &all).boxed(),
+            self.list_at(topic, &led, self.complete_at_ms).boxed(),
+            self.job_ends(metadata, &led).boxed(),
+            self.check_positions(metadata).map(Ok).boxed(),
+            self.sizes(topic).map(Ok).boxed(),
+            readable_settings(self.client, topic).boxed(),
+        )?;
+        let settings = settings.unwrap_or_default();
         let policy = settings
             .iter()
             .find(|setting| setting.name == "cleanup.policy");
@@ -277,24 +285,25 @@ impl OffsetLookup<'_> {
         })
     }
 
-    /// Checks the positions concurrently, so that a thousand partitions do not take a thousand sequential round
-    /// trips.
     async fn check_positions(
         &self,
         metadata: &TopicMetadata,
     ) -> BTreeMap<i32, broker_client::Result<LogOffsets>> {
-        let checker = &PositionChecker::new(self.client, self.cluster_id, &metadata.name);
+        let led = metadata.partitions.iter().filter(|p| p.leader.is_some());
+        let (states, partitions): (Vec<_>, Vec<_>) = led
+            .filter_map(|found| Some((self.known.get(&metadata.name, found.partition)?, found)))
+            .filter(|(state, _)| !state.is_of_other_topic(metadata.topic_id))
+            .unzip();
+        let checker =
+            &PositionChecker::new(self.client, self.cluster_id, &metadata.name).expecting(&states);
         let mut answers = Vec::new();
-        for found in metadata.partitions.iter().filter(|p| p.leader.is_some()) {
-            let state = self.known.get(&metadata.name, found.partition);
-            if let Some(state) = state.filter(|state| !state.is_of_other_topic(metadata.topic_id)) {
-                answers.push(async move {
-                    (
-                        found.partition,
-                        checker.evidence(state, found.leader_epoch, None).await,
-                    )
-                });
-            }
+        for (state, found) in states.into_iter().zip(partitions) {
+            answers.push(async move {
+                (
+                    found.partition,
+                    checker.evidence(state, found.leader_epoch, None).await,
+                )
+            });
         }
         futures::stream::iter(answers)
             .buffer_unordered(MAX_CONCURRENT_CHECKS)

@@ -1,20 +1,21 @@
 //! The published files of a dataset, as its manifests or its Iceberg table list them. No directory of a run is listed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::array::StringArray;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit as Resolution};
 use loader_dataset::DatasetLocation;
 use loader_dataset::history::RunContents;
-use loader_dataset::manifest::{Manifest, OffsetCounts};
+use loader_dataset::history::summary::RunSummary;
+use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
 use loader_pipeline::dataset::{OpenDataset, TableContents};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
-use loader_rows::untaken::{Kind, OTHERS};
+use loader_rows::untaken::OTHERS;
 
 use super::columns;
 use super::columns::is_within;
@@ -38,31 +39,22 @@ pub(crate) struct Archive {
     pub(crate) newest: Option<Manifest>,
     /// Oldest run first.
     files: Vec<DataFile>,
-    /// The columns of the runs that have files, newest first and without repetitions.
-    schemas: Vec<TableSchema>,
-    /// The paths of the values that runs have put into the rest column.
-    leftovers: BTreeSet<String>,
-    /// The number of values that runs have dropped, by path.
-    pub(super) dropped: BTreeMap<String, u64>,
-    /// The number of values that did not fit their columns, by path.
-    pub(super) misfits: BTreeMap<String, u64>,
+    pub(super) summary: RunSummary,
     pub(super) removals: Removals,
     is_table: bool,
 }
 
 /// The things that the runs have no rows for.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Absences {
     pruned_runs: u64,
     missing_runs: u64,
-    given_up_runs: u64,
+
     pruned_files: u64,
-    gaps: u64,
-    counts: OffsetCounts,
 }
 
 impl Absences {
-    fn report(&self, table: &str, omissions: &Omissions) {
+    fn report(&self, summary: &RunSummary, table: &str, omissions: &Omissions) {
         let history = "`logferry history` lists the runs";
         let kinds = [
             (
@@ -77,7 +69,7 @@ impl Absences {
             ),
             (
                 "runs that were lost and given up",
-                self.given_up_runs,
+                summary.given_up_runs,
                 history,
             ),
             (
@@ -87,11 +79,11 @@ impl Absences {
             ),
             (
                 "records that loads rejected",
-                self.counts.rejected,
+                summary.rejected,
                 "the files in `run=*/_rejected` have them; `logferry retry JOB --dry-run` groups their reasons",
             ),
-            ("offsets that loads skipped", self.counts.skipped, history),
-            ("gaps that loads accepted", self.gaps, history),
+            ("offsets that loads skipped", summary.skipped, history),
+            ("gaps that loads accepted", summary.gaps, history),
         ];
         for (kind, count, detail) in kinds {
             omissions.add(table, kind, count, || detail.to_owned());
@@ -110,10 +102,7 @@ impl Archive {
             place: dataset.place.clone(),
             newest: None,
             files: Vec::new(),
-            schemas: Vec::new(),
-            leftovers: BTreeSet::new(),
-            dropped: BTreeMap::new(),
-            misfits: BTreeMap::new(),
+            summary: RunSummary::default(),
             removals: Removals::default(),
             is_table: false,
         };
@@ -123,84 +112,45 @@ impl Archive {
         };
         let contents = snapshot.table_contents().await?;
         (archive.newest, archive.removals) = (snapshot.newest.clone(), snapshot.removals.clone());
-        let mut absent = Absences {
-            pruned_runs: snapshot.runs.pruned() as u64,
-            missing_runs: snapshot.runs.missing(),
-            ..Absences::default()
-        };
-        let (mut topics, mut has_unknown_times) = (BTreeSet::new(), false);
-        let (mut columns, mut with_ids): (Option<(TableSchema, SchemaRef)>, _) = (None, Vec::new());
+        let (pruned_runs, missing_runs) = (snapshot.runs.pruned() as u64, snapshot.runs.missing());
+        let (mut topics, mut columns) = (BTreeSet::new(), None::<(TableSchema, SchemaRef)>);
         let visit = |run: RunContents<'_>| {
-            absent.counts.add(&run.counts);
-            absent.given_up_runs += u64::from(run.given_up);
-            absent.gaps += run.accepted_gaps as u64;
-            if run.counts.rows == 0 {
-                return;
-            }
-            archive.note_leftovers(&run);
             columns.take_if(|(known, _)| known != run.schema);
-            let (_, schema) = columns.get_or_insert_with(|| {
-                let schema = run.schema.to_arrow();
-                archive.schemas.push(run.schema.clone());
-                with_ids.extend(
-                    run.table
-                        .as_ref()
-                        .map(|pin| run.schema.arrow_with_ids(&pin.field_ids)),
-                );
-                (run.schema.clone(), schema)
-            });
-            has_unknown_times |= run.event_time_from.iter().skip(1).any(|rows| *rows > 0);
+            let (_, schema) =
+                columns.get_or_insert_with(|| (run.schema.clone(), run.schema.to_arrow()));
             let files = data_files(&run, schema, &archive.removals, &mut topics);
             archive.files.extend(files.rev());
         };
-        absent.pruned_files = snapshot.visit_published(visit).await? as u64;
+        let (summary, pruned_files) = snapshot.summarize(visit).await?;
+        Absences {
+            pruned_runs,
+            missing_runs,
+            pruned_files: pruned_files as u64,
+        }
+        .report(&summary, table, omissions);
+        archive.summary = summary;
         archive.files.reverse();
         if let Some(contents) = contents {
-            archive.take_table(contents, with_ids, has_unknown_times);
+            archive.take_table(contents);
         }
-        absent.report(table, omissions);
         Ok(archive)
-    }
-
-    fn note_leftovers(&mut self, run: &RunContents<'_>) {
-        for (path, _) in [Kind::RestFields, Kind::MisfitValues]
-            .into_iter()
-            .flat_map(|kind| run.untaken.names(kind))
-        {
-            if !self.leftovers.contains(path) {
-                self.leftovers.insert(path.clone());
-            }
-        }
-        // Manifests of version 1 name no fields.
-        if run.unknown_fields > 0 && run.untaken.is_empty() {
-            self.leftovers.insert(OTHERS.to_owned());
-        }
-        for (kind, counts) in [
-            (Kind::DroppedFields, &mut self.dropped),
-            (Kind::MisfitValues, &mut self.misfits),
-        ] {
-            for (path, tally) in run.untaken.names(kind) {
-                *counts.entry(path.clone()).or_default() += tally.count;
-            }
-        }
     }
 
     /// Returns true if the rest column may have values at, inside or around one of these paths.
     pub(super) fn has_leftovers(&self, keys: &[String]) -> bool {
         keys.iter().any(|key| {
-            self.leftovers
-                .iter()
+            self.summary
+                .leftovers()
                 .any(|path| path == OTHERS || is_within(path, key) || is_within(key, path))
         })
     }
 
-    /// Takes the files of a table whose runs had the columns `with_ids`, newest first.
-    fn take_table(
-        &mut self,
-        contents: TableContents,
-        with_ids: Vec<SchemaRef>,
-        has_unknown_times: bool,
-    ) {
+    /// Takes the files of a table.
+    fn take_table(&mut self, contents: TableContents) {
+        let (schemas, has_unknown_times) =
+            (self.summary.schemas.iter(), self.summary.has_unknown_times);
+        let with_ids =
+            schemas.filter_map(|(schema, ids)| Some(schema.arrow_with_ids(ids.as_ref()?)));
         // The table may have gained a run since the runs were listed.
         let last = contents
             .last_run
@@ -226,7 +176,7 @@ impl Archive {
             schema: Arc::clone(&schema),
             rows: entry.rows,
             coordinates: None,
-            has_leftovers: !self.leftovers.is_empty(),
+            has_leftovers: self.summary.leftovers().next().is_some(),
             event_time_ms: entry.event_time_ms.filter(|_| is_bounded),
             has_unknown_times,
         });
@@ -236,7 +186,9 @@ impl Archive {
     /// Returns the columns of each run, newest first.
     pub(super) fn schemas(&self) -> impl Iterator<Item = &TableSchema> {
         let newest = self.newest.iter().filter(|run| run.pins());
-        newest.map(|run| &run.schema).chain(&self.schemas)
+        newest
+            .map(|run| &run.schema)
+            .chain(self.summary.schemas.iter().map(|(schema, _)| schema))
     }
 
     /// Returns the keys of the dataset, whose next run has the plan `next`.

@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_client::OffsetSpec;
 use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, OffsetSpec};
 use datafusion::arrow::array::{
     Array as _, ArrayRef, Int32Array, RecordBatch, StringArray, UInt32Array,
 };
@@ -34,10 +34,12 @@ const TIMESTAMPS_MS: Range<i64> = -(1 << 43)..1 << 43;
 pub(super) const RAW_VALUE: &str = "_value";
 
 /// The topics of a table.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Log {
     table: String,
     pub(crate) tail: Arc<Tail>,
+    /// The client that reads the ranges.
+    client: Client,
     /// The topics whose offsets may have holes.
     with_holes: BTreeSet<TopicName>,
     keys: Arc<DirectoryKeys>,
@@ -68,12 +70,21 @@ impl Log {
         Self {
             with_holes: with_holes.map(|p| p.topic.clone()).collect(),
             table: table.to_owned(),
+            client: tail.client().clone(),
             tail: Arc::new(tail),
             keys,
             fields,
             shows_tombstones,
             omissions: Arc::clone(omissions),
         }
+    }
+
+    /// Returns the same log, whose reads of these ranges share fetches if they come in this order.
+    pub(super) fn reading_ahead(&self, ranges: &[TaskRange], buffer_bytes: usize) -> Arc<Self> {
+        Arc::new(Self {
+            client: self.tail.reading_ahead(ranges, buffer_bytes),
+            ..self.clone()
+        })
     }
 
     /// Returns the ranges of the tail that may hold matching rows.
@@ -278,7 +289,7 @@ impl Log {
         let inputs = self.fields.inputs(&wanted, true);
         let rows = self
             .tail
-            .read(range, settings, buffer_bytes)
+            .read(self.client.clone(), range, settings, buffer_bytes)
             .map(move |read| {
                 let TailRows {
                     decoded,

@@ -138,6 +138,7 @@ impl NewestValues {
                 .map(|range| range.start.abs_diff(range.end))
                 .sum(),
         );
+        let log = log.reading_ahead(&ranges, BUFFER_BYTES);
         for range in ranges {
             let partition = range.partition;
             let mut reads = log.with_progress(

@@ -74,7 +74,7 @@ impl TableScan {
             let dropped = table
                 .archive
                 .as_ref()
-                .and_then(|archive| archive.dropped.get(key));
+                .and_then(|archive| archive.summary.dropped.get(key));
             table.omissions.add(
                 &table.name,
                 &format!("values of `{key}` that loads dropped"),
@@ -154,32 +154,24 @@ impl TableScan {
 
     /// Reads one thread's share.
     pub(crate) fn batches(&self, thread: usize) -> Batches {
-        fn share<T: Clone>(
-            all: &[T],
-            thread: usize,
-            threads: usize,
-        ) -> stream::Iter<std::vec::IntoIter<T>> {
-            stream::iter(
-                all.iter()
-                    .skip(thread)
-                    .step_by(threads)
-                    .cloned()
-                    .collect::<Vec<_>>(),
-            )
+        fn share<T: Clone>(all: &[T], thread: usize, threads: usize) -> Vec<T> {
+            all.iter().skip(thread).step_by(threads).cloned().collect()
         }
         let mut parts: Vec<Batches> = Vec::new();
         if let Some(archive) = self.table.archive.clone() {
             let scan = self.clone();
             let ahead = if self.needs_few_rows { 1 } else { OPEN_FILES };
             let files = share(&self.files, thread, self.threads());
-            let opened = files.map(move |file| scan.clone().read_file(Arc::clone(&archive), file));
+            let opened = stream::iter(files)
+                .map(move |file| scan.clone().read_file(Arc::clone(&archive), file));
             parts.push(opened.buffered(ahead).try_flatten().boxed());
         }
-        if let Some(log) = self.table.log.clone() {
+        if let Some(log) = &self.table.log {
             let scan = self.clone();
             let ranges = share(&self.ranges, thread, self.threads());
+            let log = log.reading_ahead(&ranges, self.buffer_bytes());
             parts.push(
-                ranges
+                stream::iter(ranges)
                     .flat_map(move |range| scan.read_range(&log, range))
                     .boxed(),
             );
@@ -243,18 +235,22 @@ impl TableScan {
         Ok(conformed.boxed())
     }
 
-    fn read_range(&self, log: &Arc<Log>, range: TaskRange) -> Batches {
-        let start = range.start;
-        let buffer_bytes = if self.needs_few_rows {
+    const fn buffer_bytes(&self) -> usize {
+        if self.needs_few_rows {
             SMALL_BUFFER_BYTES
         } else {
             BUFFER_BYTES
-        };
+        }
+    }
+
+    fn read_range(&self, log: &Arc<Log>, range: TaskRange) -> Batches {
+        let start = range.start;
+
         let read = log.read(
             range,
             &self.columns,
             log.settings(&self.columns),
-            buffer_bytes,
+            self.buffer_bytes(),
         );
         log.with_progress(start, read)
             .map_ok(|read| read.rows)

@@ -47,6 +47,14 @@ impl ClientSettings {
         })
     }
 
+    pub(super) fn max_directory_items(&self) -> u64 {
+        let stated = self
+            .conf
+            .site()
+            .and_then(|site| site.get("dfs.namenode.fs-limits.max-directory-items"));
+        stated.and_then(|text| text.parse().ok()).unwrap_or(1 << 20)
+    }
+
     /// Creates a client. This may wait for the KDC, but does not connect to a NameNode.
     pub(super) fn client(&self, route: NameNodeGroup) -> Result<Client, Failure> {
         let mut properties = self.conf.for_client(&self.cluster, route);

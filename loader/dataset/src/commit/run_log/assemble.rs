@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use loader_store::ops::{self, PendingFile};
 use loader_store::{EntryKind, StorePath};
 use uuid::Uuid;
@@ -72,26 +73,41 @@ impl RunAssembler<'_> {
     }
 
     async fn move_files(&self, completed: &CompletedTasks) -> Result<(), Error> {
-        let mut made = BTreeSet::new();
+        self.make_directories(completed).await?;
+        let mut moves = Vec::new();
         for (task, report) in &completed.reports {
-            let done = self.staging.paths().done(*task);
-            for (name, file) in &report.files {
-                self.make_directories(&file.path, &mut made).await?;
-                self.move_file(&done.join(name), &self.out.join(&file.path), file.bytes)
-                    .await?;
-                failpoint!("assemble.file_moved");
-            }
+            moves.extend(report.files.iter().map(|(name, file)| {
+                async {
+                    let from = self.staging.paths().done(*task).join(name);
+                    // The waiting moves stay small.
+                    Box::pin(self.move_file(&from, &self.out.join(&file.path), file.bytes)).await?;
+                    failpoint!("assemble.file_moved");
+                    Ok(())
+                }
+                .boxed()
+            }));
         }
-        Ok(())
+        ops::concurrently(moves).await.map(drop)
     }
 
-    /// Creates the directories between `out-N` and a file, one by one.
-    async fn make_directories(&self, file: &str, made: &mut BTreeSet<String>) -> Result<(), Error> {
-        for (at, _) in file.match_indices('/') {
-            let directory = file.get(..at).unwrap_or_default();
-            if made.insert(directory.to_owned()) {
-                self.mkdir(&self.out.join(directory)).await?;
+    /// Creates the directories between `out-N` and the files, level by level. Creating missing parents would bring back a
+    /// staging directory that was taken over.
+    async fn make_directories(&self, completed: &CompletedTasks) -> Result<(), Error> {
+        for level in 0.. {
+            let files = completed
+                .reports
+                .values()
+                .flat_map(|report| report.files.values());
+            let directories: BTreeSet<_> = files
+                .filter_map(|file| file.path.get(..file.path.match_indices('/').nth(level)?.0))
+                .collect();
+            if directories.is_empty() {
+                break;
             }
+            let calls = directories.into_iter().map(|directory| {
+                async move { self.mkdir(&self.out.join(directory)).await }.boxed()
+            });
+            ops::concurrently(calls.collect()).await?;
         }
         Ok(())
     }
@@ -199,16 +215,26 @@ pub struct Tree {
 pub async fn list_files(location: &DatasetLocation, directory: &StorePath) -> Result<Tree, Error> {
     let mut tree = Tree::default();
     let mut open = vec![(directory.clone(), String::new())];
-    while let Some((at, prefix)) = open.pop() {
-        for entry in location.store.list(&at).await? {
-            let path = format!("{prefix}{}", entry.path.name());
-            match entry.kind {
-                EntryKind::Directory => {
-                    open.push((entry.path.clone(), format!("{path}/")));
-                    tree.directories.insert(path);
-                }
-                EntryKind::File => {
-                    tree.files.insert(path, entry.len);
+    while !open.is_empty() {
+        let level = std::mem::take(&mut open);
+        let listings = ops::concurrently(
+            level
+                .iter()
+                .map(|(at, _)| location.store.list(at))
+                .collect(),
+        )
+        .await?;
+        for ((_, prefix), entries) in level.iter().zip(listings) {
+            for entry in entries {
+                let path = format!("{prefix}{}", entry.path.name());
+                match entry.kind {
+                    EntryKind::Directory => {
+                        open.push((entry.path.clone(), format!("{path}/")));
+                        tree.directories.insert(path);
+                    }
+                    EntryKind::File => {
+                        tree.files.insert(path, entry.len);
+                    }
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt as _;
 use loader_store::ops::{self, PendingFile};
 use loader_store::{Error as StoreError, ErrorKind, Store, StorePath};
 use uuid::Uuid;
@@ -86,12 +87,17 @@ pub async fn finished(
     staging: &Staging,
     plan: &Plan,
 ) -> Result<BTreeMap<u32, AttemptReport>, Error> {
-    let mut done = BTreeMap::new();
-    for task in &plan.tasks {
-        let path = staging.paths().done(task.task).join(REPORT);
-        let Some(report) = envelope::read::<AttemptReport>(&*location.store, &path).await? else {
-            continue;
-        };
+    let paths = Vec::from_iter(
+        plan.tasks
+            .iter()
+            .map(|task| staging.paths().done(task.task).join(REPORT)),
+    );
+    let reads = paths
+        .iter()
+        .map(|path| envelope::read::<AttemptReport>(&*location.store, path).boxed());
+    let (reports, mut done) = (ops::concurrently(reads.collect()).await?, BTreeMap::new());
+    for ((task, path), report) in plan.tasks.iter().zip(paths).zip(reports) {
+        let Some(report) = report else { continue };
         if !report.is_of(task) {
             let problem = "the attempt's ranges differ from the plan".to_owned();
             return Err(Error::Inconsistent { path, problem });

@@ -124,12 +124,24 @@ async fn last_mergeable_run(
     state: &TableState,
     planned_by_ms: i64,
 ) -> Result<RunNumber, Error> {
-    for number in (1..=state.position.run.0).rev().map(RunNumber) {
-        if read_manifest(&follower.place, number).await?.planned_at_ms <= planned_by_ms {
-            return Ok(number);
+    // Steps back from the newest run double until one is old enough, and then halve the rest.
+    let (mut old, mut young, mut step) = (0, state.position.run.0 + 1, 1_u64);
+    while young - old > 1 {
+        let number = match old {
+            0 => young.saturating_sub(step).max(1),
+            _ => u64::midpoint(old, young),
+        };
+        if read_manifest(&follower.place, RunNumber(number))
+            .await?
+            .planned_at_ms
+            <= planned_by_ms
+        {
+            old = number;
+        } else {
+            (young, step) = (number, step.saturating_mul(2));
         }
     }
-    Ok(RunNumber(0))
+    Ok(RunNumber(old))
 }
 
 /// Divides the small files of one partition into those that become one file.

@@ -6,11 +6,10 @@
 //! The candidates are the files that expired snapshots have reached, and logferry's own: those of the runs that the table
 //! has passed, those of rewrites whose staging directory is gone, and its manifests.
 
+mod runs;
+
 use std::collections::{BTreeSet, HashMap};
 
-use loader_dataset::commit::latest::{latest_manifest, read_manifest};
-use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
-use loader_dataset::removals::{PrunedDays, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
@@ -19,7 +18,6 @@ use loader_store::{Entry, StorePath};
 
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
-use crate::now_ms;
 
 /// Stores the URIs of files that are about to become unreachable, so that a later sweep finds them after a kill.
 pub(super) async fn record(
@@ -43,8 +41,6 @@ struct Candidates {
     expired: BTreeSet<String>,
     /// The records of expiries, with their files.
     records: Vec<(StorePath, Vec<String>)>,
-    /// The runs that have rejected records.
-    with_rejected: Vec<RunNumber>,
 }
 
 /// Returns the number of files that it has deleted.
@@ -58,9 +54,7 @@ pub(super) async fn sweep(
     }
     let mut candidates = Candidates::default();
     candidates.add_recorded(&follower.place).await?;
-    candidates
-        .add_runs(&follower.place, state.position.run)
-        .await?;
+
     candidates.add_own(follower, &state).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
@@ -95,10 +89,14 @@ pub(super) async fn sweep(
             delete(&*follower.place.store, record).await?;
         }
     }
-    if let Some(before_ms) = expired_before_ms {
-        expire_rejected(&follower.place, &candidates.with_rejected, before_ms).await?;
-    }
-    Ok(deleted)
+    Ok(deleted
+        + Box::pin(runs::sweep(
+            follower,
+            &state,
+            &fence.reachable,
+            expired_before_ms,
+        ))
+        .await?)
 }
 
 impl Candidates {
@@ -114,27 +112,6 @@ impl Candidates {
                 self.expired.extend(uris.iter().map(|uri| path_of(uri)));
                 self.groups.push((None, uris.clone()));
                 self.records.push((path, uris));
-            }
-        }
-        Ok(())
-    }
-
-    async fn add_runs(&mut self, place: &DatasetLocation, last: RunNumber) -> Result<(), Error> {
-        for number in (1..=last.0).map(RunNumber) {
-            let directory = place.layout.run(number);
-            let entries = list_if_any(&*place.store, &directory).await?;
-            let has = |name| entries.iter().any(|entry| entry.name() == name);
-            self.with_rejected.extend(has(REJECTED).then_some(number));
-            if has(TABLE) {
-                let run = read_manifest(place, number).await?;
-                let uri = place.store.uri(&directory);
-                let files = run
-                    .data_files()
-                    .filter(|file| directory.try_join(&file.path).is_ok());
-                self.groups.push((
-                    Some(format!("{uri}/{TABLE}")),
-                    files.map(|file| format!("{uri}/{}", file.path)).collect(),
-                ));
             }
         }
         Ok(())
@@ -189,12 +166,8 @@ impl TableChange for Fence<'_> {
             .first_sequence_number
             .get_or_insert(table.last_sequence_number)
             < table.last_sequence_number;
-        // The table has passed the runs, so only the other candidates may be on their way into it.
-        let runs = format!("{}/run=", follower.place.layout.root());
         let is_in_doubt = |path: String| {
-            !path.starts_with(&runs)
-                && !self.reachable.contains_key(&path)
-                && !self.candidates.expired.contains(&path)
+            !self.reachable.contains_key(&path) && !self.candidates.expired.contains(&path)
         };
         let needs_fence = self.candidates.groups.iter().any(|(directory, files)| {
             let may_grow = directory.is_some() && files.is_empty();
@@ -205,33 +178,4 @@ impl TableChange for Fence<'_> {
             false => Ok(None),
         }
     }
-}
-
-/// Deletes the rejected records of the runs that were planned before the rows' boundary.
-async fn expire_rejected(
-    place: &DatasetLocation,
-    runs: &[RunNumber],
-    before_ms: i64,
-) -> Result<(), Error> {
-    let (mut old, newest) = (Vec::new(), latest_manifest(place).await?);
-    for number in runs {
-        let run = read_manifest(place, *number).await?;
-        if run.planned_at_ms >= before_ms {
-            break;
-        }
-        newest
-            .iter()
-            .for_each(|newest| newest.warn_of_deleting(&run));
-        old.push(*number);
-    }
-    let Some(last) = old.last() else {
-        return Ok(());
-    };
-    let days = PrunedDays::new(*last, before_ms);
-    days.record(place, now_ms()).await?;
-    let removals = Removals::read(place).await?;
-    for number in old {
-        removals.delete_pruned(place, number).await?;
-    }
-    Ok(())
 }

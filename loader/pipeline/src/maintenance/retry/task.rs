@@ -98,10 +98,10 @@ impl<'a> RetryTask<'a> {
         let (plan, memory, transform) = (self.plan, &self.memory, self.transform(file)?);
         let files = output.map(|(staging, task, directory)| {
             let context = FileContext {
-                store: &self.dataset.place.store,
-                staging: staging.paths(),
-                plan,
-                memory,
+                store: Arc::clone(&self.dataset.place.store),
+                staging: staging.paths().clone(),
+                plan: Arc::new(plan.clone()),
+                memory: memory.clone(),
             };
             TaskFiles::new(context, (task, None), directory, transform.schema())
         });
@@ -168,7 +168,7 @@ impl<'a> RetryTask<'a> {
 
 /// Notes the outcome of each record, and passes the rows on to any files.
 struct OutcomeSink<'a> {
-    files: Option<TaskFiles<'a>>,
+    files: Option<TaskFiles>,
     reasons: &'a mut Reasons,
     /// Until the end, `recovered` has all offsets that were read.
     ranges: BTreeMap<(Arc<str>, i32), RetriedRange>,
@@ -192,7 +192,7 @@ impl OutcomeSink<'_> {
         }
         let mut report = AttemptReport::default();
         report.untaken = untaken;
-        if let Some(files) = self.files {
+        if let Some(mut files) = self.files {
             let written = files.close().await?;
             report.unknown_fields = written
                 .counts
@@ -216,10 +216,11 @@ impl ScanSink for OutcomeSink<'_> {
         transform.drain()
     }
 
-    fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
-        self.files
-            .as_mut()
-            .map_or(Ok(()), |files| files.make_room(bytes))
+    async fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
+        match &mut self.files {
+            Some(files) => files.make_room(bytes).await,
+            None => Ok(()),
+        }
     }
 
     async fn write(&mut self, chunk: Chunk) -> Result<(), Error> {

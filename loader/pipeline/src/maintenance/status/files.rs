@@ -1,14 +1,17 @@
 //! The state of a dataset's files, or of its table.
 
+use std::fmt;
+
+use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::FileKind;
+use loader_dataset::manifest::{FileKind, Manifest};
 use loader_iceberg::listing::manifests;
 use loader_iceberg::snapshot::MANIFEST_FILES;
 use serde::Serialize;
 
-use crate::dataset::Snapshot;
+use crate::dataset::{OpenDataset, Snapshot};
 use crate::error::Error;
 use crate::followers::iceberg::follower::TableFollower;
 
@@ -29,6 +32,48 @@ pub struct SmallFiles {
     pub files: u64,
     /// Their average size.
     pub average_bytes: u64,
+}
+
+/// A dataset's runs, and the number at which HDFS refuses the next one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RunLimit {
+    /// The runs, including pruned ones.
+    pub runs: u64,
+    /// The most names in a directory.
+    pub limit: u64,
+}
+
+impl RunLimit {
+    /// Returns it from half of the limit on.
+    #[doc(hidden)]
+    pub fn if_near<'a>(
+        dataset: &'a OpenDataset,
+        newest: Option<&'a Manifest>,
+    ) -> BoxFuture<'a, Option<Self>> {
+        Box::pin(async move {
+            let runs = newest?.number.0;
+            let hdfs = dataset
+                .session
+                .stores()
+                .hdfs(&dataset.place.uri())
+                .await
+                .ok()??;
+            let limit = hdfs.max_directory_items();
+            (runs >= limit / 2).then_some(Self { runs, limit })
+        })
+    }
+}
+
+impl fmt::Display for RunLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "the dataset has {} runs, and loads will fail at HDFS's limit of {} names in a directory; load less often, or raise \
+             dfs.namenode.fs-limits.max-directory-items in the hdfs-site.xml of the NameNodes and of this machine",
+            self.runs, self.limit
+        )
+    }
 }
 
 /// The state of a dataset's table.

@@ -2,7 +2,7 @@
 
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
-use loader_dataset::commit::latest::{latest_manifest, latest_number, read_manifest};
+use loader_dataset::commit::latest::{is_still_newest, latest_manifest, read_manifest};
 use loader_dataset::commit::run_log::finished;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
@@ -204,7 +204,7 @@ impl Load {
                 return Ok((plan, newest));
             }
             staging.write_plan(&plan).await?;
-            if latest_number(&driver.place).await? == newest.as_ref().map(|m| m.number) {
+            if is_still_newest(&driver.place, newest.as_ref().map(|run| run.number)).await? {
                 failpoint!("plan.settled");
                 return Ok((plan, newest));
             }

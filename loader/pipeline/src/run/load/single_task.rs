@@ -109,6 +109,7 @@ impl SingleTask {
         confirm_topics(&client, &plan).await?;
         self.progress.planned(&plan, 0);
         let context = TaskContext {
+            idle_threads: None,
             accepts_expiry: place.store.stat(&staging.accepts_expiry()).await?.is_some(),
             place: place.clone(),
             staging: staging.clone(),

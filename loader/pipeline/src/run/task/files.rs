@@ -32,8 +32,6 @@ use crate::run::memory::{TaskMemory, UploadChunk};
 use crate::scan::ScanSink;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform, TransformError};
 
-/// The maximum number of files being closed concurrently. Each waits for the disk or for its replicas.
-const MAX_CLOSING: usize = 16;
 /// Reasons kept in the report.
 const MAX_SAMPLES: usize = 10;
 
@@ -46,16 +44,16 @@ pub(crate) struct WrittenFiles {
 }
 
 /// The run that files are written for.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct FileContext<'a> {
-    pub(crate) store: &'a Arc<dyn Store>,
-    pub(crate) staging: &'a StagingLayout,
-    pub(crate) plan: &'a Plan,
-    pub(crate) memory: &'a TaskMemory,
+#[derive(Debug)]
+pub(crate) struct FileContext {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) staging: StagingLayout,
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) memory: TaskMemory,
 }
 
-pub(crate) struct TaskFiles<'a> {
-    context: FileContext<'a>,
+pub(crate) struct TaskFiles {
+    context: FileContext,
     task: u32,
     directory: StorePath,
     /// The final name of every file of this task, without its extension. It depends only on the plan.
@@ -70,30 +68,30 @@ pub(crate) struct TaskFiles<'a> {
     samples: Vec<String>,
 }
 
-impl<'a> TaskFiles<'a> {
+impl TaskFiles {
     /// `first` is the task's first range, if it reads any.
     pub(crate) fn new(
-        context: FileContext<'a>,
+        context: FileContext,
         (task, first): (u32, Option<&TaskRange>),
         directory: StorePath,
         schema: &SchemaRef,
     ) -> Self {
         let (partition, start) = first.map_or((0, 0), |range| (range.partition, range.start));
         Self {
-            context,
             task,
             directory,
             name: format!("part-{task:05}-{partition}-{start:020}"),
             schema: Arc::clone(schema),
-            buffer: RowBuffer::new(context.memory),
+            buffer: RowBuffer::new(&context.memory),
             target: SinkDirectory {
-                store: Arc::clone(context.store),
+                store: Arc::clone(&context.store),
                 staging: context.staging.clone(),
             },
             open: BTreeMap::new(),
             grown: Vec::new(),
             counts: BTreeMap::new(),
             samples: Vec::new(),
+            context,
         }
     }
 
@@ -160,11 +158,11 @@ impl<'a> TaskFiles<'a> {
                 continue;
             };
             for rows in std::mem::take(&mut file.full) {
-                let piece = file.encode(rows, self.context, &mut self.buffer).await?;
+                let piece = file.encode(rows, &self.context, &mut self.buffer).await?;
                 file.sink.put(&self.target, piece).await?;
             }
             if file.encoder.has_full_pages(&file.waiting, &self.buffer) {
-                let memory = self.context.memory;
+                let memory = &self.context.memory;
                 let _permit = memory.encoder().await;
                 let written =
                     file.encoder
@@ -188,7 +186,7 @@ impl<'a> TaskFiles<'a> {
             FileKind::Data => Arc::clone(&self.schema),
             FileKind::Rejected => rejected_schema(),
         };
-        let encoder = Encoder::new(self.context.plan, kind, &schema)?;
+        let encoder = Encoder::new(&self.context.plan, kind, &schema)?;
         let name = format!("{}.{}", self.name, encoder.extension());
         let is_for_table = kind == FileKind::Data && self.context.plan.table.is_some();
         let parts = [if is_for_table { TABLE } else { "" }, directory, &name];
@@ -208,14 +206,14 @@ impl<'a> TaskFiles<'a> {
     }
 
     /// Writes the buffered rows and closes every file.
-    pub(crate) async fn close(mut self) -> Result<WrittenFiles, Error> {
+    pub(crate) async fn close(&mut self) -> Result<WrittenFiles, Error> {
         let mut files = BTreeMap::new();
         let mut closing = JoinSet::new();
         for mut file in std::mem::take(&mut self.open).into_values() {
             let rows = std::mem::take(&mut file.waiting);
-            let last = file.encode(rows, self.context, &mut self.buffer).await?;
+            let last = file.encode(rows, &self.context, &mut self.buffer).await?;
             let (ending, published) = file.end(last, &self.target, self.task).await?;
-            if closing.len() >= MAX_CLOSING {
+            if closing.len() >= self.context.memory.max_closing {
                 note_closed(&mut closing, &mut files).await?;
             }
             closing.spawn(async move { Ok((ending.finish().await?, published)) });
@@ -236,8 +234,8 @@ impl<'a> TaskFiles<'a> {
         }
         Ok(WrittenFiles {
             files,
-            counts: self.counts,
-            samples: self.samples,
+            counts: std::mem::take(&mut self.counts),
+            samples: std::mem::take(&mut self.samples),
             event_time_from,
         })
     }
@@ -300,13 +298,13 @@ impl OpenFile {
     async fn encode(
         &mut self,
         rows: WaitingRows,
-        context: FileContext<'_>,
+        context: &FileContext,
         buffer: &mut RowBuffer,
     ) -> Result<UploadChunk, Error> {
         if rows.is_empty() {
             return Ok(UploadChunk::default());
         }
-        let memory = context.memory;
+        let memory = &context.memory;
         let failed = |error| classify_error(&memory.spill_dir, error);
         // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;
@@ -353,7 +351,7 @@ impl OpenFile {
     }
 }
 
-impl ScanSink for TaskFiles<'_> {
+impl ScanSink for TaskFiles {
     type Rows = Chunk;
 
     fn drain(transform: &mut RecordTransform) -> Result<Chunk, TransformError> {
@@ -361,7 +359,7 @@ impl ScanSink for TaskFiles<'_> {
     }
 
     /// Spills the oldest rows if `bytes` more would exceed the limit. Blocks.
-    fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
+    async fn make_room(&mut self, bytes: usize) -> Result<(), Error> {
         self.buffer
             .bytes_to_keep(bytes)
             .map_or(Ok(()), |kept_bytes| self.spill(kept_bytes))
@@ -391,6 +389,6 @@ impl ScanSink for TaskFiles<'_> {
             self.spill(0)?;
         }
         self.write_full().await?;
-        self.make_room(0)
+        self.make_room(0).await
     }
 }

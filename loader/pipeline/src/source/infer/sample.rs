@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
-use broker_client::{BatchKind, Client};
+use broker_client::{BatchKind, Client, FetchOptions, ReadAheadOptions};
 
 use crate::error::{Error, Exit};
 use crate::job::JobConfig;
+use crate::job::clients::isolation;
 use crate::quantity::in_bytes;
-use crate::scan::ScanSource;
 use crate::scan::range::decompressed_cap;
 
 /// Records sampled at each end, shared among the partitions.
@@ -20,6 +20,8 @@ const MIN_RECORDS: usize = 100;
 const BYTES: usize = 32 << 20;
 /// The last offsets of a partition, which are sampled even if the ones before them were large.
 const TIP: i64 = 3;
+/// The buffer for each of the three parts: first, newest and last records.
+const READ_AHEAD_BYTES: usize = 8 << 20;
 
 /// An offset range of a partition to sample.
 pub(super) type SampleRange<'a> = (&'a TopicName, i32, Range<i64>);
@@ -35,25 +37,39 @@ pub(super) async fn sample(
 ) -> Result<(), Error> {
     ranges.retain(|(.., offsets)| !offsets.is_empty());
     let shares = ranges.len().max(1);
-    let reader = SampleReader {
-        source: ScanSource {
-            accepts_expiry: false,
-            client,
-            isolation: job.source.isolation,
-            max_batch_bytes: in_bytes(job.source.max_batch_bytes),
-            prefetch_bytes: 512 << 10,
-            retry_deadline: job.source.retry_deadline.as_duration(),
-            skips: &[],
-        },
-        records: (RECORDS / shares).max(MIN_RECORDS),
-        bytes: BYTES / shares,
-    };
-    let newest = i64::try_from(reader.records).unwrap_or(TIP);
+    let (records, bytes) = ((RECORDS / shares).max(MIN_RECORDS), BYTES / shares);
+    let newest = i64::try_from(records).unwrap_or(TIP);
+    let mut options = ReadAheadOptions::new(isolation(job.source.isolation), READ_AHEAD_BYTES);
+    options.range_bytes = bytes;
+    // Each part begins this many offsets before the end of a range, or at its start.
+    let parts = [i64::MAX, newest, TIP].map(|from_end| {
+        let expected = ranges.iter().map(|(topic, partition, offsets)| {
+            let start = offsets.start.max(offsets.end - from_end);
+            // Every other offset may be the marker of a transaction.
+            (
+                TopicName::clone(topic),
+                *partition,
+                start..offsets.end.min(start + 2 * newest),
+            )
+        });
+        (
+            from_end,
+            SampleReader {
+                client: client.reading_ahead(expected.collect(), options),
+                job,
+                records,
+                bytes,
+            },
+        )
+    });
     for (topic, partition, Range { start, end }) in ranges {
         let mut position = start;
-        for from in [start, end - newest, end - TIP] {
+        for (from_end, reader) in &parts {
             match reader
-                .read((topic, partition, position.max(from)..end), sampler)
+                .read(
+                    (topic, partition, position.max(end - from_end)..end),
+                    sampler,
+                )
                 .await
             {
                 Ok(reached) => position = reached,
@@ -68,7 +84,8 @@ pub(super) async fn sample(
 
 /// Reads a bounded sample.
 struct SampleReader<'a> {
-    source: ScanSource<'a>,
+    client: Client,
+    job: &'a JobConfig,
     records: usize,
     bytes: usize,
 }
@@ -80,8 +97,14 @@ impl SampleReader<'_> {
         (topic, partition, offsets): SampleRange<'_>,
         sampler: &mut SampleVisitor<'_>,
     ) -> Result<i64, Error> {
-        let cap = decompressed_cap(self.source.max_batch_bytes);
-        let mut fetch = self.source.fetch(topic, partition, offsets.clone());
+        let cap = decompressed_cap(in_bytes(self.job.source.max_batch_bytes));
+        let options = FetchOptions {
+            isolation: isolation(self.job.source.isolation),
+            prefetch_bytes: Some(self.bytes.min(READ_AHEAD_BYTES)),
+        };
+        let mut fetch = self
+            .client
+            .fetch_range(topic.clone(), partition, offsets.clone(), options);
         let (mut count, mut bytes) = (0, 0);
         while count < self.records
             && bytes <= self.bytes

@@ -2,14 +2,12 @@
 
 use broker_avro::framing::WireFormat;
 use broker_avro::schema::Schema;
-use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::record::Record;
 
 use super::writers::{SampledIds, WriterSchemas};
 use super::{InferenceInput, PinnedSchema, RowFormat, SampleSource, sample};
 use crate::columns::NumberUnit;
 use crate::decode::{RecordPart, ValueFormat};
-use crate::error::{Error, Exit};
+use crate::error::Error;
 
 /// The offsets before a run's start in which it looks for the last records that were loaded.
 const LAST_OFFSETS: i64 = 10;
@@ -80,14 +78,10 @@ impl InferenceInput<'_> {
             format.framing().unwrap_or(WireFormat::Bare),
             RecordPart::Value,
         );
-        for stretch in stretches {
-            let mut add = |topic: &TopicName, record: &Record<'_>| ids.add(topic, record);
-            match sample::sample(client, self.job, vec![stretch], &mut add).await {
-                // Retention may remove these records at any time, because they are already loaded.
-                Err(error) if error.exit() == Exit::OffsetsGone => {}
-                sampled => sampled?,
-            }
-        }
+        sample::sample(client, self.job, stretches, &mut |topic, record| {
+            ids.add(topic, record);
+        })
+        .await?;
         ids.look_up(&self.schemas, format).await
     }
 }

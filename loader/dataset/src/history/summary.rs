@@ -1,0 +1,172 @@
+//! All that a query needs from the runs, except their files. Internal to logferry.
+//!
+//! A table lists the files itself, so its maintenance stores this summary, and a query reads only the later manifests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::BoxFuture;
+use loader_rows::columns::TableSchema;
+use loader_rows::untaken::{Kind, OTHERS};
+use serde::{Deserialize, Serialize};
+
+use super::{RunContents, Runs};
+use crate::DatasetLocation;
+use crate::commit::markers::{read_cache, write_cache};
+use crate::envelope::Document;
+use crate::error::Error;
+use crate::layout::RunNumber;
+use crate::manifest::{FileKind, RunRef};
+
+/// Sums over the runs that readers see.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RunSummary {
+    /// The columns and the field ids of the runs with rows, newest first and without repetitions in a row.
+    pub schemas: Vec<(TableSchema, Option<Vec<i32>>)>,
+    /// The records in the files of rejected ones that no retry has superseded.
+    pub rejected: u64,
+    pub skipped: u64,
+    pub gaps: u64,
+    pub given_up_runs: u64,
+    /// The paths of the fields that runs have put into the rest column.
+    pub rest_fields: BTreeSet<String>,
+    /// The number of values that runs have dropped, by path.
+    pub dropped: BTreeMap<String, u64>,
+    /// The number of values that did not fit their columns, by path.
+    pub misfits: BTreeMap<String, u64>,
+    /// True if a row's event time is not from the first source.
+    pub has_unknown_times: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StoredSummary {
+    through: RunRef,
+    /// The number of runs up to that one which existed and were not pruned. It changes if one is lost or restored.
+    runs: usize,
+    summary: RunSummary,
+}
+
+impl Document for StoredSummary {
+    const FORMAT: &'static str = "logferry-summary";
+    const VERSION: u32 = 1;
+}
+
+impl RunSummary {
+    /// Adds the next older run.
+    pub fn add(&mut self, run: &RunContents<'_>) {
+        let rejected = run
+            .files
+            .iter()
+            .filter(|file| file.kind == FileKind::Rejected);
+        self.rejected += rejected.map(|file| file.rows).sum::<u64>();
+        self.skipped += run.counts.skipped;
+        self.gaps += run.accepted_gaps as u64;
+        self.given_up_runs += u64::from(run.given_up);
+        if run.counts.rows == 0 {
+            return;
+        }
+        if self
+            .schemas
+            .last()
+            .is_none_or(|(newer, _)| newer != run.schema)
+        {
+            self.schemas.push((
+                run.schema.clone(),
+                run.table.as_ref().map(|pin| pin.field_ids.clone()),
+            ));
+        }
+        self.has_unknown_times |= run.event_time_from.iter().skip(1).any(|rows| *rows > 0);
+        self.rest_fields.extend(
+            run.untaken
+                .names(Kind::RestFields)
+                .map(|(path, _)| path.clone()),
+        );
+        // Manifests of version 1 name no fields.
+        if run.unknown_fields > 0 && run.untaken.is_empty() {
+            self.rest_fields.insert(OTHERS.to_owned());
+        }
+        for (kind, counts) in [
+            (Kind::DroppedFields, &mut self.dropped),
+            (Kind::MisfitValues, &mut self.misfits),
+        ] {
+            for (path, tally) in run.untaken.names(kind) {
+                *counts.entry(path.clone()).or_default() += tally.count;
+            }
+        }
+    }
+
+    fn append(&mut self, older: Self) {
+        self.schemas.extend(older.schemas);
+        self.schemas.dedup_by(|older, newer| older.0 == newer.0);
+        self.rejected += older.rejected;
+        self.skipped += older.skipped;
+        self.gaps += older.gaps;
+        self.given_up_runs += older.given_up_runs;
+        self.has_unknown_times |= older.has_unknown_times;
+        self.rest_fields.extend(older.rest_fields);
+        for (counts, more) in [
+            (&mut self.dropped, older.dropped),
+            (&mut self.misfits, older.misfits),
+        ] {
+            for (path, count) in more {
+                *counts.entry(path).or_default() += count;
+            }
+        }
+    }
+
+    /// The paths at which the rest column may have values.
+    pub fn leftovers(&self) -> impl Iterator<Item = &String> {
+        self.rest_fields.iter().chain(self.misfits.keys())
+    }
+
+    /// Sums up all runs, with the help of the stored summary unless that is damaged or outdated.
+    pub fn of(mut runs: Runs<'_>) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let (location, mut summary) = (runs.location, Self::default());
+            let stored = read_cache(
+                location,
+                &location.layout.summary(),
+                |stored: &StoredSummary| stored.through,
+            )
+            .await;
+            if let Some(mut stored) =
+                stored.filter(|stored| stored.runs == runs.unpruned_through(stored.through.number))
+            {
+                let through = stored.through.number;
+                let mut add = |run: RunContents<'_>| {
+                    for file in run.retry.iter().filter(|file| file.run.number <= through) {
+                        stored.summary.rejected =
+                            stored.summary.rejected.saturating_sub(file.records);
+                    }
+                    summary.add(&run);
+                };
+                runs.visit_after(through, &mut add).await?;
+                if !runs.is_rewound(through) {
+                    summary.append(stored.summary);
+                    return Ok(summary);
+                }
+            }
+            runs.visit_after(RunNumber(0), |run| summary.add(&run))
+                .await?;
+            Ok(summary)
+        })
+    }
+
+    /// Brings the stored summary up to date.
+    pub fn store(location: &DatasetLocation) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let mut all = Runs::of(location).await?;
+            if let Some(newest) = all.peek().await? {
+                let stored = StoredSummary {
+                    through: newest.run_ref(),
+                    runs: all.unpruned_through(newest.number),
+                    summary: Self::of(all).await?,
+                };
+                write_cache(location, &location.layout.summary(), &stored).await;
+            }
+            Ok(())
+        })
+    }
+}
