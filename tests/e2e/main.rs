@@ -63,6 +63,7 @@
 //! | `formats` | Protobuf, JSON Schema, change events and lines of text; paths, keys, filters, masks and `source.end` |
 //! | `zookeeper_consumers` | `cat` in a group commits what it has written; consumers come and go over 64 partitions |
 //! | `sql` | queries over archive and tail, their output and their bad input; windows and joins through kills |
+//! | `round_trips` | the requests to a distant broker or NameNode, and their longest chain |
 //! | `cases` | small inputs for faults that users of other loaders reported |
 //! | `flights` | 336,776 real records, every value compared |
 //!
@@ -131,6 +132,7 @@ mod resumption;
 mod retry;
 mod rewind;
 mod rng;
+mod round_trips;
 mod security;
 mod signals;
 mod source_changes;

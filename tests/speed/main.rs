@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | file | threads | mirror | sql | tables | tools] [--rounds N]
+//!                               | audited | audit | cluster | loads | formats | file | nested | threads | partitions
+//!                               | distance | mirror | distant-mirror | sql | tables | tools] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
 //!  pre-encoded ────┼─► Apache Kafka     ├──► records per CPU second of the server, a ratio for each round,
@@ -35,11 +36,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
-use test_support::Scratch;
-
 use load::Load;
 use peers::Peer;
 use rounds::{Rounds, short};
+use test_support::Scratch;
 
 /// Benchmarks the broker against Apache Kafka and a minimal baseline server.
 #[derive(Debug, Parser)]
@@ -93,6 +93,26 @@ enum Part {
     },
     /// A file of JSON lines to Parquet, beside an earlier build. Runs only by name.
     File(loads::files::Options),
+    /// Nested JSON to Parquet, beside two file readers. Runs only by name.
+    Nested {
+        /// An earlier build of logferry, to compare with.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
+    /// A load of 1,000 partitions at 30 ms, beside Spark and a Python script. Runs only by name.
+    Partitions,
+    /// A load of one partition at 30 ms, beside the same without a delay. Runs only by name.
+    Distance {
+        /// Records in the partition.
+        #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
+        records: u64,
+    },
+    /// Mirrors of one partition at 80 ms. Runs only by name.
+    DistantMirror {
+        /// An earlier build of logferry, to compare with.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
     /// The elapsed time of a load on one thread and on two. Runs only by name.
     Threads {
         /// Records in the topic.
@@ -172,6 +192,10 @@ fn main() -> Result<()> {
         Part::Audited => audit::producer(rounds),
         Part::Audit(options) => audit::report(options, rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
+        Part::Nested { earlier } => loads::nested::run(earlier.as_deref(), rounds),
+        Part::Partitions => loads::network::many_partitions(rounds),
+        Part::Distance { records } => loads::network::one_partition(records, rounds),
+        Part::DistantMirror { earlier } => mirror::run_distant(earlier.as_deref(), rounds),
         Part::Loads { records } => loads::run(records, rounds),
         Part::Formats { records, earlier } => match earlier {
             Some(earlier) => loads::formats::compare_builds(records, rounds, &earlier),

@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use broker_client::{Client, ClientConfig, Error, IsolationLevel, OffsetSpec};
-use test_support::{KafkaOptions, Process, Scratch, jars, java, probe};
+use test_support::{DelayProxy, KafkaOptions, Process, Scratch, jars, java, probe};
 use tokio::runtime::Runtime;
 
 use crate::cost::Cost;
 use crate::load::Load;
-use crate::peers::{Peer, logferry};
+use crate::peers::{Peer, logferry, rate};
 use crate::rounds::Rounds;
 use crate::{LARGE_BATCHES, fill_page_cache, say};
 
@@ -31,6 +31,9 @@ struct Route<'a> {
     topic: &'static str,
     source: &'a Peer,
     target: &'a Peer,
+    /// The address at which the mirror reaches the source.
+    through: &'a str,
+    partitions: i32,
 }
 
 struct Mirror<'a> {
@@ -50,6 +53,8 @@ pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
         topic,
         source: &source,
         target,
+        through: &source.address,
+        partitions: LARGE_BATCHES.partitions,
     };
     say(
         "The target is Apache Kafka. \"into logferry\" is logferry's mirror with a logferry broker as its target.",
@@ -59,17 +64,53 @@ pub(crate) fn run(records: u64, rounds: usize) -> Result<()> {
         Mirror::start("into logferry", route("second", &ours), logferry_mirror)?,
         Mirror::start("MirrorMaker 2", route("third", &kafka), mirror_maker)?,
     ];
+    compare(&mirrors, records, rounds)
+}
+
+/// Copies 200 MB of one partition in each round, through a proxy that delays each request by 80 ms.
+pub(crate) fn run_distant(earlier: Option<&Path>, rounds: usize) -> Result<()> {
+    let (source, kafka, ours) = (Peer::kafka()?, Peer::kafka()?, Peer::ours()?);
+    let proxy = DelayProxy::start(&source.address, Duration::from_millis(80))?;
+    let through = &proxy.address();
+    let route = |topic, target| Route {
+        topic,
+        source: &source,
+        target,
+        through,
+        partitions: 1,
+    };
+    let mut mirrors = vec![
+        Mirror::start("logferry", route("first", &kafka), logferry_mirror)?,
+        Mirror::start("into logferry", route("second", &ours), logferry_mirror)?,
+        Mirror::start("MirrorMaker 2", route("third", &kafka), mirror_maker)?,
+    ];
+    if let Some(binary) = earlier {
+        mirrors.push(Mirror::start(
+            "earlier build",
+            route("fourth", &kafka),
+            |route, directory| {
+                let mut command = Command::new(binary);
+                command.args(logferry_mirror(route, directory)?.get_args());
+                Ok(command)
+            },
+        )?);
+    }
+    compare(&mirrors, 500 * REQUEST_RECORDS, rounds)
+}
+
+fn compare(mirrors: &[Mirror<'_>], records: u64, rounds: usize) -> Result<()> {
     let mut costs = Vec::new();
     for _ in 0..=rounds {
         let round = mirrors.iter().map(|mirror| mirror.copy(records));
         costs.push(round.collect::<Result<Vec<_>>>()?);
     }
-    for mirror in &mirrors {
+    for mirror in mirrors {
         mirror.verify(REQUEST_RECORDS + records * u64::try_from(costs.len())?)?;
     }
     // The first round warms up the JVMs.
     costs.remove(0);
-    let names = mirrors.each_ref().map(|mirror| mirror.name);
+    let names = Vec::from_iter(mirrors.iter().map(|mirror| mirror.name));
+    Rounds::of(&names, &costs, |cost| rate(records, cost.wall)).print(TITLE, "records/s")?;
     Rounds::of(&names, &costs, |cost| cost.per_cpu_second(records))
         .print(TITLE, "records/CPU s")?;
     Rounds::of(&names, &costs, Cost::megabytes).print(TITLE, "MB at the peak")
@@ -81,6 +122,7 @@ impl Route<'_> {
             topic: self.topic,
             records,
             connections: 1,
+            partitions: self.partitions,
             ..LARGE_BATCHES
         };
         load.produce(&self.source.address)
@@ -92,11 +134,9 @@ impl<'a> Mirror<'a> {
     fn start(
         name: &'static str,
         route: Route<'a>,
-        configure: fn(Route<'_>, &Path) -> Result<Command>,
+        configure: impl Fn(Route<'_>, &Path) -> Result<Command>,
     ) -> Result<Self> {
-        route
-            .source
-            .create_topic(route.topic, LARGE_BATCHES.partitions)?;
+        route.source.create_topic(route.topic, route.partitions)?;
         route.produce(REQUEST_RECORDS)?;
         let (runtime, scratch) = (Runtime::new()?, Scratch::new("logferry-speed-")?);
         let target_client =
@@ -133,7 +173,7 @@ impl<'a> Mirror<'a> {
     /// Returns the sum of the copy's last stable offsets, which includes a few transaction markers.
     fn end_offsets(&self) -> Result<u64> {
         let topic = self.route.topic.parse()?;
-        let partitions: Vec<_> = (0..LARGE_BATCHES.partitions).collect();
+        let partitions: Vec<_> = (0..self.route.partitions).collect();
         let (at, isolation) = (OffsetSpec::Latest, IsolationLevel::ReadCommitted);
         let request = self
             .target_client
@@ -170,7 +210,7 @@ impl<'a> Mirror<'a> {
 }
 
 fn logferry_mirror(route: Route<'_>, directory: &Path) -> Result<Command> {
-    let (topic, source, target) = (route.topic, &route.source.address, &route.target.address);
+    let (topic, source, target) = (route.topic, route.through, &route.target.address);
     let settings = format!(
         "target.brokers = ['{target}']
         mirror = [{{ brokers = ['{source}'], topics = ['{topic}'] }}]"
@@ -184,13 +224,19 @@ fn logferry_mirror(route: Route<'_>, directory: &Path) -> Result<Command> {
 
 /// Configures the dedicated mode for throughput, with the heap and the collector of Kafka's own script.
 fn mirror_maker(route: Route<'_>, directory: &Path) -> Result<Command> {
-    let (topic, source, target) = (route.topic, &route.source.address, &route.target.address);
+    let (topic, source, target) = (route.topic, route.through, &route.target.address);
+    let fetch_bytes = if source == route.source.address {
+        1 << 20
+    } else {
+        32 << 20
+    };
     let cores = std::thread::available_parallelism()?;
     let settings = format!(
         "clusters = from, to
         from.bootstrap.servers = {source}
         from.consumer.max.poll.records = 5000
-        from.consumer.receive.buffer.bytes = -1
+        from.consumer.max.partition.fetch.bytes = {fetch_bytes}
+         from.consumer.receive.buffer.bytes = -1
         to.bootstrap.servers = {target}
         to.producer.batch.size = 262144
         to.producer.send.buffer.bytes = -1

@@ -6,6 +6,7 @@ pub(crate) mod clients;
 mod convert;
 mod erase;
 mod follow;
+mod history;
 pub(crate) mod identity;
 mod imported_files;
 mod library;

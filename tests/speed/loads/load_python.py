@@ -15,7 +15,7 @@ import fastavro
 import orjson
 import pyarrow as pa
 import pyarrow.parquet as pq
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_END, Consumer, KafkaException, TopicPartition
 from events import AVRO_SCHEMA, HOUR_MS, SQL_COLUMNS
 
 ARROW_SCHEMA = pa.schema({name: pa.string() if kind == "STRING" else pa.int64() for name, kind in SQL_COLUMNS.items()})
@@ -36,7 +36,8 @@ def consume(topic: str, broker: str) -> Iterator[list[bytes]]:
         }
     )
     partitions = [TopicPartition(topic, index, 0) for index in consumer.list_topics(topic).topics[topic].partitions]
-    remaining = sum(consumer.get_watermark_offsets(partition)[1] for partition in partitions)
+    ends = consumer.offsets_for_times([TopicPartition(topic, one.partition, OFFSET_END) for one in partitions])
+    remaining = sum(end.offset for end in ends)
     consumer.assign(partitions)
     while remaining:
         messages = consumer.consume(min(remaining, BATCH_RECORDS), timeout=60)

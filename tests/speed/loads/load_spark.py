@@ -34,6 +34,7 @@ for _ in sys.stdin:
     source = {"subscribe": topic, "kafka.bootstrap.servers": broker, "kafka.max.poll.records": "10000"}
     rows = spark.read.load(format="kafka", **source).select(event.alias("row"))
     rows = rows.selectExpr("row.*", f"row.ts DIV {HOUR_MS} % 24 AS hour")
-    rows.write.parquet("output", partitionBy="hour", compression="zstd")
+    # A thousand partitions would otherwise make a thousand tasks, each with its own files.
+    rows.coalesce(6).write.parquet("output", partitionBy="hour", compression="zstd")
     print("loaded", flush=True)
 spark.stop()

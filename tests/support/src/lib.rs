@@ -16,6 +16,7 @@
 pub mod cache;
 mod certificates;
 pub mod clock;
+mod delay_proxy;
 mod go;
 mod hdfs;
 pub mod jars;
@@ -46,6 +47,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 pub use certificates::{Authority, Identity};
+pub use delay_proxy::{DelayProxy, RequestCounts};
 pub use go::{go_build, go_package_folder};
 pub use hdfs::{Hdfs, HdfsNode, HdfsOptions, HdfsStatus};
 pub use java::{Answer, compile as compile_java, compile_strictly as compile_java_strictly, java};
