@@ -28,7 +28,9 @@ use broker_protocol::messages::{Message as _, Request};
 use broker_protocol::{ByteString, EncodeError};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
+};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -39,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{ClientConfig, split_address};
 use crate::error::{Error, Result};
 use crate::fetch_size::FetchSizes;
+use crate::frame_buffers::{self, FrameBuffers};
 use crate::handshake;
 use crate::quota::ThrottleState;
 use crate::sasl::Login;
@@ -683,8 +686,16 @@ impl SocketTask {
 
     async fn read(&self, socket: impl AsyncRead + Unpin + Send) -> Error {
         let mut socket = BufReader::with_capacity(16 << 10, socket);
+        let mut buffers = FrameBuffers::default();
         loop {
-            let frame = match self.read_frame(&mut socket).await {
+            if !buffers.is_empty()
+                && tokio::time::timeout(frame_buffers::MAX_IDLE, socket.fill_buf())
+                    .await
+                    .is_err()
+            {
+                buffers = FrameBuffers::default();
+            }
+            let frame = match self.read_frame(&mut socket, &mut buffers).await {
                 Ok(frame) => frame,
                 Err(error) => return error,
             };
@@ -698,6 +709,7 @@ impl SocketTask {
     async fn read_frame(
         &self,
         socket: &mut BufReader<impl AsyncRead + Unpin + Send>,
+        buffers: &mut FrameBuffers,
     ) -> Result<Bytes> {
         let cut = |error| self.shared.disconnected(Some(error));
         let mut prefix = [0; PREFIX_LEN];
@@ -730,7 +742,7 @@ impl SocketTask {
                 });
             }
         };
-        let mut frame = BytesMut::with_capacity(size);
+        let mut frame = buffers.take(size);
         while frame.len() < size {
             let missing = size - frame.len();
             if socket
@@ -742,6 +754,6 @@ impl SocketTask {
                 return Err(cut(io::ErrorKind::UnexpectedEof.into()));
             }
         }
-        Ok(frame.freeze())
+        Ok(buffers.freeze(frame))
     }
 }

@@ -41,6 +41,7 @@ mod error;
 mod fetch;
 mod fetch_size;
 mod fingerprint;
+mod frame_buffers;
 mod group;
 mod handshake;
 mod leader;

@@ -229,17 +229,17 @@ impl OffsetLookup<'_> {
         let is_new = all.iter().all(|p| self.known.get(topic, *p).is_none());
         let new: &[i32] = if is_new { &led } else { &[] };
 
-        // Query starts before ends, or a deletion in between could put a start after its end. `log_ranges` is
-        // not used because the epochs are needed.
-        let mut earliest = self.list(topic, &led, OffsetSpec::Earliest).await?;
-        let mut ends = self.list(topic, &led, OffsetSpec::Latest).await?;
-        let (mut starts, mut complete, mut job_ends, mut checked, sizes, settings) = futures::try_join!(
-            self.starts(topic, new, &all).boxed(),
+        let ((mut earliest, mut ends), sizes, settings) = futures::try_join!(
+            self.bounds(topic, &led).boxed(),
+            self.sizes(topic).map(Ok).boxed(),
+            readable_settings(self.client, topic).boxed(),
+        )?;
+        // These answers must be at least as new as the ends.
+        let (mut starts, mut complete, mut job_ends, mut checked) = futures::try_join!(
+            self.starts(topic, new, &all, &earliest).boxed(),
             self.list_at(topic, &led, self.complete_at_ms).boxed(),
             self.job_ends(metadata, &led).boxed(),
             self.check_positions(metadata).map(Ok).boxed(),
-            self.sizes(topic).map(Ok).boxed(),
-            readable_settings(self.client, topic).boxed(),
         )?;
         let settings = settings.unwrap_or_default();
         let policy = settings
@@ -283,6 +283,30 @@ impl OffsetLookup<'_> {
             origin: TopicOrigin::of_copy(topic, &settings),
             partitions,
         })
+    }
+
+    /// Returns the starts and the ends of logs. Unlike `log_ranges`, it keeps the epochs.
+    async fn bounds(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+    ) -> Result<(LookupResults, LookupResults), Error> {
+        let list = |at| self.list(topic, partitions, at).boxed();
+        let (starts, ends) =
+            futures::try_join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest))?;
+        // A deletion between the two answers can put a start after its end.
+        let is_reversed = starts
+            .values()
+            .zip(ends.values())
+            .any(|both| matches!(both, (Ok(start), Ok(end)) if start.offset > end.offset));
+        Ok((
+            starts,
+            if is_reversed {
+                list(OffsetSpec::Latest).await?
+            } else {
+                ends
+            },
+        ))
     }
 
     async fn check_positions(
@@ -422,12 +446,16 @@ impl OffsetLookup<'_> {
         topic: &TopicName,
         partitions: &[i32],
         all: &[i32],
+        earliest: &LookupResults,
     ) -> Result<BTreeMap<i32, Result<Option<i64>, broker_client::Error>>, Error> {
-        let spec = match &self.job.source.start {
+        let listed = match &self.job.source.start {
             _ if partitions.is_empty() => return Ok(BTreeMap::new()),
-            StartAt::Earliest => OffsetSpec::Earliest,
-            StartAt::Latest => OffsetSpec::Latest,
-            StartAt::Time(time) => OffsetSpec::Timestamp(time.as_millisecond()),
+            StartAt::Earliest => earliest.clone(),
+            StartAt::Latest => self.list(topic, partitions, OffsetSpec::Latest).await?,
+            StartAt::Time(time) => {
+                self.list_at(topic, partitions, Some(time.as_millisecond()))
+                    .await?
+            }
             StartAt::Group(_) | StartAt::Connect(_) | StartAt::Offsets(_) => {
                 let offsets = start_offsets::offsets(self.client, self.job, topic, all).await?;
                 return Ok(offsets
@@ -436,7 +464,7 @@ impl OffsetLookup<'_> {
                     .collect());
             }
         };
-        let listed = self.list(topic, partitions, spec).await?;
+
         Ok(listed
             .into_iter()
             .map(|(p, answer)| (p, answer.map(|at| (at.offset >= 0).then_some(at.offset))))
