@@ -33,13 +33,16 @@ fn count(what: &str, proxy: &DelayProxy, command: &mut Command) -> (RequestCount
     (counts, String::from_utf8(output.stdout).unwrap())
 }
 
+fn spread(brokers: &str, numbers: Range<u64>) {
+    produce_batches(brokers, &events(numbers.start, numbers.end, 10_000), 10);
+}
+
+/// Sends the next `count` lines to each partition.
 #[tokio::main]
-async fn spread(brokers: &str, numbers: Range<u64>) {
+async fn produce_batches(brokers: &str, lines: &[String], count: usize) {
     let client = Client::connect(ClientConfig::new(brokers)).await.unwrap();
     let producer = client.producer(ProducerConfig::default()).unwrap();
-    for (partition, lines) in
-        (0..PARTITIONS).zip(events(numbers.start, numbers.end, 10_000).chunks(10))
-    {
+    for (partition, lines) in (0..).zip(lines.chunks(count)) {
         for line in lines {
             let record = ProducerRecord::new("t".parse().unwrap(), line.clone());
             drop(
@@ -130,6 +133,25 @@ fn a_thousand_partitions_of_apache_kafka_share_their_requests() {
     a_thousand_partitions_share_their_requests(
         Kafka::start(&KafkaOptions::default()).unwrap().bootstrap(),
     );
+}
+
+#[test]
+fn partitions_with_a_large_batch_after_a_small_one_share_their_requests() {
+    let broker = OurBroker::start();
+    create_topic(&broker.address, "t", 200, &[]);
+    let mut rng = Rng(1);
+    for words in [1, 2_000] {
+        let line = String::from_iter((0..words).map(|_| rng.next().to_string()));
+        produce_batches(&broker.address, &vec![line; 200], 1);
+    }
+    let proxy = DelayProxy::start(&broker.address, Duration::ZERO).unwrap();
+    let (counts, output) = count(
+        "uneven batches",
+        &proxy,
+        logferry().args(["cat", "t", "-b", &proxy.address()]),
+    );
+    assert_eq!(output.lines().count(), 400);
+    assert!(counts.total <= 40, "{counts:?}");
 }
 
 #[test]

@@ -195,6 +195,7 @@ enum ConnectionState {
 struct ConnectionShared {
     address: Arc<str>,
     state: Mutex<ConnectionState>,
+    buffers: Mutex<FrameBuffers>,
     /// The handshake is over, authentication included.
     open: AtomicBool,
     /// A response arrived after the handshake, so the broker has accepted this client.
@@ -369,6 +370,7 @@ impl Connection {
         let shared = Arc::new(ConnectionShared {
             address,
             state,
+            buffers: Mutex::default(),
             open: AtomicBool::new(false),
             welcome: AtomicBool::new(false),
         });
@@ -411,6 +413,11 @@ impl Connection {
     /// Returns true if no response is pending, even for a dropped call.
     pub(crate) fn is_idle(&self) -> bool {
         matches!(&*self.shared.state.lock(), ConnectionState::Open(waiting) if waiting.is_empty())
+    }
+
+    /// Frees the memory of past responses, which no reader's budget covers any longer.
+    pub(crate) fn free_buffers(&self) {
+        self.shared.buffers.lock().clear();
     }
 
     /// Sends a request in the highest common version within `wanted` and waits for its response.
@@ -686,16 +693,15 @@ impl SocketTask {
 
     async fn read(&self, socket: impl AsyncRead + Unpin + Send) -> Error {
         let mut socket = BufReader::with_capacity(16 << 10, socket);
-        let mut buffers = FrameBuffers::default();
         loop {
-            if !buffers.is_empty()
+            if !self.shared.buffers.lock().is_empty()
                 && tokio::time::timeout(frame_buffers::MAX_IDLE, socket.fill_buf())
                     .await
                     .is_err()
             {
-                buffers = FrameBuffers::default();
+                self.shared.buffers.lock().clear();
             }
-            let frame = match self.read_frame(&mut socket, &mut buffers).await {
+            let frame = match self.read_frame(&mut socket).await {
                 Ok(frame) => frame,
                 Err(error) => return error,
             };
@@ -709,7 +715,6 @@ impl SocketTask {
     async fn read_frame(
         &self,
         socket: &mut BufReader<impl AsyncRead + Unpin + Send>,
-        buffers: &mut FrameBuffers,
     ) -> Result<Bytes> {
         let cut = |error| self.shared.disconnected(Some(error));
         let mut prefix = [0; PREFIX_LEN];
@@ -742,7 +747,7 @@ impl SocketTask {
                 });
             }
         };
-        let mut frame = buffers.take(size);
+        let mut frame = self.shared.buffers.lock().take(size);
         while frame.len() < size {
             let missing = size - frame.len();
             if socket
@@ -754,6 +759,6 @@ impl SocketTask {
                 return Err(cut(io::ErrorKind::UnexpectedEof.into()));
             }
         }
-        Ok(buffers.freeze(frame))
+        Ok(self.shared.buffers.lock().freeze(frame))
     }
 }

@@ -13,12 +13,16 @@ const MIN_BYTES: usize = 4 << 20;
 pub(crate) const MAX_IDLE: Duration = Duration::from_millis(500);
 
 /// The buffers of the last two responses, which their readers may still hold.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct FrameBuffers([Option<BytesMut>; 2]);
 
 impl FrameBuffers {
     pub(crate) const fn is_empty(&self) -> bool {
         matches!(self.0, [None, None])
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.0 = [None, None];
     }
 
     /// Returns an empty buffer with room for a response.

@@ -126,6 +126,7 @@ impl ConnectionPool {
         if !connection.is_idle() {
             return;
         }
+        connection.free_buffers();
         let mut idle = self.idle.lock();
         let connections = idle.entry(Arc::clone(connection.address())).or_default();
         if connections.len() < IDLE_KEPT {

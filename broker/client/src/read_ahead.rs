@@ -26,8 +26,6 @@ use crate::offsets::IsolationLevel;
 
 /// The ranges that one round of fetches looks at.
 const MAX_RANGES: usize = 2_000;
-/// After a failure, reads fetch by themselves for this long, with their own retries.
-const PAUSE: Duration = Duration::from_secs(1);
 /// The time that a round may take, which delays the error of a read if its broker hangs.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -79,7 +77,10 @@ struct RangeQueue {
     current: usize,
     /// From the last round that brought records.
     estimate: Option<SizeEstimate>,
+    /// After a failed round, reads fetch by themselves for this long, with their own retries. It doubles with each failure.
+    pause: Duration,
     paused_until: Instant,
+    throttled_until: Instant,
 }
 
 #[derive(Debug)]
@@ -87,6 +88,8 @@ struct QueuedRange {
     place: ReadPosition,
     /// From an earlier response for this range.
     estimate: Option<SizeEstimate>,
+    /// The least size to ask for, which grows while responses end before the range does.
+    min_bytes: usize,
     state: RangeState,
 }
 
@@ -130,6 +133,7 @@ impl Client {
                 queued.push(QueuedRange {
                     place,
                     estimate: None,
+                    min_bytes: 0,
                     state: RangeState::Waiting,
                 });
             }
@@ -139,7 +143,9 @@ impl Client {
             ranges: queued,
             current: 0,
             estimate: None,
+            pause: Duration::ZERO,
             paused_until: Instant::now(),
+            throttled_until: Instant::now(),
         });
         Self {
             inner: Arc::clone(&self.inner),
@@ -210,7 +216,7 @@ impl QueuedRange {
         let (offsets, estimate) = (start..answered.position(), SizeEstimate::of(&batches));
         let is_enough = offsets.end >= self.place.end || bytes >= options.range_bytes;
         // The mere starts of many ranges would fill the buffer, and each would still need a fetch of its own.
-        if !offsets.is_empty() && (is_enough || is_current || self.estimate.is_some()) {
+        if !offsets.is_empty() && (is_enough || is_current) {
             // Messages in a legacy format grow when they are converted.
             let bytes = bytes.max(estimate.map_or(0, |found| found.bytes));
             self.state = RangeState::Held(
@@ -221,6 +227,9 @@ impl QueuedRange {
                 },
                 bytes,
             );
+        } else if !offsets.is_empty() && self.estimate.is_some() {
+            // The first batches do not show the size of the next one.
+            self.min_bytes = self.min_bytes.max(bytes).saturating_mul(4);
         }
         self.estimate = estimate.or(self.estimate);
         estimate
@@ -241,6 +250,10 @@ impl RangeQueue {
         if Instant::now() < self.paused_until {
             return;
         }
+        if Instant::now() < self.throttled_until {
+            tokio::time::sleep_until(self.throttled_until).await;
+        }
+        let started = Instant::now();
         let fetches = self.next_fetches(client).unwrap_or_default();
         let config = &client.inner.config;
         let limit = TIMEOUT
@@ -250,9 +263,13 @@ impl RangeQueue {
             .iter()
             .map(|(address, fetch)| tokio::time::timeout(limit, self.send(client, address, fetch)));
         let (responses, mut estimates) = (join_all(sent).await, Vec::new());
+        self.pause = match responses.iter().all(|sent| matches!(sent, Ok(Ok(_)))) {
+            true => Duration::ZERO,
+            false => self.pause.max(started.elapsed()) * 2,
+        };
+        self.paused_until = Instant::now() + self.pause;
         for (fetch, responses) in fetches.values().zip(responses) {
             let Ok(Ok(responses)) = responses else {
-                self.paused_until = Instant::now() + PAUSE;
                 continue;
             };
             for ((index, leader), response) in fetch.ranges.iter().zip(responses) {
@@ -261,8 +278,9 @@ impl RangeQueue {
                 };
                 match response {
                     Ok(response) => {
-                        self.paused_until =
-                            self.paused_until.max(Instant::now() + response.throttle);
+                        self.throttled_until = self
+                            .throttled_until
+                            .max(Instant::now() + response.throttle.min(limit));
                         estimates.extend(range.receive(
                             response,
                             leader,
@@ -330,10 +348,11 @@ impl RangeQueue {
             .estimate
             .or(self.estimate)
             .unwrap_or(SizeEstimate::GUESS);
-        estimate.for_range(
+        let (likely, asked) = estimate.for_range(
             range.place.position..range.place.end,
             self.options.range_bytes,
-        )
+        );
+        (likely.max(range.min_bytes / 2), asked.max(range.min_bytes))
     }
 
     async fn send(

@@ -23,8 +23,9 @@ use crate::run::task::spool::DiskBytes;
 
 /// The largest useful prefetch, in bytes. The client takes more than 4 MiB of it only for a distant broker.
 const MAX_PREFETCH: usize = 64 << 20;
-/// The files that all tasks, and at least that each one, may close at once. Each has a socket and waits for its replicas.
+/// The files that all tasks together close at once. Each has a socket and waits for its replicas.
 const MAX_CLOSING: usize = 128;
+/// The files that each task may close at once, however many tasks run.
 const MIN_CLOSING: usize = 16;
 /// The largest useful amount of decoded rows to buffer before sorting, in bytes.
 const MAX_PENDING: usize = 16 << 20;
@@ -82,8 +83,9 @@ impl TaskMemory {
         Self {
             prefetch_bytes: engine.prefetch_bytes.map_or(prefetch, in_bytes),
             pending_bytes: pending,
+            // Shared fetches may hold half a prefetch while one range takes a whole one.
             held_bytes: (share / 2)
-                .saturating_sub(prefetch + 2 * pending + TASK_OVERHEAD)
+                .saturating_sub(prefetch + prefetch / 2 + 2 * pending + TASK_OVERHEAD)
                 .clamp(2 * part, 6 * part),
             max_tasks,
             max_closing: (MAX_CLOSING / tasks).max(MIN_CLOSING),

@@ -25,7 +25,7 @@ use crate::source::start_offsets;
 
 /// The maximum number of positions checked concurrently. Each check holds one record batch.
 const MAX_CONCURRENT_CHECKS: usize = 8;
-/// The topics that are looked up at once, each with its own checks.
+/// The topics that are looked up at once, each with its own checks and its own buffer for shared fetches.
 const MAX_CONCURRENT_TOPICS: usize = 4;
 
 /// The state of the source.

@@ -75,7 +75,6 @@ pub(super) struct DirectColumn {
     write_page: fn(&mut Self, &[ArrayRef], &mut PageBuffers) -> Result<(), EncodeError>,
     page_limit: RowGroupCut,
     field: FieldRef,
-
     dictionary: Dictionary,
     /// False once the dictionary is full.
     uses_dictionary: bool,
@@ -108,7 +107,6 @@ impl DirectColumn {
                 properties.data_page_size_limit(),
             ),
             field: Arc::clone(&leaf.field),
-
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
             uses_dictionary: properties.dictionary_enabled(column.path())
                 && column.physical_type() != PhysicalType::BOOLEAN,

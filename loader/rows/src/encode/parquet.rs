@@ -89,7 +89,6 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             settings: settings.clone(),
             file: None,
             open_columns: Vec::new(),
-
             rows: 0,
         })
     }
