@@ -3,6 +3,7 @@
 use std::fs;
 use std::mem::MaybeUninit;
 use std::path::Path;
+use std::process::Command;
 
 use rustix::fs::inotify;
 
@@ -122,7 +123,35 @@ fn a_query_says_the_same_with_and_without_the_summary() {
     compare(&table, "rejected: 2");
     table.load_runs(2);
     table.run("maintain", &[]).expect(0);
-    fs::remove_dir_all(dataset.join("run=000006")).unwrap();
+    let (run, backup) = (dataset.join("run=000006"), dataset.with_extension("backup"));
+    fs::rename(&run, &backup).unwrap();
     table.run("prune", &["--missing", "--execute"]).expect(0);
     compare(&table, "given up: 1");
+    fs::remove_dir_all(&run).unwrap();
+    fs::rename(&backup, &run).unwrap();
+    compare(&table, "rejected: 3");
+}
+
+#[test]
+fn a_run_from_a_backup_is_swept_again() {
+    let mut table = Fixture::new(TABLE);
+    table.load_runs(3);
+    let dataset = Path::new(&table.job.dataset);
+    let (run, backup) = (dataset.join("run=000001"), dataset.with_extension("backup"));
+    assert_success(
+        &Command::new("cp")
+            .arg("-a")
+            .args([&run, &backup])
+            .output()
+            .unwrap(),
+    );
+    let sweep = || {
+        assert!(run.join("_table").try_exists().unwrap());
+        table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+        assert!(!run.join("_table").try_exists().unwrap());
+    };
+    sweep();
+    fs::remove_dir_all(&run).unwrap();
+    fs::rename(&backup, &run).unwrap();
+    sweep();
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use loader_store::{Entry, StorePath, ops};
+use serde::{Deserialize, Serialize};
 
 use super::flags;
 use super::latest::read_manifest;
@@ -152,15 +153,50 @@ pub async fn write_cache<D: Document + Sync>(
     }
 }
 
-/// Returns the document that [`write_cache`] wrote, if it is whole and the dataset has the last run that it covers.
+/// Identifies the runs that a cache describes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct CoveredRuns {
+    /// The newest one.
+    pub last: RunRef,
+    /// Of the names and times of their directories. It changes if a run or its manifest is lost or restored.
+    checksum: u32,
+}
+
+impl CoveredRuns {
+    /// Lists the runs up to `last`, and opens none.
+    pub async fn list(location: &DatasetLocation, last: RunRef) -> Result<Self, Error> {
+        let entries = ops::list_if_any(&*location.store, location.layout.root()).await?;
+        let checksum = entries
+            .iter()
+            .filter(|entry| {
+                RunNumber::from_directory(entry.name()).is_some_and(|run| run <= last.number)
+            })
+            .map(|entry| {
+                crc32c::crc32c_append(
+                    crc32c::crc32c(entry.name().as_bytes()),
+                    &entry.modified_ms.to_le_bytes(),
+                )
+            })
+            .fold(0, u32::wrapping_add);
+        Ok(Self { last, checksum })
+    }
+}
+
+/// Returns the document that [`write_cache`] wrote, if it is whole and the runs that it covers are unchanged.
 pub async fn read_cache<D: Document>(
     location: &DatasetLocation,
     file: &StorePath,
-    last_run: fn(&D) -> RunRef,
+    covered: fn(&D) -> CoveredRuns,
 ) -> Option<D> {
     let document = envelope::read_once(&*location.store, file).await.ok()??;
-    let last = last_run(&document);
-    (read_manifest(location, last.number).await.ok()?.uuid == last.uuid).then_some(document)
+    let covered = covered(&document);
+    let last = read_manifest(location, covered.last.number)
+        .await
+        .ok()?
+        .run_ref();
+    (CoveredRuns::list(location, last).await.ok()? == covered).then_some(document)
 }
 
 /// Returns the last run that the dataset's table is known to have.

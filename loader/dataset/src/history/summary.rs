@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RunContents, Runs};
 use crate::DatasetLocation;
-use crate::commit::markers::{read_cache, write_cache};
+use crate::commit::markers::{CoveredRuns, read_cache, write_cache};
 use crate::envelope::Document;
 use crate::error::Error;
 use crate::layout::RunNumber;
@@ -42,8 +42,8 @@ pub struct RunSummary {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StoredSummary {
-    through: RunRef,
-    /// The number of runs up to that one which existed and were not pruned. It changes if one is lost or restored.
+    covered: CoveredRuns,
+    /// The number of those that were not pruned.
     runs: usize,
     summary: RunSummary,
 }
@@ -128,13 +128,13 @@ impl RunSummary {
             let stored = read_cache(
                 location,
                 &location.layout.summary(),
-                |stored: &StoredSummary| stored.through,
+                |stored: &StoredSummary| stored.covered,
             )
             .await;
-            if let Some(mut stored) =
-                stored.filter(|stored| stored.runs == runs.unpruned_through(stored.through.number))
+            if let Some(mut stored) = stored
+                .filter(|stored| stored.runs == runs.unpruned_through(stored.covered.last.number))
             {
-                let through = stored.through.number;
+                let through = stored.covered.last.number;
                 let mut add = |run: RunContents<'_>| {
                     for file in run.retry.iter().filter(|file| file.run.number <= through) {
                         stored.summary.rejected =
@@ -153,20 +153,39 @@ impl RunSummary {
             Ok(summary)
         })
     }
+}
 
-    /// Brings the stored summary up to date.
-    pub fn store(location: &DatasetLocation) -> BoxFuture<'_, Result<(), Error>> {
+/// A summary that is read before a sweep and stored after it, because the sweep changes the runs' directories.
+#[derive(Debug)]
+pub struct SummaryUpdate {
+    last: RunRef,
+    runs: usize,
+    summary: RunSummary,
+}
+
+impl SummaryUpdate {
+    /// Returns `None` if the dataset has no run.
+    pub fn read(location: &DatasetLocation) -> BoxFuture<'_, Result<Option<Self>, Error>> {
         Box::pin(async move {
             let mut all = Runs::of(location).await?;
-            if let Some(newest) = all.peek().await? {
-                let stored = StoredSummary {
-                    through: newest.run_ref(),
-                    runs: all.unpruned_through(newest.number),
-                    summary: Self::of(all).await?,
-                };
-                write_cache(location, &location.layout.summary(), &stored).await;
-            }
-            Ok(())
+            let Some(newest) = all.peek().await? else {
+                return Ok(None);
+            };
+            Ok(Some(Self {
+                last: newest.run_ref(),
+                runs: all.unpruned_through(newest.number),
+                summary: RunSummary::of(all).await?,
+            }))
         })
+    }
+
+    pub async fn store(self, location: &DatasetLocation) -> Result<(), Error> {
+        let stored = StoredSummary {
+            covered: CoveredRuns::list(location, self.last).await?,
+            runs: self.runs,
+            summary: self.summary,
+        };
+        write_cache(location, &location.layout.summary(), &stored).await;
+        Ok(())
     }
 }

@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
-use loader_dataset::history::summary::RunSummary;
+use loader_dataset::history::summary::SummaryUpdate;
 use serde::Serialize;
 
 use crate::dataset::OpenDataset;
@@ -119,12 +119,15 @@ impl Maintenance {
         follower.apply(&mut snapshots).await?;
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
+            let summary = SummaryUpdate::read(place).await;
             report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
-            if let Err(error) = RunSummary::store(place).await {
-                tracing::warn!(
+            match summary {
+                Ok(Some(summary)) => summary.store(place).await?,
+                Ok(None) => {}
+                Err(error) => tracing::warn!(
                     error = crate::error::chain(&error),
-                    "cannot sum up the runs, so queries read more of their manifests"
-                );
+                    "cannot sum up the runs for queries; `logferry verify` checks them"
+                ),
             }
             write_number(place, &place.layout.maintained(), started_ms).await;
         }

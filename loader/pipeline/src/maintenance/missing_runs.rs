@@ -225,8 +225,6 @@ async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
     let Some(newest) = newest.filter(|_| !placeholders.is_empty()) else {
         return Ok(());
     };
-    // A placeholder may have the number and the uuid of a run that the summary counts.
-    loader_store::ops::delete(&*place.store, &place.layout.summary()).await?;
     let at = DatasetHead::new(place, Some(&newest), access);
     let lost = Vec::from_iter(placeholders.clone());
     for follower in dataset.session.followers(at) {

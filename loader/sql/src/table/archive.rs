@@ -49,7 +49,6 @@ pub(crate) struct Archive {
 struct Absences {
     pruned_runs: u64,
     missing_runs: u64,
-
     pruned_files: u64,
 }
 

@@ -54,7 +54,6 @@ pub(super) async fn sweep(
     }
     let mut candidates = Candidates::default();
     candidates.add_recorded(&follower.place).await?;
-
     candidates.add_own(follower, &state).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {

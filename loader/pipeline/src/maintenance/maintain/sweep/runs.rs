@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use loader_dataset::commit::latest::{latest_manifest, read_manifest};
-use loader_dataset::commit::markers::{read_cache, write_cache};
+use loader_dataset::commit::markers::{CoveredRuns, read_cache, write_cache};
 use loader_dataset::envelope::Document;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
 use loader_dataset::manifest::RunRef;
@@ -23,7 +23,7 @@ use crate::now_ms;
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SweptRuns {
-    through: RunRef,
+    covered: CoveredRuns,
     /// The number of reachable files in each run that has any.
     files: BTreeMap<u64, u64>,
     /// The runs that have rejected records.
@@ -47,39 +47,41 @@ pub(super) async fn sweep(
         return Ok(0);
     };
     let last = read_cache(place, &place.layout.swept(), |last: &SweptRuns| {
-        last.through
+        last.covered
     })
     .await;
-    let mut swept = SweptRuns {
-        through: RunRef { number, uuid },
-        files: BTreeMap::new(),
-        with_rejected: last
-            .as_ref()
-            .map(|last| last.with_rejected.clone())
-            .unwrap_or_default(),
-    };
+    let mut counts = BTreeMap::new();
+    let mut with_rejected = last
+        .as_ref()
+        .map(|last| last.with_rejected.clone())
+        .unwrap_or_default();
     for run in reachable.values().filter_map(|uri| follower.run_of(uri)) {
-        *swept.files.entry(run.0).or_default() += 1;
+        *counts.entry(run.0).or_default() += 1;
     }
     let mut deleted = 0;
     for run in (1..=number.0).map(RunNumber) {
-        let files = swept.files.get(&run.0);
+        let files = counts.get(&run.0);
         if last
             .as_ref()
-            .is_some_and(|last| run <= last.through.number && last.files.get(&run.0) == files)
+            .is_some_and(|last| run <= last.covered.last.number && last.files.get(&run.0) == files)
         {
             continue;
         }
         let entries = list_if_any(&*place.store, &place.layout.run(run)).await?;
         let has = |name| entries.iter().any(|entry| entry.name() == name);
-        swept.with_rejected.extend(has(REJECTED).then_some(run));
+        with_rejected.extend(has(REJECTED).then_some(run));
         if has(TABLE) {
             deleted += delete_unreachable(follower, run, reachable, files.is_some()).await?;
         }
     }
     if let Some(before_ms) = expired_before_ms {
-        expire_rejected(place, &mut swept.with_rejected, before_ms).await?;
+        expire_rejected(place, &mut with_rejected, before_ms).await?;
     }
+    let swept = SweptRuns {
+        covered: CoveredRuns::list(place, RunRef { number, uuid }).await?,
+        files: counts,
+        with_rejected,
+    };
     write_cache(place, &place.layout.swept(), &swept).await;
     Ok(deleted)
 }
