@@ -100,6 +100,7 @@ async fn run(file: MirrorFile) -> Outcome {
         admin,
     } = file;
     let stop = shutdown::on_signal()?;
+    shutdown::outlive_hangups()?;
     let per_partition = admin
         .as_ref()
         .is_some_and(|admin| admin.metrics_per_partition);

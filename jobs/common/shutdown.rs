@@ -49,6 +49,14 @@ pub fn outlive_large_files() -> std::io::Result<()> {
     signal(SignalKind::from_raw(libc::SIGXFSZ)).map(drop)
 }
 
+/// Lets a service survive the SIGHUP that operators send after a renewal. Its connections read changed files by themselves.
+///
+/// # Errors
+/// Fails if the signal handler cannot be installed.
+pub fn outlive_hangups() -> std::io::Result<()> {
+    Hangups::listen().map(drop)
+}
+
 /// A stream of SIGHUPs, which no longer end the process.
 #[derive(Debug)]
 pub struct Hangups(Signal);

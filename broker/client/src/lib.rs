@@ -72,6 +72,7 @@ mod tasks;
 mod tests;
 mod tls;
 mod versions;
+mod watched;
 pub mod zookeeper;
 
 pub use broker_protocol as protocol;

@@ -20,6 +20,7 @@ pub use self::config::{SaslConfig, SaslMechanism};
 use crate::config::split_address;
 use crate::connection::Connection;
 use crate::error::{Error, Result};
+use crate::secret::Password;
 use crate::versions::ANY;
 
 /// The handshake version that is followed by tokens in `SaslAuthenticate` requests.
@@ -36,7 +37,7 @@ pub(crate) struct Login {
 #[derive(Debug)]
 enum Credentials {
     /// With the hash of SCRAM, or without one for PLAIN.
-    Password(Secret, Option<Hash>),
+    Password(Password, Option<Hash>),
     Kerberos {
         login: broker_kerberos::Login,
         service: String,
@@ -102,11 +103,12 @@ impl Login {
         }
         match &self.credentials {
             Credentials::Password(password, None) => {
-                let token = plain::encode(&self.username, password);
+                let token = plain::encode(&self.username, &password.current());
                 self.exchange(connection, left(), &token).await.map(drop)
             }
             Credentials::Password(password, Some(hash)) => {
-                self.scram(connection, password, *hash, deadline).await
+                self.scram(connection, &password.current(), *hash, deadline)
+                    .await
             }
             Credentials::Kerberos { login, service } => {
                 let exchange = self.gssapi(connection, login.clone(), service.clone(), deadline);

@@ -1,12 +1,13 @@
 //! Reads a password or a token from the place that the settings name.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use broker_common::saved_text::without_bom;
 use broker_protocol::sasl::Secret;
 
 use crate::error::{Error, Result};
+use crate::watched::Watched;
 
 /// The three settings that may hold a secret, of which at most one is set.
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +70,44 @@ pub(crate) async fn read_file(path: &Path) -> std::result::Result<Secret, String
     let bytes = tokio::fs::read(path)
         .await
         .map_err(|error| error.to_string())?;
+    secret_of(bytes)
+}
+
+/// A password that follows its file, if it has one.
+#[derive(Debug)]
+pub(crate) struct Password {
+    file: Option<PathBuf>,
+    watched: Watched<Secret>,
+}
+
+impl Password {
+    pub(crate) fn new(first: Secret, file: Option<PathBuf>) -> Self {
+        Self {
+            watched: Watched::new(Vec::from_iter(file.clone()), first),
+            file,
+        }
+    }
+
+    pub(crate) fn current(&self) -> Secret {
+        self.watched.current(|| {
+            let path = self.file.clone().unwrap_or_default();
+            let why = match std::fs::read(&path)
+                .map_err(|error| error.to_string())
+                .and_then(secret_of)
+            {
+                Ok(secret) if secret.expose().is_empty() => "it is empty".to_owned(),
+                Ok(secret) => return Ok(secret),
+                Err(why) => why,
+            };
+            Err(Error::InvalidConfig {
+                field: "sasl.password_file",
+                problem: format!("refers to {}, which cannot be read: {why}", path.display()),
+            })
+        })
+    }
+}
+
+fn secret_of(bytes: Vec<u8>) -> std::result::Result<Secret, String> {
     let text = String::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
     Ok(Secret::new(
         without_bom(&text).trim_end_matches(['\r', '\n']),

@@ -1,5 +1,7 @@
 //! Client TLS: trusted CAs, client certificates and error classification.
 
+mod current;
+
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,14 +12,18 @@ use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{
     AlertDescription, CertificateError, ClientConfig, Error as RustlsError, RootCertStore,
 };
 
+use self::current::{Certificates, CurrentCertificates};
 use crate::error::{Error, Result};
+use crate::watched::Watched;
 
 /// Settings for TLS 1.2 and 1.3. The broker's certificate must be valid and match the host name; verification
 /// cannot be disabled.
@@ -159,7 +165,7 @@ impl TlsFault {
 }
 
 impl TlsConfig {
-    /// Reads the files. Cancel safe.
+    /// Reads the files. Each handshake reads them again if they have changed. Cancel safe.
     ///
     /// # Errors
     /// [`Error::InvalidConfig`] names the setting whose file cannot be used.
@@ -172,6 +178,26 @@ impl TlsConfig {
 }
 
 fn build(config: &TlsConfig) -> Result<ClientConfig> {
+    let files = [&config.ca_file, &config.certificate_file, &config.key_file]
+        .into_iter()
+        .flatten()
+        .cloned();
+    let current = Arc::new(CurrentCertificates {
+        watched: Watched::new(files.collect(), read(config)?),
+        config: config.clone(),
+    });
+    let mut built = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| invalid("tls", format!("cannot be used: {error}")))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::clone(&current) as _)
+        .with_client_cert_resolver(current);
+    // A resumed session would keep the certificates with which it began.
+    built.resumption = Resumption::disabled();
+    Ok(built)
+}
+
+fn read(config: &TlsConfig) -> Result<Certificates> {
     let mut roots = RootCertStore::empty();
     match &config.ca_file {
         Some(path) => {
@@ -191,20 +217,26 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
             }
         }
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| invalid("tls", format!("cannot be used: {error}")))?
-        .with_root_certificates(roots);
+    let provider = Arc::new(ring::default_provider());
+    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
+        .build()
+        .map_err(|error| invalid("tls.ca_file", format!("cannot be used: {error}")))?;
     match (&config.certificate_file, &config.key_file) {
-        (None, None) => Ok(builder.with_no_client_auth()),
+        (None, None) => Ok(Certificates {
+            verifier,
+            own: None,
+        }),
         (Some(certificate_file), Some(key_file)) => {
             let chain = certificates("tls.certificate_file", certificate_file)?;
             let key = pem_text("tls.key_file", key_file)?;
             let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| {
                 unusable("tls.key_file", key_file, &pem_fault(&error, "private key"))
             })?;
-            builder
-                .with_client_auth_cert(chain, key)
+            CertifiedKey::from_der(chain, key, &provider)
+                .map(|own| Certificates {
+                    verifier,
+                    own: Some(Arc::new(own)),
+                })
                 .map_err(|error| unusable("tls.certificate_file", certificate_file, &error))
         }
         (Some(_), None) => Err(invalid(

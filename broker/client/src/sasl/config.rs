@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::bearer::{TokenCache, TokenSource};
 use super::{Credentials, Login, blocking};
 use crate::error::{Error, Result};
+use crate::secret::Password;
 use crate::secret::SecretSource;
 
 /// A mechanism that the client knows. [`Mechanism`] has those that our broker knows too.
@@ -196,7 +197,10 @@ impl SaslConfig {
         }
         Ok((
             self.username.clone(),
-            Credentials::Password(password, mechanism.scram()),
+            Credentials::Password(
+                Password::new(password, self.password_file.clone()),
+                mechanism.scram(),
+            ),
         ))
     }
 
@@ -268,7 +272,7 @@ mod tests {
         let login = from_file.login().await.unwrap();
         std::fs::remove_dir_all(&folder).unwrap();
         assert!(
-            matches!(&login.credentials, Credentials::Password(read, _) if read.expose() == " hunter2 ")
+            matches!(&login.credentials, Credentials::Password(read, _) if read.current().expose() == " hunter2 ")
         );
         let inline = SaslConfig {
             password: Some(Secret::new("hunter2")),

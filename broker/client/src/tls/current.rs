@@ -1,0 +1,83 @@
+//! Gives each handshake the present content of the files. All checks are those of the library's own verifier.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::sign::CertifiedKey;
+use tokio_rustls::rustls::{DigitallySignedStruct, Error, SignatureScheme};
+
+use super::TlsConfig;
+use crate::watched::Watched;
+
+#[derive(Debug, Clone)]
+pub(super) struct Certificates {
+    pub(super) verifier: Arc<WebPkiServerVerifier>,
+    pub(super) own: Option<Arc<CertifiedKey>>,
+}
+
+#[derive(Debug)]
+pub(super) struct CurrentCertificates {
+    pub(super) config: TlsConfig,
+    pub(super) watched: Watched<Certificates>,
+}
+
+impl CurrentCertificates {
+    fn get(&self) -> Certificates {
+        self.watched.current(|| super::read(&self.config))
+    }
+}
+
+impl ResolvesClientCert for CurrentCertificates {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.get().own
+    }
+
+    fn has_certs(&self) -> bool {
+        self.config.certificate_file.is_some()
+    }
+}
+
+impl ServerCertVerifier for CurrentCertificates {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.get()
+            .verifier
+            .verify_server_cert(own, chain, name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        signer: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.get()
+            .verifier
+            .verify_tls12_signature(message, signer, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        signer: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.get()
+            .verifier
+            .verify_tls13_signature(message, signer, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.get().verifier.supported_verify_schemes()
+    }
+}
