@@ -73,9 +73,9 @@ fn links_lead_to_existing_files_and_headings() {
     let mut broken = Vec::new();
     for page in pages().chain([PathBuf::from("README.md")]) {
         let text = fs::read_to_string(&page).unwrap();
-        let links = text
-            .split("](")
-            .skip(1)
+        let prose = text.split("\n```").step_by(2);
+        let links = prose
+            .flat_map(|prose| prose.split("](").skip(1))
             .filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://") && !resolves(&page, link)) {
             broken.push(format!("{}: {link}", page.display()));

@@ -33,6 +33,7 @@ impl RegistryCommand {
     pub(super) async fn run(self) -> Outcome {
         let brokers = self.brokers.config()?;
         let stop = shutdown::on_signal()?;
+        shutdown::outlive_hangups()?;
         Server::bind(&self.listen)
             .await?
             .serve(brokers, self.topic, stop)
@@ -62,7 +63,7 @@ pub(super) fn warn_if_open(server: &Server, table: &EmbeddedRegistryConfig, brok
         !needs_certificate && (!broker.acls.enabled || broker.acls.allow_everyone_if_no_acl_found);
     let is_open = table.protocol == SecurityProtocol::Plaintext
         || (table.protocol == SecurityProtocol::Ssl && allows_anonymous);
-    if is_open && (broker.sasl.is_some() || broker.acls.enabled) {
+    if is_open && (broker.sasl.is_some() || broker.kerberos.is_some() || broker.acls.enabled) {
         tracing::warn!(
             address = %server.address(),
             "the registry ignores the broker's users and ACLs, so anybody who reaches it can change it; set `registry.protocol` to sasl_ssl"

@@ -12,11 +12,12 @@ use std::collections::BTreeMap;
 
 use broker_client::TopicSetting;
 use broker_client::protocol::topic_settings::{
-    MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
+    CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
 };
 
 /// Settings that concern the cluster rather than the topic.
-const CLUSTERS_OWN: [&str; 10] = [
+const CLUSTERS_OWN: [&str; 11] = [
+    CATCH_UP_RATE,
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
     "min.insync.replicas",

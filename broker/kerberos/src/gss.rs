@@ -17,6 +17,7 @@ const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
 const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 
 const INITIATE: c_int = 1;
+const ACCEPT: c_int = 2;
 const CONTINUE_NEEDED: u32 = 1;
 /// Mutual authentication, replay and order checks, privacy and integrity. No delegation.
 const FLAGS: u32 = 2 | 4 | 8 | 16 | 32;
@@ -63,6 +64,7 @@ functions! {
     gss_init_sec_context(
         Handle, &mut Handle, Handle, &Oid, u32, u32, Handle, &Buffer, Handle, &mut Buffer, Handle, Handle
     );
+    gss_accept_sec_context(&mut Handle, Handle, &Buffer, Handle, &mut Handle, Handle, &mut Buffer, Handle, Handle, Handle);
     gss_delete_sec_context(&mut Handle, Handle);
     gss_wrap(Handle, c_int, u32, &Buffer, &mut c_int, &mut Buffer);
     gss_unwrap(Handle, &Buffer, &mut Buffer, &mut c_int, Handle);
@@ -142,6 +144,28 @@ impl Library {
         principal: Option<&str>,
         store: &[(&CStr, &CStr)],
     ) -> Result<Credential, Status> {
+        self.acquire(INITIATE, principal, store)
+    }
+
+    /// Prepares a server's side of an exchange.
+    pub(crate) fn acceptor(
+        &'static self,
+        principal: &str,
+        keytab: &CStr,
+    ) -> Result<Context, Status> {
+        Ok(Context {
+            credential: self.acquire(ACCEPT, Some(principal), &[(c"keytab", keytab)])?,
+            target: Name(self, null_mut()),
+            handle: null_mut(),
+        })
+    }
+
+    fn acquire(
+        &'static self,
+        usage: c_int,
+        principal: Option<&str>,
+        store: &[(&CStr, &CStr)],
+    ) -> Result<Credential, Status> {
         let name = match principal {
             Some(principal) => self.name(principal, PRINCIPAL_NAME)?,
             None => Name(self, null_mut()),
@@ -161,7 +185,7 @@ impl Library {
                 name.1,
                 0,
                 &mechanisms,
-                INITIATE,
+                usage,
                 pairs,
                 out,
                 null_mut(),
@@ -174,6 +198,17 @@ impl Library {
 
 struct Name(&'static Library, Handle);
 
+impl Name {
+    fn text(&self) -> Result<String, Status> {
+        let mut text = Buffer::EMPTY;
+        // SAFETY: the library rejects a null name, and the null output is optional.
+        self.0.checked(|minor| unsafe {
+            (self.0.gss_display_name)(minor, self.1, &mut text, null_mut())
+        })?;
+        Ok(String::from_utf8_lossy(&self.0.take(text)).into_owned())
+    }
+}
+
 impl Drop for Name {
     fn drop(&mut self) {
         // SAFETY: the handle is null or owned by this value.
@@ -181,14 +216,14 @@ impl Drop for Name {
     }
 }
 
-/// A ticket-granting ticket.
+/// A ticket-granting ticket, or a server's keys.
 pub(crate) struct Credential(&'static Library, Handle);
 
 impl Credential {
     /// Returns the principal and the time that is left.
     pub(crate) fn describe(&self) -> Result<(String, Duration), Status> {
         let library = self.0;
-        let (mut name, mut seconds, mut text) = (Name(library, null_mut()), 0, Buffer::EMPTY);
+        let (mut name, mut seconds) = (Name(library, null_mut()), 0);
         // SAFETY: the handle is live, and the null outputs are optional.
         library.checked(|minor| unsafe {
             (library.gss_inquire_cred)(
@@ -200,12 +235,7 @@ impl Credential {
                 null_mut(),
             )
         })?;
-        // SAFETY: the call above has set the name, and the null output is optional.
-        library.checked(|minor| unsafe {
-            (library.gss_display_name)(minor, name.1, &mut text, null_mut())
-        })?;
-        let principal = String::from_utf8_lossy(&library.take(text)).into_owned();
-        Ok((principal, Duration::from_secs(seconds.into())))
+        Ok((name.text()?, Duration::from_secs(seconds.into())))
     }
 
     /// Prepares an exchange with `service@host`.
@@ -225,7 +255,7 @@ impl Drop for Credential {
     }
 }
 
-/// The client's side of an exchange with one service.
+/// One side of an exchange. A server has no `target`.
 pub(crate) struct Context {
     credential: Credential,
     target: Name,
@@ -252,6 +282,31 @@ impl Context {
         });
         let out = library.take(out);
         Ok((out, status? & CONTINUE_NEEDED == 0))
+    }
+
+    /// Takes the client's token. Returns the next token, and the client's principal once the context is established.
+    pub(crate) fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), Status> {
+        let Credential(library, credential) = self.credential;
+        let (token, mut out, none) = (Buffer::of(token), Buffer::EMPTY, null_mut());
+        let (accept, mut client) = (library.gss_accept_sec_context, Name(library, none));
+        // SAFETY: the handles are live or, for a new context, null. The other null arguments are optional.
+        let status = library.checked(|minor| unsafe {
+            accept(
+                minor,
+                &mut self.handle,
+                credential,
+                &token,
+                none,
+                &mut client.1,
+                none,
+                &mut out,
+                none,
+                none,
+                none,
+            )
+        });
+        let out = library.take(out);
+        Ok((out, (status? == 0).then(|| client.text()).transpose()?))
     }
 
     /// Signs a message, and encrypts it if `private`.

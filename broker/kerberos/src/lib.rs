@@ -5,14 +5,16 @@
 //! ```
 //!
 //! The library is loaded on first use, so the program starts without it. With a keytab, tickets stay in this
-//! process's memory and the library renews them. Every call may wait for the KDC: make it on a blocking thread.
+//! process's memory and the library renews them. Every call of a client may wait for the KDC: make it on a blocking thread.
 
 mod error;
 mod gss;
 mod keytab;
 mod login;
 mod sasl;
+mod server;
 
 pub use error::{Error, Status};
 pub use login::{Identity, Login, Ticket};
 pub use sasl::SaslClient;
+pub use server::{SaslServer, ServiceKeys};

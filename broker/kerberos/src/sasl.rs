@@ -4,7 +4,7 @@ use crate::gss::Context;
 use crate::{Error, Login};
 
 /// The security layers, as bits of the server's offer.
-const NONE: u8 = 1;
+pub(crate) const NONE: u8 = 1;
 const INTEGRITY: u8 = 2;
 const PRIVACY: u8 = 4;
 

@@ -142,6 +142,18 @@ impl LogDir {
         &self.path
     }
 
+    /// Returns the number of its partitions, including those that failed to open.
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.partitions.lock().len()
+    }
+
+    /// Returns true if it has this partition, even if that failed to open.
+    #[must_use]
+    pub fn holds(&self, id: &TopicPartition) -> bool {
+        self.partitions.lock().contains_key(id)
+    }
+
     /// Returns the free space available to the broker, in bytes.
     ///
     /// # Errors

@@ -24,3 +24,5 @@ pub const MIRROR_LAST_EPOCH: &str = "logferry.mirror.last.epoch";
 
 /// The topic from which a renamed copy descends, as `CLUSTER_ID/TOPIC`. It outlasts a promotion.
 pub const MIRROR_ORIGIN: &str = "logferry.mirror.origin";
+/// The bytes per second at which a reassignment copies the topic from one broker to another.
+pub const CATCH_UP_RATE: &str = "logferry.catch.up.rate";

@@ -7,7 +7,7 @@ use std::{
 
 use broker_common::sync::Mutex;
 use broker_log::{
-    LogDir, LogDirConfig, Opened, RecoveryReport,
+    LogDirConfig, RecoveryReport,
     disk::{Disk, RealDisk},
 };
 use futures::future::BoxFuture;
@@ -15,6 +15,9 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info, warn};
 
+use crate::cluster::file_store::read_cluster_id;
+use crate::error::DataDirError;
+use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     access::Access,
     background::{housekeeping, membership},
@@ -35,7 +38,6 @@ use crate::{
     metrics::Metrics,
     mirrored::{MirrorTarget, finish_promotions},
     pool::BlockingPool,
-    replica::space::DiskSpace,
     security::{Security, reload::Reloader},
     shared::Shared,
     steady_clock::SteadyClock,
@@ -62,13 +64,22 @@ fn report_holes(report: &mut RecoveryReport, topics: &Topics) {
 
 fn open_topics(
     config: &Arc<BrokerConfig>,
-    opened: Opened,
+    opened: OpenedDirs,
     clock: &dyn Clock,
     metrics: &Metrics,
 ) -> Result<Topics, Error> {
     let (config, flush_seconds) = (Arc::clone(config), metrics.events.flush_seconds.clone());
     if config.cluster.is_some() {
         return Topics::open_in_cluster(config, opened, flush_seconds);
+    }
+    if opened.had_several
+        && !opened.partitions.is_empty()
+        && read_cluster_id(&config.data_dir, config.node_id)?.is_none()
+    {
+        return Err(DataDirError::NoMetadata {
+            path: config.data_dir.clone(),
+        }
+        .into());
     }
     let store = Box::new(EmbeddedMetadata::open(&config.data_dir, config.node_id)?);
     let topics = Topics::open(config, opened, store, clock.now_ms(), flush_seconds)?;
@@ -122,8 +133,7 @@ impl Broker {
         let metrics = Metrics::new();
         let begun = Instant::now();
         let is_new = matches!(config.data_dir.try_exists(), Ok(false));
-        let mut opened = LogDir::open(&config.data_dir, dir_config)
-            .map_err(|source| Error::logs(&config.data_dir, source))?;
+        let mut opened = OpenedDirs::open(&config, dir_config)?;
         let mut warnings = security.protect(&config, is_new);
         let member = Member::open(&config, &opened, &clock)?;
         let reports = opened.partitions.iter().map(|(_, report)| report.clone());
@@ -140,7 +150,6 @@ impl Broker {
         }
         let work = TaskTracker::new();
         let node = Node {
-            space: DiskSpace::new(config.min_free_bytes.as_u64()),
             access: Access::open(&config, &security)?,
             producer_ids: Mutex::new(0..0),
             steady_clock: SteadyClock::new(&*clock, last_written_ms),
@@ -298,7 +307,9 @@ fn log_start(
     }
     shared.security.warn_at_start(config, shared.clock.now_ms());
     // Log a full disk at startup rather than at the first append.
-    let _logged = shared.take_space(0, shared.clock.monotonic());
+    for dir in shared.topics.dirs().iter() {
+        let _logged = dir.take_space(0, shared.clock.monotonic());
+    }
     for (name, address) in listeners.addresses() {
         info!(%address, listener = name, data_dir = %config.data_dir.display(), "broker is listening");
     }
@@ -362,7 +373,7 @@ async fn drain(connections: &TaskTracker, patience: Duration, abort: &Cancellati
 fn close(shared: &Shared) -> Result<(), Error> {
     let logs = shared.topics.close();
     if shared.config.flush_on_shutdown {
-        match shared.topics.dir().shutdown(logs, -1) {
+        match shared.topics.dirs().shutdown(logs) {
             Ok(()) => info!("broker stopped, logs flushed"),
             Err(broker_log::Error::NotClosed { topic, partition }) => warn!(
                 %topic, partition,

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use self::{
     acls::AclConfig,
     cluster::ClusterConfig,
+    kerberos::KerberosConfig,
     security::{ListenerConfig, SaslConfig, SecurityProtocol, TlsConfig},
 };
 use crate::error::Problem;
@@ -16,6 +17,7 @@ use crate::error::Problem;
 pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod groups;
+pub(crate) mod kerberos;
 pub(crate) mod security;
 pub(crate) mod transactions;
 
@@ -46,6 +48,8 @@ pub struct BrokerConfig {
     pub tls: Option<TlsConfig>,
     /// Mechanisms and users, for listeners with SASL. Default: none. Kafka: `sasl.*`.
     pub sasl: Option<SaslConfig>,
+    /// Kerberos logins at the listeners with SASL. Default: none.
+    pub kerberos: Option<KerberosConfig>,
     /// Timeout for a new connection's TLS handshake and authentication. Default 10 s. No Kafka property.
     #[serde(with = "text_duration")]
     pub authentication_timeout: Duration,
@@ -74,6 +78,8 @@ pub struct BrokerConfig {
     /// Directory of the logs and the metadata; locked while the broker runs. Default `logferry-data`.
     /// Kafka: `log.dirs` (one only).
     pub data_dir: PathBuf,
+    /// Further directories for logs, one on each other disk. They must exist. Default: none. Kafka: `log.dirs`.
+    pub extra_data_dirs: Vec<PathBuf>,
     /// Id of this broker in metadata responses, 0 or more. Default 1. Kafka: `node.id`.
     pub node_id: i32,
     /// Default partition count of new topics. Default 1. Kafka: `num.partitions`.
@@ -194,6 +200,8 @@ impl Default for BrokerConfig {
             mirror_users: Vec::new(),
             metrics_per_partition: false,
             data_dir: PathBuf::from("logferry-data"),
+            extra_data_dirs: Vec::new(),
+            kerberos: None,
             node_id: 1,
             num_partitions: 1,
             auto_create_topics: true,
@@ -228,6 +236,12 @@ impl Default for BrokerConfig {
 }
 
 impl BrokerConfig {
+    pub(crate) fn data_dirs(&self) -> impl Iterator<Item = &std::path::Path> {
+        std::iter::once(&self.data_dir)
+            .chain(&self.extra_data_dirs)
+            .map(PathBuf::as_path)
+    }
+
     /// Returns the number of partitions with which `__consumer_offsets` is created.
     pub(crate) fn offsets_partitions(&self) -> usize {
         let in_cluster = self
@@ -583,7 +597,7 @@ mod tests {
     #[test]
     fn the_handbook_has_every_key_with_kafkas_name_beside_it() {
         let config = BrokerConfig::default();
-        let tables = ["tls", "sasl", "groups", "transactions", "acls"];
+        let tables = ["tls", "sasl", "kerberos", "groups", "transactions", "acls"];
         let own = keys_of(&config).into_iter();
         let mut keys: Vec<String> = own.filter(|key| !tables.contains(&key.as_str())).collect();
         let groups = keys_of(&config.groups).into_iter();
@@ -600,6 +614,11 @@ mod tests {
             ),
             (security, "| key of `[broker.tls]` |", keys_of(&tls)),
             (security, "| key of `[broker.sasl]` |", keys_of(&sasl)),
+            (
+                security,
+                "| key of `[broker.kerberos]` |",
+                keys_of(&KerberosConfig::default()),
+            ),
             (
                 "transactions.md",
                 "| key of `[broker.transactions]` |",

@@ -9,9 +9,11 @@ use std::{
 use broker_log::TopicPartition;
 
 use self::cluster::ClusterError;
+pub use self::data_dir::DataDirError;
 
 pub(crate) mod change;
 pub(crate) mod cluster;
+mod data_dir;
 
 /// A failure to start, run or stop the broker.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +130,12 @@ pub enum Error {
     /// The broker cannot enter or stay in its cluster.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// The data directories do not fit together.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// The keytab or the Kerberos library cannot be used.
+    #[error("cannot use [broker.kerberos]")]
+    Kerberos(#[source] Box<broker_kerberos::Error>),
     /// The topic to create already exists.
     #[error("topic {topic} already exists")]
     TopicExists {
@@ -172,6 +180,7 @@ impl Error {
                 address,
                 source,
             } => Some(remedy_of_listening(key, address, source)),
+            Self::Kerberos(source) => Some(source.remedy().to_owned()),
             Self::Security { .. } => Some(
                 "correct the file, or the key under [broker.tls] or [broker.sasl] that names it"
                     .to_owned(),
@@ -193,6 +202,7 @@ impl Error {
             | Self::Descriptors { .. }
             | Self::AllOffline { .. }
             | Self::Cluster(_)
+            | Self::DataDir(_)
             | Self::TopicExists { .. }
             | Self::NoSuchTopic { .. } => None,
         }
@@ -227,7 +237,7 @@ impl Error {
             Self::Config { .. } | Self::OtherNode { .. } | Self::Security { .. } => Kind::Caller,
             Self::TopicExists { .. } | Self::NoSuchTopic { .. } => Kind::Caller,
             Self::Cluster(error) => error.kind(),
-            Self::Descriptors { .. } => Kind::Caller,
+            Self::Descriptors { .. } | Self::DataDir(_) | Self::Kerberos(_) => Kind::Caller,
             Self::Listen { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 Kind::Caller
             }

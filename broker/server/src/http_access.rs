@@ -6,6 +6,7 @@ use broker_protocol::sasl::{Mechanism, Secret, plain, scram::Client};
 use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, rustls::pki_types::CertificateDer};
 
+use crate::security::session::Logins;
 use crate::{
     access::acl::{AclSubject, Kind, Operation},
     config::security::SecurityProtocol,
@@ -73,9 +74,10 @@ impl HttpAccess {
         let refusal = match tokio::task::spawn_blocking(check).await.ok()?? {
             SaslSession::Done(principal) => return Some(principal.name().to_owned()),
             SaslSession::Failed(refusal) => refusal,
-            SaslSession::Start | SaslSession::Chosen(_) | SaslSession::Challenged { .. } => {
-                AuthFailure::new("the name is unusable")
-            }
+            SaslSession::Start
+            | SaslSession::Kerberos(_)
+            | SaslSession::Chosen(_)
+            | SaslSession::Challenged { .. } => AuthFailure::new("the name is unusable"),
         };
         self.shared
             .security
@@ -121,14 +123,20 @@ fn verify_password(users: &Users, user: &str, password: &Secret) -> SaslSession 
         .or_else(|| offered.first())
         .copied()
         .unwrap_or(Mechanism::Plain);
-    let mut session = SaslSession::Start;
-    session.handshake(mechanism.name(), users);
+    let (mut session, logins) = (
+        SaslSession::Start,
+        Logins {
+            users: Some(users),
+            kerberos: None,
+        },
+    );
+    session.handshake(mechanism.name(), logins);
     match mechanism.scram().map(|hash| Client::begin(hash, user)) {
-        None => drop(session.authenticate(&plain::encode(user, password), users)),
+        None => drop(session.authenticate(&plain::encode(user, password), logins)),
         Some(Ok((client, token))) => {
-            let challenge = session.authenticate(&token, users);
+            let challenge = session.authenticate(&token, logins);
             if let Ok((_, proof)) = client.prove(password, &challenge.auth_bytes) {
-                session.authenticate(&proof, users);
+                session.authenticate(&proof, logins);
             }
         }
         Some(Err(_)) => {}

@@ -6,11 +6,12 @@
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
-use broker_log::{LogDir, LogDirConfig, PartitionLog, TopicPartition};
+use broker_log::{LogDirConfig, PartitionLog, TopicPartition};
 use broker_protocol::{TopicId, TopicName};
 use broker_replication::{BrokerId, Life};
 use uuid::Uuid;
 
+use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     access::read_document,
     broker::Broker,
@@ -106,13 +107,12 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
         Ok::<_, Error>(())
     };
     let content = if rebuild {
-        let opened = LogDir::open(path, LogDirConfig::default())
-            .map_err(|source| Error::logs(path, source))?;
+        let opened = OpenedDirs::open(config, LogDirConfig::default())?;
         let logs: Vec<_> = opened.partitions.into_iter().map(|(log, _)| log).collect();
         let content = of_member(&logs);
         enter(&content).await?;
         // Nothing tells which replica was in sync, so none counts as intact and the longest log leads.
-        MemberFile::new(path).change(&opened.dir, |record| record.logs = logs.len())?;
+        MemberFile::new(path).change(opened.dirs.first(), |record| record.logs = logs.len())?;
         content
     } else {
         let broker = Broker::new(BrokerConfig {
@@ -222,7 +222,9 @@ fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
 fn become_member(broker: &Broker, content: &DirectoryContent) -> Result<(), Error> {
     let topics = Arc::clone(&broker.shared().topics);
     let (dir, path) = (topics.dir(), topics.dir().path());
-    dir.shutdown(topics.close(), -1)
+    topics
+        .dirs()
+        .shutdown(topics.close())
         .map_err(|source| Error::logs(path, source))?;
     MemberFile::new(path).change(dir, |record| {
         record.intact_since = Some(PLACEHOLDER_EPOCH);

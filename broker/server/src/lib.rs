@@ -73,7 +73,7 @@ pub use clock::{Clock, SystemClock};
 pub use config::BrokerConfig;
 pub use config::acls::AclConfig;
 pub use config::host_and_port;
-pub use config::{groups::GroupConfig, transactions::TransactionConfig};
+pub use config::{groups::GroupConfig, kerberos::KerberosConfig, transactions::TransactionConfig};
 pub use error::Problem;
 pub use error::{Error, FileFault, Kind as ErrorKind};
 pub use mirrored::{
@@ -85,6 +85,7 @@ pub use released::{Config, join_cluster};
 pub use wire::listener::Listeners;
 pub use {
     config::cluster::ClusterConfig,
+    error::DataDirError,
     error::cluster::ClusterError,
     join::{Joined, add_to_cluster},
 };

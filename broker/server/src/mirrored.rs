@@ -31,7 +31,7 @@ use crate::{
     cluster::{
         file_store::MirrorOf,
         node::Node,
-        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
+        topic_config::{CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
         topics::{Topic, Topics},
     },
     config::BrokerConfig,
@@ -399,7 +399,7 @@ fn append(
     let now = mirrors.now();
     let bytes: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
     mirrors
-        .take_space(bytes, now.monotonic)
+        .take_space(to.partition.id(), bytes, now.monotonic)
         .map_err(|full| MirrorError::Full(full.to_string()))?;
     let appended = to
         .partition
@@ -571,7 +571,7 @@ fn overrides(config: &BrokerConfig, settings: &[(String, String)]) -> (Overrides
 
 /// Returns the source's settings, together with a copy's own visibility, mirror controls and the settings in `more`.
 fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) -> Overrides {
-    for name in [VISIBILITY, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS]
+    for name in [VISIBILITY, CATCH_UP_RATE, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS]
         .iter()
         .chain(more)
     {

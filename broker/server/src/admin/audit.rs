@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
 use super::lag::{self, GroupLag};
+use super::peers::PeerFigures;
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// The value of `format` in a saved report.
@@ -40,7 +41,7 @@ struct ClusterSection {
 struct TopicRow {
     topic: String,
     partitions: usize,
-    records: i64,
+    records: Option<i64>,
     bytes: u64,
 }
 
@@ -129,9 +130,13 @@ impl AuditPage {
     pub(super) fn of_broker(shared: &Shared) -> Self {
         let mut page = Self::new(shared.clock.now_ms());
         page.add_saved(&shared.config.admin_audits);
+        let peers = PeerFigures::collect(shared);
+        page.problems.extend(peers.silent.iter().map(|id| {
+            format!("broker {id} did not answer, so its groups and its bytes are missing")
+        }));
         page.cluster = Some(ClusterSection {
-            topics: topics(shared),
-            groups: lag::of_groups(shared),
+            topics: topics(shared, &peers),
+            groups: lag::of_groups(shared, peers.commits),
             mirrors: Vec::new(),
         });
         page.add_mirrors(&shared.mirrors.claims.reports(page.generated_at_ms));
@@ -170,24 +175,30 @@ fn read(file: &Path, most: usize) -> io::Result<String> {
     String::from_utf8(json).map_err(|_| io::Error::other("it is not UTF-8"))
 }
 
-fn topics(shared: &Shared) -> Vec<TopicRow> {
-    let mut rows = Vec::new();
-    for topic in shared
-        .topics
-        .all()
-        .iter()
-        .filter(|topic| !topic.is_internal())
-    {
-        let logs = || topic.online().map(|partition| partition.reader());
-        rows.push(TopicRow {
+/// Counts each partition once, at its leader. The records are unknown if a leader does not answer.
+fn topics(shared: &Shared, peers: &PeerFigures) -> Vec<TopicRow> {
+    let mut topics = shared.topics.all();
+    topics.retain(|topic| !topic.is_internal());
+    let logs = lag::logs(shared, topics.iter());
+    let rows = topics.iter().map(|topic| {
+        let own = topic
+            .online()
+            .filter(|partition| partition.leads())
+            .map(|partition| partition.reader().size_in_bytes());
+        TopicRow {
             topic: topic.name.to_string(),
-            partitions: topic.indexed().count(),
-            records: logs()
-                .map(|log| log.offsets())
-                .map(|log| log.high_watermark - log.log_start)
+            partitions: topic.indexes().len(),
+            records: topic
+                .indexes()
+                .map(|index| {
+                    logs.get(&(topic.name.to_byte_string(), index))
+                        .map(|log| log.end - log.start)
+                })
                 .sum(),
-            bytes: logs().map(|log| log.size_in_bytes()).sum(),
-        });
-    }
-    rows
+            bytes: own
+                .chain(peers.bytes.get(topic.name.as_str()).copied())
+                .sum(),
+        }
+    });
+    rows.collect()
 }

@@ -86,6 +86,21 @@ impl Pages for Health {
         reasons
     }
 
+    fn sync_reasons(&self) -> Vec<String> {
+        let mut reasons = self.reasons();
+        match self
+            .broker()
+            .and_then(|broker| Some(broker.member.as_ref()?.lagging_replicas()))
+        {
+            None | Some(Some(0)) => {}
+            Some(Some(count)) => {
+                reasons.push(format!("replicas of this broker are catching up ({count})"));
+            }
+            Some(None) => reasons.push("the broker has not entered its cluster yet".to_owned()),
+        }
+        reasons
+    }
+
     fn mirrors(&self) -> Option<Vec<MirrorReport>> {
         let broker = self.broker()?;
         Some(broker.mirrors.claims.reports(broker.clock.now_ms()))

@@ -1,4 +1,4 @@
-//! The lag of the groups that this broker coordinates, measured at each partition's leader.
+//! The lag of groups, measured at each partition's leader.
 
 use std::{
     cmp::Reverse,
@@ -26,13 +26,16 @@ use crate::{
 };
 
 /// The time after which another broker's partitions count as unknown.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timestamps that stand for a log's start and its high watermark.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 /// A value for each topic and partition.
 type ByPartition<T> = HashMap<(ByteString, i32), T>;
+
+/// A group, a topic, and its committed offsets by partition.
+pub(super) type GroupCommits = (ByteString, Arc<Topic>, HashMap<i32, i64>);
 
 /// One group's lag in one topic.
 #[derive(Debug, Serialize)]
@@ -50,9 +53,8 @@ pub(super) struct GroupLag {
 }
 
 /// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to
-/// [`PEER_TIMEOUT`], so it must run on the pool.
-pub(super) fn of_groups(shared: &Shared) -> Vec<GroupLag> {
-    let mut commits = Vec::new();
+/// [`PEER_TIMEOUT`], so it must run on the pool. `commits` are those of the groups on other brokers.
+pub(super) fn of_groups(shared: &Shared, mut commits: Vec<GroupCommits>) -> Vec<GroupLag> {
     for listed in shared.groups.list().unwrap_or_default() {
         let committed = shared.groups.look(&listed.group_id, |group| {
             let topics = group.offsets.topics().map(|(topic, partitions)| {
@@ -127,7 +129,7 @@ impl GroupLag {
 }
 
 /// Returns the readable offsets of the partitions whose leaders answer.
-fn logs<'a>(
+pub(super) fn logs<'a>(
     shared: &Shared,
     topics: impl Iterator<Item = &'a Arc<Topic>>,
 ) -> ByPartition<Range<i64>> {

@@ -1,4 +1,4 @@
-//! The admin HTTP endpoint: `/metrics`, `/audit`, `/mirrors`, `/healthz` and `/readyz`, on a separate address.
+//! The admin HTTP endpoint: `/metrics`, `/audit`, `/mirrors`, `/healthz`, `/readyz` and `/in-sync`, on a separate address.
 //!
 //! A [`Pages`] implementation supplies the content. The broker's is in `health`, and responds from before log
 //! recovery until the logs are closed. A standalone mirror supplies its own.
@@ -13,6 +13,7 @@ mod hosts;
 mod lag;
 mod mirrors;
 mod observe;
+mod peers;
 mod slots;
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
@@ -58,7 +59,7 @@ const HEAD_BYTES: usize = 16 * 1024;
 /// Pause after a failed accept.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-const PATHS: &str = "available paths: /metrics, /audit, /mirrors, /healthz and /readyz\n";
+const PATHS: &str = "available paths: /metrics, /audit, /mirrors, /healthz, /readyz and /in-sync\n";
 
 /// Content type of the Prometheus text format.
 const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -71,6 +72,11 @@ const TEXT_TYPE: &str = "text/plain; charset=utf-8";
 pub trait Pages: Send + Sync + 'static {
     /// Returns one sentence per reason that the process is not ready; empty if it is ready.
     fn reasons(&self) -> Vec<String>;
+
+    /// Like [`Self::reasons`], but also counts replicas that are catching up.
+    fn sync_reasons(&self) -> Vec<String> {
+        self.reasons()
+    }
 
     /// Returns all metrics in Prometheus text format, or `None` while they are unavailable (see
     /// [`Self::reasons`]). Must be cancel safe, because the client may disconnect.
@@ -220,13 +226,15 @@ async fn answer(
     let host = request.headers().get(header::HOST);
     let is_foreign = host.is_some_and(|host| !hosts.accepts(host.as_bytes()));
     // Probes work under any host name: refusing one would get a healthy process restarted.
+    let probe = |reasons: Vec<String>| match reasons.as_slice() {
+        [] => text(StatusCode::OK, "ready\n".to_owned()),
+        _ if is_foreign => text(StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned()),
+        reasons => text(StatusCode::SERVICE_UNAVAILABLE, lines(reasons)),
+    };
     match request.uri().path() {
         "/healthz" => text(StatusCode::OK, "alive\n".to_owned()),
-        "/readyz" => match pages.reasons() {
-            reasons if reasons.is_empty() => text(StatusCode::OK, "ready\n".to_owned()),
-            _ if is_foreign => text(StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned()),
-            reasons => text(StatusCode::SERVICE_UNAVAILABLE, lines(&reasons)),
-        },
+        "/readyz" => probe(pages.reasons()),
+        "/in-sync" => probe(pages.sync_reasons()),
         _ if is_foreign => text(StatusCode::FORBIDDEN, hosts.refusal()),
         "/" => {
             let mut moved = text(StatusCode::FOUND, PATHS.to_owned());

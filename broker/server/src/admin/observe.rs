@@ -56,7 +56,13 @@ pub(super) fn observe(shared: &Shared) {
     state.log_segments.set(signed(sum.segments));
     state.log_bytes.set(signed(sum.bytes));
     state.unflushed_bytes.set(signed(sum.unflushed_bytes));
-    if let Ok(free) = shared.topics.dir().free_bytes() {
+    if let Some(free) = shared
+        .topics
+        .dirs()
+        .iter()
+        .filter_map(|dir| dir.logs.free_bytes().ok())
+        .min()
+    {
         state.free_bytes.set(signed(free));
     }
     if let Some(end_s) = shared.security.certificate_end_s() {
@@ -95,7 +101,7 @@ impl PartitionTotals {
 }
 
 fn observe_lag(shared: &Shared) {
-    let (rows, state) = (lag::of_groups(shared), &shared.metrics.state);
+    let (rows, state) = (lag::of_groups(shared, Vec::new()), &shared.metrics.state);
     let gauges = [
         &state.group_lag,
         &state.uncommitted_partitions,

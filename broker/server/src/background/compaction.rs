@@ -185,7 +185,7 @@ fn compact(
         compaction.remove_markers_below(end);
     }
     let needed = partition.reader().size_in_bytes().min(segment_bytes);
-    if !has_room(shared, needed)? {
+    if !has_room(shared, partition, needed)? {
         return Ok(false);
     }
     if !compaction.index(|| !stop.is_cancelled())? {
@@ -201,9 +201,9 @@ fn compact(
 }
 
 /// Returns true if the largest temporary segment fits without using the reserved free space.
-fn has_room(shared: &Shared, needed: u64) -> Result<bool, PartitionError> {
+fn has_room(shared: &Shared, partition: &Partition, needed: u64) -> Result<bool, PartitionError> {
     let floor = shared.config.min_free_bytes.as_u64();
-    let free = shared.topics.dir().free_bytes()?;
+    let free = shared.topics.dirs().of(partition.id()).logs.free_bytes()?;
     let has_room = free >= floor.saturating_add(needed);
     if !has_room {
         warn_rate_limited!(

@@ -132,7 +132,7 @@ fn upkeep(shared: &Shared, stop: &CancellationToken) {
         .state
         .hanging
         .set(i64::try_from(hanging.count()).unwrap_or(i64::MAX));
-    if let Err(error) = shared.topics.dir().write_checkpoints() {
+    if let Err(error) = shared.topics.dirs().write_checkpoints() {
         let error = &error as &dyn std::error::Error;
         warn!(error, "cannot write checkpoints");
     }

@@ -123,13 +123,23 @@ async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Erro
 async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
     loop {
         let broker = Arc::clone(shared);
-        if let Ok(Ok(free)) = shared
-            .pool
-            .run(move || broker.topics.dir().free_bytes())
-            .await
-        {
-            member
-                .announce(|faults| faults.full_disk = shared.space.is_full(free, faults.full_disk));
+        let measure = move || {
+            broker
+                .topics
+                .dirs()
+                .iter()
+                .map(|dir| dir.logs.free_bytes())
+                .collect::<Result<Vec<_>, _>>()
+        };
+        if let Ok(Ok(free)) = shared.pool.run(measure).await {
+            member.announce(|faults| {
+                faults.full_disk = shared
+                    .topics
+                    .dirs()
+                    .iter()
+                    .zip(free)
+                    .any(|(dir, free)| dir.space.is_full(free, faults.full_disk));
+            });
         }
         sleep(INTERVAL).await;
     }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use broker_common::sync::Mutex;
+use broker_log::TopicPartition;
 use broker_protocol::ErrorCode;
 use broker_replication::BrokerId;
 use tokio_util::task::TaskTracker;
@@ -16,10 +17,7 @@ use crate::{
     metrics::Metrics,
     pool::{BlockingPool, JobFailed},
     rate_limited::warn_rate_limited,
-    replica::{
-        partition::AppendTime,
-        space::{DiskFull, DiskSpace},
-    },
+    replica::{partition::AppendTime, space::DiskFull},
     security::Security,
     steady_clock::SteadyClock,
 };
@@ -42,8 +40,6 @@ pub(crate) struct Node {
     pub(crate) member: Option<Arc<Member>>,
     /// The pool for blocking work.
     pub(crate) pool: BlockingPool,
-    /// The free space guard.
-    pub(crate) space: DiskSpace,
     /// Certificates, keys and users.
     pub(crate) security: Security,
     /// ACLs, quotas, and the users that Kafka's API keeps.
@@ -70,9 +66,13 @@ impl Node {
     ///
     /// # Errors
     /// Less than `min_free_bytes` would be left.
-    pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), DiskFull> {
-        let free = || self.topics.dir().free_bytes().ok();
-        self.space.take(bytes, now, free)
+    pub(crate) fn take_space(
+        &self,
+        id: &TopicPartition,
+        bytes: usize,
+        now: Duration,
+    ) -> Result<(), DiskFull> {
+        self.topics.dirs().of(id).take_space(bytes, now)
     }
 
     /// Returns the leader of a partition, if that is another broker.

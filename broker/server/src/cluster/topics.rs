@@ -7,18 +7,20 @@
 //! - create, grow: directories, then metadata. Directories without metadata are empty and are removed.
 //! - delete: metadata, then directories. The metadata remembers what is still to be removed.
 
+use std::time::{Duration, Instant};
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, OnceLock},
 };
 
 use broker_common::sync::{Mutex, RwLock};
-use broker_log::{LogDir, Opened, PartitionLog, TopicPartition};
+use broker_log::{LogDir, PartitionLog, TopicPartition};
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 use prometheus::Histogram;
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
+use crate::replica::data_dirs::{DataDirs, OpenedDirs};
 use crate::{
     cluster::{
         file_store::{MetadataStore, MirrorOf, PendingDeletion, TopicRecord},
@@ -33,6 +35,9 @@ pub(crate) use self::topic::Topic;
 
 mod reconciler;
 mod topic;
+
+/// The time that a mirror gets to create a deleted copy again, before a client may create the topic by asking for it.
+const COPY_NAME_RESERVED: Duration = Duration::from_secs(3_600);
 
 /// Returns the minimum leader epoch at startup: the seconds since 2026. This keeps a restored backup from
 /// reusing an epoch that readers saw with records written after the backup.
@@ -52,11 +57,14 @@ struct TopicIndex {
     by_name: BTreeMap<TopicName, Arc<Topic>>,
     by_id: HashMap<Uuid, TopicName>,
     partitions: usize,
+    /// The times at which copies were deleted, for as long as their names are reserved.
+    deleted_copies: HashMap<TopicName, Instant>,
 }
 
 impl TopicIndex {
     fn insert(&mut self, topic: Arc<Topic>) {
         self.remove(&topic.name);
+        self.deleted_copies.remove(&topic.name);
         self.partitions += topic.partitions.len();
         for id in [topic.topic_id, topic.public_id()] {
             self.by_id.insert(id, topic.name.clone());
@@ -69,6 +77,11 @@ impl TopicIndex {
             self.by_id.remove(&old.topic_id);
             self.by_id.remove(&old.public_id());
             self.partitions -= old.partitions.len();
+            if old.mirror.is_some() {
+                self.deleted_copies
+                    .retain(|_, at| at.elapsed() < COPY_NAME_RESERVED);
+                self.deleted_copies.insert(name.clone(), Instant::now());
+            }
         }
     }
 }
@@ -77,7 +90,7 @@ impl TopicIndex {
 #[derive(Debug)]
 pub(crate) struct Topics {
     config: Arc<BrokerConfig>,
-    dir: LogDir,
+    dirs: DataDirs,
     /// A single broker's store; `None` in a cluster.
     store: Option<Box<dyn MetadataStore>>,
     /// Unset until a new member has read it from ZooKeeper.
@@ -98,7 +111,7 @@ impl Topics {
     /// Records of a partition that the metadata does not know, or a disk that fails.
     pub(crate) fn open(
         config: Arc<BrokerConfig>,
-        mut opened: Opened,
+        mut opened: OpenedDirs,
         store: Box<dyn MetadataStore>,
         now_ms: i64,
         flush_seconds: Histogram,
@@ -106,7 +119,10 @@ impl Topics {
         let logs = |source| Error::logs(&config.data_dir, source);
         if !store.topics().is_empty() {
             let raise = || store.raise_leader_epochs(first_epoch(now_ms));
-            opened.dir.write_in_reserve(raise, Error::is_full_disk)?;
+            opened
+                .dirs
+                .first()
+                .write_in_reserve(raise, Error::is_full_disk)?;
         }
         let records = store.topics();
         let deleting = store.deleting();
@@ -137,17 +153,17 @@ impl Topics {
                 doomed.push(log);
             } else {
                 return Err(Error::UnknownPartition {
-                    path: config.data_dir.clone(),
+                    path: opened.dirs.of(&id).logs.path().to_owned(),
                     partition: id,
                 });
             }
         }
-        opened.dir.delete_partitions(doomed).map_err(logs)?;
+        opened.dirs.delete_partitions(doomed).map_err(logs)?;
         for (partition, cause) in &opened.failed {
             error!(%partition, error = cause as &dyn std::error::Error, "partition is offline");
         }
         finish_deletions(&opened, &*store, &deleting)?;
-        let topics = Self::new(config, opened.dir, Some(store), flush_seconds);
+        let topics = Self::new(config, opened.dirs, Some(store), flush_seconds);
         for (name, record) in records {
             topics.publish(topics.assemble(name, record, &mut found));
         }
@@ -156,13 +172,13 @@ impl Topics {
 
     fn new(
         config: Arc<BrokerConfig>,
-        dir: LogDir,
+        dirs: DataDirs,
         store: Option<Box<dyn MetadataStore>>,
         flush_seconds: Histogram,
     ) -> Self {
         Self {
             config,
-            dir,
+            dirs,
             cluster_id: store
                 .as_ref()
                 .map_or_else(OnceLock::new, |store| store.cluster_id().into()),
@@ -199,7 +215,7 @@ impl Topics {
                 partition,
             };
             let Some(mut log) = found.remove(&id) else {
-                let path = self.dir.path().join(id.directory_name());
+                let path = self.dirs.of(&id).logs.path().join(id.directory_name());
                 error!(
                     partition = %id, path = %path.display(),
                     "no usable directory for this partition; it is offline. Restore the directory and restart the \
@@ -266,9 +282,13 @@ impl Topics {
         self.store().map_or(0, MetadataStore::newest_mirror_epoch)
     }
 
-    /// The directory of the logs.
+    /// The directory of the metadata.
     pub(crate) fn dir(&self) -> &LogDir {
-        &self.dir
+        self.dirs.first()
+    }
+
+    pub(crate) const fn dirs(&self) -> &DataDirs {
+        &self.dirs
     }
 
     /// See [`MetadataStore::reserve_producer_ids`]. Blocks on the disk.
@@ -286,6 +306,15 @@ impl Topics {
 
     pub(crate) fn by_id(&self, topic_id: Uuid) -> Option<Arc<Topic>> {
         self.read(|index| index.by_name.get(index.by_id.get(&topic_id)?).cloned())
+    }
+
+    pub(crate) fn is_reserved_for_copy(&self, name: &TopicName) -> bool {
+        self.read(|index| {
+            index
+                .deleted_copies
+                .get(name)
+                .is_some_and(|at| at.elapsed() < COPY_NAME_RESERVED)
+        })
     }
 
     /// All topics, by name.
@@ -551,7 +580,9 @@ impl Topics {
             return Ok(names);
         }
         let delete = || self.store()?.delete_topics(&names);
-        self.dir.write_in_reserve(delete, Error::is_full_disk)?;
+        self.dirs
+            .first()
+            .write_in_reserve(delete, Error::is_full_disk)?;
         for name in &names {
             self.index.write().remove(name);
             info!(topic = %name, "topic deleted");
@@ -582,7 +613,7 @@ impl Topics {
     ) -> Result<Vec<Option<Arc<Partition>>>, ChangeError> {
         let ids: Vec<TopicPartition> = indexes.map(|index| partition_id(name, index)).collect();
         let topic_id = Some(TopicId(topic_id));
-        let made = self.dir.create_partitions(&ids, topic_id, &config.log)?;
+        let made = self.dirs.create_partitions(&ids, topic_id, &config.log)?;
         let serve = |log| Some(Arc::new(self.serve(log, 0)));
         Ok(made.into_iter().map(serve).collect())
     }
@@ -605,12 +636,12 @@ impl Topics {
                 // The log could not be opened, or is poisoned.
                 None => {
                     let id = partition_id(name, index);
-                    let unopened = self.dir.delete_unopened(&id);
+                    let unopened = self.dirs.delete_unopened(&id);
                     removed = removed.and(unopened);
                 }
             }
         }
-        let closed = self.dir.delete_partitions(logs);
+        let closed = self.dirs.delete_partitions(logs);
         let removed = removed.and(closed);
         if let Err(error) = &removed {
             let error = error as &dyn std::error::Error;
@@ -636,7 +667,7 @@ impl Topics {
 
 /// Removes the directories of deleted topics that could not be opened, and forgets the deletions that are complete.
 fn finish_deletions(
-    opened: &Opened,
+    opened: &OpenedDirs,
     store: &dyn MetadataStore,
     deleting: &[PendingDeletion],
 ) -> Result<(), Error> {
@@ -645,7 +676,7 @@ fn finish_deletions(
         let remade = topics.contains_key(gone.topic.as_str());
         let failed = opened.failed.iter().map(|(id, _)| id);
         let mut left = failed.filter(|id| !remade && id.topic.as_str() == gone.topic);
-        let all_gone = left.try_for_each(|id| opened.dir.delete_unopened(id));
+        let all_gone = left.try_for_each(|id| opened.dirs.delete_unopened(id));
         match all_gone {
             Ok(()) => {
                 finished.insert(gone.topic_id);

@@ -6,6 +6,7 @@ use broker_common::quantity::text_duration;
 use broker_protocol::sasl::{Mechanism, Secret};
 use serde::{Deserialize, Serialize};
 
+use super::kerberos::NameRule;
 use crate::{
     config::{BrokerConfig, REACHABLE, host_and_port, is_reachable},
     error::Problem,
@@ -223,7 +224,11 @@ pub(crate) fn problems(config: &BrokerConfig) -> Vec<Problem> {
             "tls",
             what.clone(),
         );
-        check(!protocol.has_sasl() || config.sasl.is_some(), "sasl", what);
+        check(
+            !protocol.has_sasl() || config.sasl.is_some() || config.kerberos.is_some(),
+            "sasl",
+            what,
+        );
     }
     for name in &config.mirror_listeners {
         let what = format!(
@@ -248,6 +253,11 @@ pub(crate) fn problems(config: &BrokerConfig) -> Vec<Problem> {
     check(
         config.sasl.is_none() || used(SecurityProtocol::has_sasl),
         "sasl",
+        unused("sasl_plaintext or sasl_ssl"),
+    );
+    check(
+        config.kerberos.is_none() || used(SecurityProtocol::has_sasl),
+        "kerberos",
         unused("sasl_plaintext or sasl_ssl"),
     );
     problems.extend(half_set(config));
@@ -288,6 +298,20 @@ fn half_set(config: &BrokerConfig) -> Vec<Problem> {
         let users = sasl.users_file.is_some() || !sasl.users.is_empty();
         let what = "names no users: set users_file or users".to_owned();
         check(users, "sasl", what);
+    }
+    if let Some(kerberos) = &config.kerberos {
+        check(
+            !kerberos.keytab.as_os_str().is_empty(),
+            "kerberos",
+            "keytab names no file".to_owned(),
+        );
+        for wrong in kerberos
+            .rules
+            .iter()
+            .filter_map(|rule| NameRule::parse(rule).err())
+        {
+            check(false, "kerberos", wrong);
+        }
     }
     for (key, duration) in [
         ("authentication_timeout", config.authentication_timeout),

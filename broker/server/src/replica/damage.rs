@@ -2,10 +2,12 @@
 
 use std::{collections::HashMap, path::Path};
 
-use broker_log::{Opened, PartitionLog, RecoveryReport, TopicPartition};
+use broker_log::{PartitionLog, RecoveryReport, TopicPartition};
+
+use crate::replica::data_dirs::OpenedDirs;
 
 /// Returns the first offset that may be missing or corrupt, for each log that has one.
-pub(crate) fn first_corrupt_offsets(opened: &Opened) -> HashMap<TopicPartition, i64> {
+pub(crate) fn first_corrupt_offsets(opened: &OpenedDirs) -> HashMap<TopicPartition, i64> {
     let logs = opened.partitions.iter();
     logs.filter_map(|(log, report)| Some((log.id().clone(), first_corrupt_offset(log, report)?)))
         .collect()

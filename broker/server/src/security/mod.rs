@@ -11,6 +11,7 @@
 
 mod data_dir;
 mod failures;
+mod kerberos;
 pub(crate) mod reload;
 pub(crate) mod session;
 pub(crate) mod stored_user;
@@ -91,6 +92,7 @@ impl fmt::Debug for Principal {
 pub(crate) struct Security {
     tls: Option<Tls>,
     users: Option<Users>,
+    kerberos: Option<kerberos::Kerberos>,
     failures: AuthFailureLog,
     /// The certificate's status at the last check.
     concern: Mutex<CertificateStatus>,
@@ -106,6 +108,11 @@ impl Security {
         Ok(Self {
             tls: config.tls.as_ref().map(Tls::open).transpose()?,
             users: config.sasl.as_ref().map(users).transpose()?,
+            kerberos: config
+                .kerberos
+                .as_ref()
+                .map(kerberos::Kerberos::open)
+                .transpose()?,
             failures: AuthFailureLog::default(),
             concern: Mutex::new(CertificateStatus::Good),
         })
@@ -122,6 +129,14 @@ impl Security {
             warnings.extend(data_dir::close_to_others(path));
         } else if self.users.is_some() || by_certificate {
             warnings.extend(data_dir::open_to_others(path));
+        }
+        if self.users.is_some() || by_certificate {
+            warnings.extend(
+                config
+                    .extra_data_dirs
+                    .iter()
+                    .filter_map(|path| data_dir::open_to_others(path)),
+            );
         }
         if let Some(users) = &self.users {
             warnings.extend(data_dir::keep_seed(path, &users.seed));
@@ -182,12 +197,19 @@ impl Security {
         self.tls.is_some() || self.users.is_some()
     }
 
+    pub(crate) fn logins(&self) -> session::Logins<'_> {
+        session::Logins {
+            users: self.users.as_ref(),
+            kerberos: self.kerberos.as_ref(),
+        }
+    }
+
     /// Returns the TLS state, or `None` if no listener uses TLS.
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
-    /// Returns the users, or `None` if no listener uses SASL.
+    /// Returns the users, or `None` without `[broker.sasl]`.
     pub(crate) fn users(&self) -> Option<&Users> {
         self.users.as_ref()
     }

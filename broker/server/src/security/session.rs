@@ -1,12 +1,14 @@
-//! The SASL exchange of one connection: a state machine without I/O.
+//! The SASL exchange of one connection as a state machine.
 //!
 //! ```text
 //!  Start ── SaslHandshake ─► Chosen ── SaslAuthenticate ─► Done        (PLAIN)
 //!                              └─ SaslAuthenticate ─► Challenged ── SaslAuthenticate ─► Done   (SCRAM)
+//!                 └────────► Kerberos ── SaslAuthenticate, repeatedly ─► Done   (GSSAPI)
 //! ```
 //!
 //! Any unexpected input leads to `Failed`, whose response is the last.
 
+use broker_kerberos::SaslServer;
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{SaslAuthenticateResponse, SaslHandshakeResponse},
@@ -17,10 +19,18 @@ use broker_protocol::{
 };
 use bytes::Bytes;
 
+use super::kerberos::{GSSAPI, Kerberos};
 use super::{AuthFailure, Principal, users::Users};
 
 /// The message for every failure, whatever the cause.
 const FAILED: ByteString = ByteString::from_static("authentication failed: invalid credentials");
+
+/// The ways in which a client can log in.
+#[derive(Clone, Copy)]
+pub(crate) struct Logins<'a> {
+    pub(crate) users: Option<&'a Users>,
+    pub(crate) kerberos: Option<&'a Kerberos>,
+}
 
 /// The state of the exchange.
 #[derive(Debug)]
@@ -38,6 +48,8 @@ pub(crate) enum SaslSession {
         /// The chosen mechanism.
         mechanism: Mechanism,
     },
+    /// GSSAPI is named, and its exchange may have begun.
+    Kerberos(Option<SaslServer>),
     /// The client is authenticated.
     Done(Principal),
     /// Authentication failed and the connection closes. The reason is not sent to the client.
@@ -46,18 +58,26 @@ pub(crate) enum SaslSession {
 
 impl SaslSession {
     /// The client names a mechanism.
-    pub(crate) fn handshake(&mut self, wanted: &str, users: &Users) -> SaslHandshakeResponse {
-        let offered = &users.config().mechanisms;
+    pub(crate) fn handshake(&mut self, wanted: &str, logins: Logins<'_>) -> SaslHandshakeResponse {
+        let offered = logins
+            .users
+            .map_or(&[][..], |users| &users.config().mechanisms);
         let answer = |code: ErrorCode| SaslHandshakeResponse {
             error_code: code.code(),
             mechanisms: offered
                 .iter()
-                .map(|mechanism| ByteString::from_static(mechanism.name()))
+                .map(|mechanism| mechanism.name())
+                .chain(logins.kerberos.map(|_| GSSAPI))
+                .map(ByteString::from_static)
                 .collect(),
         };
         if !matches!(self, Self::Start) {
             *self = Self::Failed("a second SaslHandshake".into());
             return answer(ErrorCode::IllegalSaslState);
+        }
+        if wanted == GSSAPI && logins.kerberos.is_some() {
+            *self = Self::Kerberos(None);
+            return answer(ErrorCode::None);
         }
         let known = offered.iter().find(|mechanism| mechanism.name() == wanted);
         let Some(mechanism) = known else {
@@ -70,23 +90,39 @@ impl SaslSession {
     }
 
     /// The client sends a token.
-    pub(crate) fn authenticate(&mut self, token: &[u8], users: &Users) -> SaslAuthenticateResponse {
+    pub(crate) fn authenticate(
+        &mut self,
+        token: &[u8],
+        logins: Logins<'_>,
+    ) -> SaslAuthenticateResponse {
         let state = std::mem::replace(self, Self::Start);
-        let stepped = match state {
-            Self::Chosen(Mechanism::Plain) => plain_step(token, users),
-            Self::Chosen(mechanism @ (Mechanism::ScramSha256 | Mechanism::ScramSha512)) => {
-                challenge(mechanism, token, users)
+        let stepped = match (state, logins.users, logins.kerberos) {
+            (Self::Kerberos(mut server), _, Some(kerberos)) => {
+                kerberos.step(&mut server, token).map(|(answer, user)| {
+                    (
+                        user.map_or(Self::Kerberos(server), |user| {
+                            Self::Done(Principal::user(&user))
+                        }),
+                        answer,
+                    )
+                })
             }
-            Self::Challenged {
-                server,
-                username,
-                mechanism,
-            } => match server.finish(token) {
+            (Self::Chosen(Mechanism::Plain), Some(users), _) => plain_step(token, users),
+            (Self::Chosen(mechanism), Some(users), _) => challenge(mechanism, token, users),
+            (
+                Self::Challenged {
+                    server,
+                    username,
+                    mechanism,
+                },
+                Some(users),
+                _,
+            ) => match server.finish(token) {
                 Ok(answer) => Ok((Self::Done(Principal::user(&username)), answer)),
                 Err(Fault::Proof) => Err(not_proven(users, &username, mechanism)),
                 Err(fault) => Err(refusal(&fault, Some(&username), mechanism)),
             },
-            Self::Start | Self::Done(_) | Self::Failed(_) => {
+            _ => {
                 *self = Self::Failed("SaslAuthenticate before SaslHandshake".into());
                 return SaslAuthenticateResponse {
                     error_code: ErrorCode::IllegalSaslState.code(),
@@ -186,6 +222,10 @@ mod tests {
     #[test]
     fn a_refused_user_is_named_with_the_mechanism() {
         let users = users();
+        let logins = Logins {
+            users: Some(&users),
+            kerberos: None,
+        };
         let proof = |mechanism: Mechanism| {
             AuthFailure::new("the proof of the password is wrong")
                 .of_user(Some("alice"))
@@ -193,24 +233,24 @@ mod tests {
         };
 
         let mut session = SaslSession::Start;
-        session.handshake("PLAIN", &users);
+        session.handshake("PLAIN", logins);
         let token = plain::encode("alice", &Secret::new("wrong"));
-        session.authenticate(&token, &users);
+        session.authenticate(&token, logins);
         assert_eq!(failed(session), proof(Mechanism::Plain));
 
         let mut session = SaslSession::Start;
-        session.handshake("SCRAM-SHA-512", &users);
+        session.handshake("SCRAM-SHA-512", logins);
         let (client, token) =
             Client::begin(Mechanism::ScramSha512.scram().unwrap(), "alice").unwrap();
-        let challenge = session.authenticate(&token, &users);
+        let challenge = session.authenticate(&token, logins);
         let (_, token) = client
             .prove(&Secret::new("wrong"), &challenge.auth_bytes)
             .unwrap();
-        session.authenticate(&token, &users);
+        session.authenticate(&token, logins);
         assert_eq!(failed(session), proof(Mechanism::ScramSha512));
 
         let mut session = SaslSession::Start;
-        session.handshake("GSS\nAPI", &users);
+        session.handshake("GSS\nAPI", logins);
         let refusal = AuthFailure::new("the mechanism is not enabled");
         assert_eq!(failed(session), refusal.by_mechanism("GSS\nAPI"));
     }

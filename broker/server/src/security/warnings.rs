@@ -75,7 +75,7 @@ pub(super) fn of_config(config: &BrokerConfig) -> Vec<SecurityWarning> {
         .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.zookeeper_user.is_none());
-    if lacks_login && (config.acls.enabled || config.sasl.is_some()) {
+    if lacks_login && (config.acls.enabled || config.sasl.is_some() || config.kerberos.is_some()) {
         found.push(SecurityWarning::OpenZooKeeper);
     }
     let offers_plain = config.sasl.as_ref().is_some_and(|sasl| sasl.offers_plain());

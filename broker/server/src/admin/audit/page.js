@@ -68,6 +68,7 @@ function notes(problems, warnings) {
   return items.length > 0 ? element("ul", { class: "notes" }, ...items) : null;
 }
 
+const known = (number) => (number == null ? alarm("unknown") : count(number));
 const textColumn = (title, value) => ({ title, value, class: "text" });
 const shortColumn = (title, value) => ({ title, value, class: "short" });
 const numberColumn = (title, value) => ({ title, value, class: "number" });
@@ -374,14 +375,13 @@ function topicsTable(topics) {
   const columns = [
     textColumn("Topic", (topic) => topic.topic),
     countColumn("Partitions", "partitions"),
-    countColumn("Records", "records"),
+    numberColumn("Records", (topic) => known(topic.records)),
     numberColumn("Size", (topic) => byteSize(topic.bytes)),
   ];
   return table(columns, topics, "This broker has no topics.");
 }
 
 function groupsTable(groups) {
-  const known = (number) => (number == null ? alarm("unknown") : count(number));
   const columns = [
     textColumn("Group", (group) => group.group),
     textColumn("Topic", (group) => group.topic),

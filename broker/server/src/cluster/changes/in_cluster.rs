@@ -232,6 +232,11 @@ fn spread(
         return Err(too_large(partitions));
     }
     let mut hosts = hosts(view);
+    // A new broker would otherwise lead every partition until it has as many as the others.
+    let most = hosts.iter().map(|host| host.leaders).max().unwrap_or(0);
+    for host in &mut hosts {
+        host.leaders = host.leaders.max(most.saturating_sub(1));
+    }
     let placed: Option<Vec<_>> = (0..partitions).map(|_| place(&mut hosts, factor)).collect();
     placed.ok_or_else(|| {
         let message = format!(

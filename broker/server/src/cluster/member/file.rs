@@ -7,11 +7,12 @@ use std::{
 };
 
 use broker_common::sync::Mutex;
-use broker_log::{LogDir, Opened};
+use broker_log::LogDir;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 use uuid::Uuid;
 
+use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     cluster::file_store::PROPERTIES,
     durable::replace_file,
@@ -63,7 +64,7 @@ impl MemberRecord {
     }
 
     /// Returns the reason to assume that data was lost between the start that wrote `self` and this one.
-    fn loss(&self, now: &Self, opened: &Opened) -> Option<&'static str> {
+    fn loss(&self, now: &Self, opened: &OpenedDirs) -> Option<&'static str> {
         let reports = || opened.partitions.iter().map(|(_, report)| report);
         if opened.partitions.len() < self.logs || !opened.failed.is_empty() {
             Some("a log is missing or cannot be opened")
@@ -125,10 +126,10 @@ impl MemberFile {
     }
 
     /// Checks for lost data at startup. One write stores the result and the boot id, so a crash cannot separate them.
-    pub(crate) fn begin(&self, opened: &Opened) -> Result<(), Error> {
-        self.change(&opened.dir, |record| {
+    pub(crate) fn begin(&self, opened: &OpenedDirs) -> Result<(), Error> {
+        self.change(opened.dirs.first(), |record| {
             let last = record.clone();
-            record.stamp(opened.dir.path());
+            record.stamp(opened.dirs.first().path());
             let logs = opened.partitions.iter();
             record.logs = logs.filter(|(log, _)| log.topic_id().is_some()).count();
             if let Some(reason) = last.loss(record, opened)

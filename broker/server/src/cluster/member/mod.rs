@@ -13,7 +13,6 @@ use std::{
 };
 
 use broker_common::sync::Mutex;
-use broker_log::Opened;
 use broker_replication::{BrokerId, Life};
 use tokio::{
     sync::watch,
@@ -28,6 +27,7 @@ use super::{
     metadata::PeerPlacements,
     zookeeper::{BrokerFaults, ClusterView, ZkSession},
 };
+use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     clock::Clock,
     config::{BrokerConfig, cluster::ClusterConfig},
@@ -75,7 +75,7 @@ impl Member {
     /// The directory belongs to a single broker but a cluster is configured, or the reverse; or the disk fails.
     pub(crate) fn open(
         config: &BrokerConfig,
-        opened: &Opened,
+        opened: &OpenedDirs,
         clock: &Arc<dyn Clock>,
     ) -> Result<Option<Arc<Self>>, Error> {
         let path = config.data_dir.clone();
@@ -85,7 +85,7 @@ impl Member {
             (Some(settings), Some(file)) => (settings, file),
             (Some(settings), None) => {
                 if file_store::read_cluster_id(&path, config.node_id)?.is_some()
-                    || !opened.partitions.is_empty()
+                    || !(opened.partitions.is_empty() || opened.had_several)
                 {
                     return Err(ClusterError::NotJoined { path }.into());
                 }
@@ -158,6 +158,24 @@ impl Member {
     fn replace_session(&self, session: Option<Arc<ZkSession>>) -> Option<Arc<ZkSession>> {
         let mut slot = self.session.lock();
         std::mem::replace(&mut slot, session)
+    }
+
+    /// Counts this broker's replicas that are not in sync, except those that a reassignment is adding. Returns `None`
+    /// before its view has itself.
+    pub(crate) fn lagging_replicas(&self) -> Option<usize> {
+        let (me, view) = (self.life.get()?, self.view());
+        let states = view
+            .live_topics()
+            .flat_map(|(_, topic)| topic.states.iter().flatten())
+            .map(|stored| &stored.state);
+        let lagging = states.filter(|state| {
+            state.replicas.contains(&me.broker)
+                && !state.adding.contains(&me.broker)
+                && !state.isr.contains(me)
+        });
+        view.brokers
+            .contains_key(&me.broker)
+            .then(|| lagging.count())
     }
 
     /// Returns true if, by this machine's clock, the session cannot have expired.

@@ -57,8 +57,8 @@ const GRACE: Duration = Duration::from_millis(50);
 struct FetcherKey {
     leader: BrokerId,
     address: String,
-    /// True for replicas that a reassignment is adding, which `catch_up_rate` limits.
-    throttled: bool,
+    /// The bytes per second for replicas that a reassignment is adding; 0 for no limit.
+    rate: u64,
     /// Tells the connections to one leader apart.
     number: usize,
 }
@@ -134,7 +134,6 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
                     0 => SHORT_WAIT,
                     _ => (settings.max_replica_lag / 4).clamp(SHORT_WAIT, IDLE_FETCH_WAIT),
                 },
-                catch_up_rate: settings.catch_up_rate.as_u64(),
             };
             tasks.spawn(fetcher.run(Arc::clone(dialer), followed));
             lanes.insert(route, sender);
@@ -148,8 +147,7 @@ pub(crate) async fn run(node: &Arc<Node>, member: &Member, dialer: &Arc<Dialer>,
 
 fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<FollowedPartition>> {
     let view = member.view();
-    let throttles = member.settings().catch_up_rate.as_u64() > 0;
-    let mut routes: BTreeMap<(BrokerId, bool), Vec<FollowedPartition>> = BTreeMap::new();
+    let mut routes: BTreeMap<(BrokerId, u64), Vec<FollowedPartition>> = BTreeMap::new();
     for topic in node.topics.all() {
         for partition in topic.online() {
             let Writer::Leader(leader) = partition.writer() else {
@@ -160,7 +158,12 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
                 .is_some_and(|stored| {
                     stored.state.adding.contains(&me.broker) && !stored.state.isr.contains(&me)
                 });
-            let followed = routes.entry((leader, throttles && catches_up)).or_default();
+            let rate = match topic.config.catch_up_rate {
+                _ if !catches_up => 0,
+                0 => member.settings().catch_up_rate.as_u64(),
+                own => own,
+            };
+            let followed = routes.entry((leader, rate)).or_default();
             followed.push(FollowedPartition {
                 key: (topic.topic_id, partition.id().partition),
                 partition: Arc::clone(partition),
@@ -174,7 +177,7 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
         }
     }
     let mut lanes = BTreeMap::new();
-    for ((leader, throttled), followed) in routes {
+    for ((leader, rate), followed) in routes {
         let Some(address) = member.address_of(&view, leader) else {
             continue;
         };
@@ -191,7 +194,7 @@ fn routes(node: &Node, member: &Member, me: Life) -> BTreeMap<FetcherKey, Vec<Fo
                 FetcherKey {
                     leader,
                     address: address.clone(),
-                    throttled,
+                    rate,
                     number,
                 },
                 some.to_vec(),
@@ -210,8 +213,6 @@ struct ReplicaFetcher {
     fetch_timeout: Duration,
     /// The wait while all records are committed. It is short enough that the leader does not take it for lag.
     idle_wait: Duration,
-    /// The bytes per second of a throttled fetcher.
-    catch_up_rate: u64,
 }
 
 impl ReplicaFetcher {
@@ -324,7 +325,7 @@ impl ReplicaFetcher {
                 .unwrap_or(i32::MAX)
                 .max(1),
             min_bytes: 1,
-            max_bytes: if self.route.throttled {
+            max_bytes: if self.route.rate > 0 {
                 PARTITION_MAX_BYTES
             } else {
                 MAX_BYTES
@@ -347,11 +348,8 @@ impl ReplicaFetcher {
                 Err(cause) => self.pause(slot, &cause),
             }
         }
-        if self.route.throttled {
-            sleep(Duration::from_micros(
-                bytes * 1_000_000 / self.catch_up_rate.max(1),
-            ))
-            .await;
+        if let Some(micros) = (bytes * 1_000_000).checked_div(self.route.rate) {
+            sleep(Duration::from_micros(micros)).await;
         }
     }
 }
@@ -401,7 +399,7 @@ async fn append(
 ) -> Result<(), String> {
     let now = node.now();
     if !records.is_empty() {
-        let taken = node.take_space(records.len(), now.monotonic);
+        let taken = node.take_space(partition.id(), records.len(), now.monotonic);
         taken.map_err(|full| full.to_string())?;
     }
     let batches: Result<Vec<RecordBatch>, _> = batches(records).collect();

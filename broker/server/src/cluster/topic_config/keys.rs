@@ -4,7 +4,7 @@
 use broker_client::TopicOrigin;
 use broker_common::quantity::millis;
 use broker_protocol::topic_settings::{
-    MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
+    CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
 };
 use bytesize::ByteSize;
 
@@ -298,6 +298,12 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         Allowed::LongAtLeast(-2),
         "-2",
         "Age kept on the local disk with tiered storage.",
+    ),
+    enforced(
+        CATCH_UP_RATE,
+        Allowed::LongAtLeast(0),
+        DefaultValue::Fixed("0"),
+        "logferry only: bytes per second that a reassignment copies between two brokers; 0 stands for their catch_up_rate.",
     ),
     enforced(
         MIRROR_ACCEPT_GAPS,

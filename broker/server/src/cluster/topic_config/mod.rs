@@ -15,7 +15,7 @@ mod keys;
 mod overrides;
 
 pub(crate) use broker_protocol::topic_settings::{
-    MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, VISIBILITY,
+    CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, VISIBILITY,
 };
 pub(crate) use keys::{ConfigType, Effect, KEYS, bytes_as_long, key, unlimited};
 pub(crate) use overrides::Overrides;
@@ -40,6 +40,8 @@ fn millionths(ratio: f64) -> u32 {
 pub(crate) struct TopicConfig {
     /// Replicas that acks=all needs.
     pub(crate) min_insync_replicas: i64,
+    /// Overrides the broker's `catch_up_rate`, unless it is 0.
+    pub(crate) catch_up_rate: u64,
     /// True if mirroring of the topic is paused.
     pub(crate) mirror_paused: bool,
     /// True if the mirror may skip records that the source has deleted.
@@ -54,6 +56,7 @@ impl TopicConfig {
         let settings = EffectiveSettings { config, overrides };
         Self {
             min_insync_replicas: settings.whole("min.insync.replicas"),
+            catch_up_rate: settings.size(CATCH_UP_RATE),
             mirror_paused: settings.text(MIRROR_PAUSED) == "true",
             accepts_gaps: settings.text(MIRROR_ACCEPT_GAPS) == "true",
             log: settings.log(),

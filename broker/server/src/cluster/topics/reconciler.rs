@@ -10,7 +10,7 @@ use std::{
 };
 
 use broker_common::causes::in_full;
-use broker_log::{Opened, PartitionLog, TopicPartition};
+use broker_log::{PartitionLog, TopicPartition};
 use broker_protocol::{TopicId, TopicName};
 use broker_replication::Life;
 use prometheus::Histogram;
@@ -18,6 +18,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{Topic, Topics, partition_id};
+use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     cluster::{
         file_store::{MirrorOf, read_cluster_id},
@@ -80,12 +81,12 @@ impl Topics {
     /// Takes over the logs of a broker in a cluster. None is served before the first view.
     pub(crate) fn open_in_cluster(
         config: Arc<BrokerConfig>,
-        opened: Opened,
+        opened: OpenedDirs,
         flush_seconds: Histogram,
     ) -> Result<Self, Error> {
         let cluster_id = read_cluster_id(&config.data_dir, config.node_id)?;
         let first_corrupt_offsets = first_corrupt_offsets(&opened);
-        let topics = Self::new(config, opened.dir, None, flush_seconds);
+        let topics = Self::new(config, opened.dirs, None, flush_seconds);
         cluster_id
             .into_iter()
             .for_each(|id| topics.adopt_cluster_id(id));
@@ -341,26 +342,26 @@ impl Reconciler<'_> {
         if doomed.is_empty() {
             return Ok(());
         }
-        let dir = &self.topics.dir;
+        let dirs = &self.topics.dirs;
         let counted = doomed
             .iter()
             .filter_map(|id| logs.get(id)?.topic_id())
             .count();
-        self.member.file.change(dir, |record| {
+        self.member.file.change(dirs.first(), |record| {
             record.logs = record.logs.saturating_sub(counted);
         })?;
         for id in &doomed {
             removed.remove(id);
             first_corrupt_offsets.remove(id);
         }
-        dir.delete_partitions(doomed.iter().filter_map(|id| logs.remove(id)).collect())?;
+        dirs.delete_partitions(doomed.iter().filter_map(|id| logs.remove(id)).collect())?;
         info!(replicas = doomed.len(), "replicas deleted");
         Ok(())
     }
 
     /// Creates some of the missing logs, and returns true if there were any.
     fn create(&mut self) -> Result<bool, ChangeError> {
-        let (dir, mut made, mut outcome) = (&self.topics.dir, Vec::new(), Ok(()));
+        let (dirs, mut made, mut outcome) = (&self.topics.dirs, Vec::new(), Ok(()));
         for topic in self.topics.all() {
             let missing = topic.indexed().filter(|(_, slot)| slot.is_none());
             let ids = missing.map(|(partition, _)| TopicPartition {
@@ -372,7 +373,7 @@ impl Reconciler<'_> {
             });
             let ids: Vec<_> = ids.take(CREATE_BATCH_SIZE - made.len()).collect();
             if !ids.is_empty() {
-                match dir.create_partitions(&ids, Some(TopicId(topic.topic_id)), &topic.config.log)
+                match dirs.create_partitions(&ids, Some(TopicId(topic.topic_id)), &topic.config.log)
                 {
                     Ok(logs) => made.extend(logs),
                     Err(error) => outcome = Err(error.into()),
@@ -386,9 +387,9 @@ impl Reconciler<'_> {
         if let Err(error) = self
             .member
             .file
-            .change(dir, |record| record.logs += made.len())
+            .change(dirs.first(), |record| record.logs += made.len())
         {
-            dir.delete_partitions(made)?;
+            dirs.delete_partitions(made)?;
             return Err(error.into());
         }
         self.unassigned

@@ -48,10 +48,7 @@ fn a_panic_under_the_lock_of_a_replicated_log_wakes_the_member_at_once() {
     let name = TopicName::new("orders").unwrap();
     let topic = topics.create(&name, 1, Overrides::default()).unwrap();
     let log = topic.partition(0).unwrap().close().unwrap();
-    let replication = Arc::new(Replication::new(
-        Arc::new(SystemClock),
-        std::time::Duration::ZERO,
-    ));
+    let replication = Arc::new(Replication::new(Arc::new(SystemClock), Duration::ZERO));
     let partition = Partition::replicated(
         log,
         (None, 0),

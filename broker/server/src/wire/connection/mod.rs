@@ -252,13 +252,18 @@ impl Connection {
             return self.answer_all(Some(ticket)).await;
         }
         let known = timeout_at(deadline, self.authenticate(ticket)).await;
-        let Some(principal) = known.map_err(|_| CloseReason::Unauthenticated)?? else {
+        let Some((principal, has_ticket)) = known.map_err(|_| CloseReason::Unauthenticated)??
+        else {
             return Ok(());
         };
         debug!(peer = %self.origin.peer, %principal, "client authenticated");
         let users = self.origin.shared.security.users();
         let removal = users.and_then(|users| users.removal_of(principal.name()));
-        let removal = removal.ok_or(CloseReason::UserRemoved)?;
+        // The KDC keeps the users with a ticket.
+        let removal = has_ticket
+            .then(CancellationToken::new)
+            .or(removal)
+            .ok_or(CloseReason::UserRemoved)?;
         self.origin.principal = principal;
         tokio::select! {
             biased;
@@ -352,19 +357,20 @@ impl Connection {
         write_all(&mut self.stream, &mut self.outbox, time_limit).await
     }
 
-    /// Authenticates the client. Returns `None` if it disconnects or the broker stops.
+    /// Returns the client, and true if Kerberos has proved it; `None` if it disconnects or the broker stops.
     async fn authenticate(
         &mut self,
         ticket: &AdmissionPermit,
-    ) -> Result<Option<Principal>, CloseReason> {
+    ) -> Result<Option<(Principal, bool)>, CloseReason> {
         let mut session = SaslSession::Start;
         while let Some(frame) = self.input.next(&mut self.stream).await? {
+            let has_ticket = matches!(session, SaslSession::Kerberos(_));
             let reply = handlers::authenticate(&self.origin.context(), &mut session, frame)?;
             match session {
                 SaslSession::Done(principal) => {
                     ticket.confirm();
                     self.write(reply).await?;
-                    return Ok(Some(principal));
+                    return Ok(Some((principal, has_ticket)));
                 }
                 SaslSession::Failed(reason) => {
                     let sasl = self.origin.shared.config.sasl.as_ref();
@@ -373,7 +379,10 @@ impl Connection {
                     self.write(reply).await?;
                     return Err(CloseReason::NotAuthenticated(reason));
                 }
-                SaslSession::Start | SaslSession::Chosen(_) | SaslSession::Challenged { .. } => {
+                SaslSession::Start
+                | SaslSession::Kerberos(_)
+                | SaslSession::Chosen(_)
+                | SaslSession::Challenged { .. } => {
                     self.write(reply).await?;
                 }
             }

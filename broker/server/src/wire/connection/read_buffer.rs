@@ -57,7 +57,7 @@ const STEP: usize = 4;
 /// Size limit of a request without records. Small fields take many times their wire size once decoded.
 const MAX_CONTROL_REQUEST: usize = 8 * 1024 * 1024;
 
-/// Request size limit before authentication; a token is a few hundred bytes.
+/// Request size limit before authentication; a Kerberos ticket is a few kilobytes.
 const UNAUTHENTICATED_REQUEST: usize = 16 * 1024;
 
 /// The time that an idle client keeps its enlarged buffer.

@@ -215,7 +215,11 @@ pub(super) async fn delete(
         deleted = context
             .change_rules(take)
             .await
-            .inspect(|found| log_change(context, 0, found.iter().map(Vec::len).sum()));
+            .inspect(|found| {
+for acl in found.iter().flatten() {
+    info!(principal = ?context.principal.to_string(), peer = %context.peer, resource = ?acl.resource_name, granted_to = ?acl.principal, "a client has deleted an ACL");
+}
+log_change(context, 0, found.iter().map(Vec::len).sum()); });
     }
     let (stored, mut found) = (
         deleted.as_ref().map(drop).map_err(Clone::clone),

@@ -63,6 +63,9 @@ pub(super) async fn handle(
             Ok(found) => together.clone().map(|()| found),
             Err(refusal) => Err(refusal),
         };
+        if let Ok(deleted) = &deleted {
+            tracing::info!(topic = %deleted.name, principal = %context.principal, peer = %context.peer, "a client has deleted a topic");
+        }
         let answer = DeletableTopicResult {
             name: topic.name.or_else(|| visible_name(context, topic.topic_id)),
             topic_id: topic.topic_id,

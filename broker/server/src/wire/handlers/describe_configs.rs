@@ -245,7 +245,7 @@ fn log_rows(config: &BrokerConfig) -> Vec<BrokerSetting> {
         (
             "log.dirs",
             ConfigType::List,
-            config.data_dir.display().to_string(),
+            Vec::from_iter(config.data_dirs().map(|path| path.to_string_lossy())).join(","),
         ),
         long("log.flush.interval.ms", millis(config.flush_interval)),
         long(

@@ -1,10 +1,11 @@
-//! `DescribeLogDirs` 1–4: the one data directory, its partitions and their sizes.
+//! `DescribeLogDirs` 1–4: the data directories, their partitions and their sizes.
 //!
 //! Offline partitions are omitted, as in Apache Kafka. A failure takes Kafka's whole directory offline but
 //! only one partition here, so the directory reports `KAFKA_STORAGE_ERROR` only when no partition is left.
 
 use std::sync::Arc;
 
+use broker_log::LogDir;
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{
@@ -32,41 +33,54 @@ pub(super) async fn handle(
     let described = context
         .broker
         .pool
-        .run(move || describe(&broker, request))
+        .run(move || {
+            broker
+                .topics
+                .dirs()
+                .iter()
+                .map(|dir| describe(&broker, &dir.logs, &request))
+                .collect()
+        })
         .await;
-    let result = described.unwrap_or_else(|JobFailed| DescribeLogDirsResult {
-        error_code: ErrorCode::KafkaStorageError.code(),
-        ..DescribeLogDirsResult::default()
+    let results = described.unwrap_or_else(|JobFailed| {
+        vec![DescribeLogDirsResult {
+            error_code: ErrorCode::KafkaStorageError.code(),
+            ..DescribeLogDirsResult::default()
+        }]
     });
     DescribeLogDirsResponse {
-        results: vec![result],
+        results,
         ..DescribeLogDirsResponse::default()
     }
 }
 
-fn describe(broker: &Shared, request: DescribeLogDirsRequest) -> DescribeLogDirsResult {
+fn describe(
+    broker: &Shared,
+    dir: &LogDir,
+    request: &DescribeLogDirsRequest,
+) -> DescribeLogDirsResult {
     let (online, offline) = broker.topics.count_partitions();
     let error = match online {
         0 if offline > 0 => ErrorCode::KafkaStorageError,
         _ => ErrorCode::None,
     };
     // Null asks for everything.
-    let topics = match request.topics {
+    let topics = match &request.topics {
         None => broker
             .topics
             .all()
             .iter()
-            .filter_map(|topic| sizes(topic, |_| true))
+            .filter_map(|topic| sizes(topic, dir, |_| true))
             .collect(),
         Some(wanted) => wanted
-            .into_iter()
+            .iter()
             .filter_map(|wanted| {
                 let topic = broker.topics.get(&wanted.topic)?;
-                sizes(&topic, |index| wanted.partitions.contains(&index))
+                sizes(&topic, dir, |index| wanted.partitions.contains(&index))
             })
             .collect(),
     };
-    let path = &broker.config.data_dir;
+    let path = dir.path();
     // −1 stands for unknown.
     let (total_bytes, usable_bytes) = rustix::fs::statvfs(path).map_or((-1, -1), |space| {
         let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(space.f_frsize));
@@ -75,7 +89,7 @@ fn describe(broker: &Shared, request: DescribeLogDirsRequest) -> DescribeLogDirs
             bytes(space.f_bavail).unwrap_or(i64::MAX),
         )
     });
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.clone());
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     DescribeLogDirsResult {
         error_code: error.code(),
         log_dir: absolute.display().to_string().into(),
@@ -85,10 +99,17 @@ fn describe(broker: &Shared, request: DescribeLogDirsRequest) -> DescribeLogDirs
     }
 }
 
-fn sizes(topic: &Topic, wanted: impl Fn(i32) -> bool) -> Option<DescribeLogDirsTopic> {
+fn sizes(
+    topic: &Topic,
+    dir: &LogDir,
+    wanted: impl Fn(i32) -> bool,
+) -> Option<DescribeLogDirsTopic> {
     let partitions = topic.indexed().filter(|(index, _)| wanted(*index));
     let partitions = partitions.filter_map(|(partition_index, partition)| {
-        let size = partition?.reader().size_in_bytes();
+        let size = partition
+            .filter(|partition| dir.holds(partition.id()))?
+            .reader()
+            .size_in_bytes();
         Some(DescribeLogDirsPartition {
             partition_index,
             partition_size: i64::try_from(size).unwrap_or(i64::MAX),

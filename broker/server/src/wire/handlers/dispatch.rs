@@ -18,6 +18,8 @@ use super::{
     sasl_authenticate, sasl_handshake,
     throttle::{Throttle, announce},
 };
+use crate::rate_limited::warn_rate_limited;
+use crate::security::printable;
 use crate::{access::quota::QuotaKind, security::SaslSession};
 
 /// The keys of the APIs that share consumers and their tools send (KIP-932).
@@ -201,6 +203,7 @@ async fn dispatch_counted(
         return Ok(Some(reply));
     }
     if api == ApiKey::Produce && version < produce::MIN_VERSION {
+        warn_of_version(context, &header, api);
         return produce::refuse_old(body, &header);
     }
     let throttle = Throttle::of(context, &header);
@@ -277,9 +280,19 @@ fn read_header(
         "request"
     );
     if !(min..=max).contains(&version) && api != ApiKey::ApiVersions {
+        warn_of_version(context, &header, api);
         return Err(FatalRequestError::NotServed { api, version });
     }
     Ok((header, api))
+}
+
+/// Such a client often retries for ever without a message of its own.
+fn warn_of_version(context: &Context<'_>, header: &RequestHeader, api: ApiKey) {
+    let client_id = printable(header.client_id.as_deref().unwrap_or_default());
+    warn_rate_limited!(
+        peer = %context.peer, client_id, api = api.name(), version = header.api_version,
+        "refused a version of a request that this broker does not serve; upgrade the client, or remove its fixed API version"
+    );
 }
 
 /// The response to an `ApiVersions` request above the table.

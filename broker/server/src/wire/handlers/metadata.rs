@@ -126,7 +126,7 @@ async fn find(
         found => return found,
     }
     let name = TopicName::try_from(name.clone()).map_err(|_| ErrorCode::InvalidTopicException)?;
-    if !may_create {
+    if !may_create || context.broker.topics.is_reserved_for_copy(&name) {
         return Err(ErrorCode::UnknownTopicOrPartition);
     }
     context

@@ -19,10 +19,7 @@ pub(super) fn handle(
     session: &mut SaslSession,
     request: &SaslAuthenticateRequest,
 ) -> SaslAuthenticateResponse {
-    match context.broker.security.users() {
-        Some(users) => session.authenticate(&request.auth_bytes, users),
-        None => too_late(),
-    }
+    session.authenticate(&request.auth_bytes, context.broker.security.logins())
 }
 
 /// After authentication, or where there is none.

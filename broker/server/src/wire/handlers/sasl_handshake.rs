@@ -26,10 +26,7 @@ pub(super) fn handle(
         *session = SaslSession::Failed("SaslHandshake version 0".into());
         return refused(ErrorCode::UnsupportedVersion);
     }
-    match context.broker.security.users() {
-        Some(users) => session.handshake(&request.mechanism, users),
-        None => too_late(),
-    }
+    session.handshake(&request.mechanism, context.broker.security.logins())
 }
 
 /// After authentication, or where there is none.

@@ -80,7 +80,7 @@ pub(super) async fn validate(
     check_times(context, &batch, topic, partition, now).await?;
     if let Err(full) = context
         .broker
-        .take_space(batch.bytes().len(), now.monotonic)
+        .take_space(partition.id(), batch.bytes().len(), now.monotonic)
     {
         return refuse(ErrorCode::KafkaStorageError, full.to_string());
     }

@@ -1,0 +1,194 @@
+//! A broker's data directories, usually one for each disk. Each log lies in one of them, and the first also has the
+//! broker's metadata.
+
+mod mounts;
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::time::Duration;
+
+use broker_log::{LogConfig, LogDir, LogDirConfig, PartitionLog, RecoveryReport, TopicPartition};
+use broker_protocol::TopicId;
+
+use self::mounts::MountedDisks;
+use super::space::{DiskFull, DiskSpace};
+use crate::config::BrokerConfig;
+use crate::error::{DataDirError, Error};
+
+/// One directory, and the guard of its free space.
+#[derive(Debug)]
+pub(crate) struct DataDir {
+    pub(crate) logs: LogDir,
+    pub(crate) space: DiskSpace,
+}
+
+#[derive(Debug)]
+pub(crate) struct DataDirs {
+    first: DataDir,
+    extra: Vec<DataDir>,
+    min_free_bytes: u64,
+}
+
+/// The sum of [`broker_log::Opened`] over all directories.
+#[derive(Debug)]
+pub(crate) struct OpenedDirs {
+    pub(crate) dirs: DataDirs,
+    pub(crate) partitions: Vec<(PartitionLog, RecoveryReport)>,
+    pub(crate) failed: Vec<(TopicPartition, broker_log::Error)>,
+    pub(crate) clean: bool,
+    pub(crate) last_written_ms: Option<i64>,
+    pub(crate) warnings: Vec<String>,
+    /// True if the broker has had several directories, so that logs can outlive its metadata.
+    pub(crate) had_several: bool,
+}
+
+impl DataDir {
+    /// Reserves space for an append. `now` is monotonic time.
+    pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), DiskFull> {
+        self.space.take(bytes, now, || self.logs.free_bytes().ok())
+    }
+}
+
+impl OpenedDirs {
+    /// Locks the directories and recovers their logs. Blocks on the disks.
+    pub(crate) fn open(config: &BrokerConfig, mut settings: LogDirConfig) -> Result<Self, Error> {
+        let (disks, min_free_bytes) =
+            (MountedDisks::check(config)?, config.min_free_bytes.as_u64());
+        settings.max_open_files = settings.max_open_files.div_ceil(config.data_dirs().count());
+        let open = |path: &Path| {
+            LogDir::open(path, settings.clone()).map_err(|source| Error::logs(path, source))
+        };
+        let guarded = |logs| DataDir {
+            logs,
+            space: DiskSpace::new(min_free_bytes),
+        };
+        let first = open(&config.data_dir)?;
+        let mut all = Self {
+            dirs: DataDirs {
+                first: guarded(first.dir),
+                extra: Vec::new(),
+                min_free_bytes,
+            },
+            partitions: first.partitions,
+            failed: first.failed,
+            clean: first.clean,
+            last_written_ms: first.last_written_ms,
+            warnings: first.warnings,
+            had_several: disks.are_known(),
+        };
+        for path in &config.extra_data_dirs {
+            let opened = open(path)?;
+            let ids = opened.partitions.iter().map(|(log, _)| log.id());
+            for id in ids.chain(opened.failed.iter().map(|(id, _)| id)) {
+                if let Some(other) = all.dirs.iter().find(|dir| dir.logs.holds(id)) {
+                    return Err(DataDirError::DuplicateLog {
+                        partition: id.clone(),
+                        paths: [other.logs.path().to_owned(), path.clone()],
+                    }
+                    .into());
+                }
+            }
+            all.clean &= opened.clean || opened.dir.partition_count() == 0;
+            all.last_written_ms = all.last_written_ms.max(opened.last_written_ms);
+            all.partitions.extend(opened.partitions);
+            all.failed.extend(opened.failed);
+            all.warnings.extend(opened.warnings);
+            all.dirs.extra.push(guarded(opened.dir));
+        }
+        all.warnings
+            .extend(disks.record(all.dirs.iter().map(|dir| &dir.logs))?);
+        Ok(all)
+    }
+}
+
+impl DataDirs {
+    /// The directory with the metadata.
+    pub(crate) const fn first(&self) -> &LogDir {
+        &self.first.logs
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &DataDir> {
+        std::iter::once(&self.first).chain(&self.extra)
+    }
+
+    /// Returns the directory of a partition, or else the first.
+    pub(crate) fn of(&self, id: &TopicPartition) -> &DataDir {
+        self.extra
+            .iter()
+            .find(|dir| dir.logs.holds(id))
+            .unwrap_or(&self.first)
+    }
+
+    /// Creates all partitions or none, and returns them in their order. Each goes to the directory with the most free
+    /// space for each of its partitions.
+    pub(crate) fn create_partitions(
+        &self,
+        ids: &[TopicPartition],
+        topic_id: Option<TopicId>,
+        config: &LogConfig,
+    ) -> broker_log::Result<Vec<PartitionLog>> {
+        let room = |dir: &DataDir| {
+            dir.logs
+                .free_bytes()
+                .unwrap_or(0)
+                .saturating_sub(self.min_free_bytes)
+        };
+        let mut shares = Vec::from_iter(self.iter().map(|dir| (&dir.logs, room(dir), Vec::new())));
+        for id in ids {
+            // A directory that has the name already refuses it.
+            let best = shares.iter_mut().max_by_key(|(dir, room, new)| {
+                (
+                    dir.holds(id),
+                    *room / (dir.partition_count() + new.len() + 1) as u64,
+                )
+            });
+            best.into_iter().for_each(|(.., new)| new.push(id.clone()));
+        }
+        let mut made = HashMap::new();
+        for (dir, _, new) in shares.iter().filter(|(.., new)| !new.is_empty()) {
+            match dir.create_partitions(new, topic_id, config) {
+                Ok(logs) => made.extend(new.iter().zip(logs)),
+                Err(error) => {
+                    return self
+                        .delete_partitions(made.into_values().collect())
+                        .and(Err(error));
+                }
+            }
+        }
+        Ok(ids.iter().filter_map(|id| made.remove(id)).collect())
+    }
+
+    pub(crate) fn delete_partitions(&self, logs: Vec<PartitionLog>) -> broker_log::Result<()> {
+        self.in_each(logs, LogDir::delete_partitions)
+    }
+
+    pub(crate) fn delete_unopened(&self, id: &TopicPartition) -> broker_log::Result<()> {
+        self.of(id).logs.delete_unopened(id)
+    }
+
+    pub(crate) fn write_checkpoints(&self) -> broker_log::Result<()> {
+        self.in_each(Vec::new(), |dir, _| dir.write_checkpoints())
+    }
+
+    pub(crate) fn shutdown(&self, logs: Vec<PartitionLog>) -> broker_log::Result<()> {
+        self.in_each(logs, |dir, logs| dir.shutdown(logs, -1))
+    }
+
+    /// Passes each directory its logs, also after a failure in another one. Returns the first error.
+    fn in_each(
+        &self,
+        mut logs: Vec<PartitionLog>,
+        work: fn(&LogDir, Vec<PartitionLog>) -> broker_log::Result<()>,
+    ) -> broker_log::Result<()> {
+        let mut outcome = Ok(());
+        for DataDir { logs: dir, .. } in self.iter() {
+            let done = work(
+                dir,
+                logs.extract_if(.., |log| log.dir().parent() == Some(dir.path()))
+                    .collect(),
+            );
+            outcome = outcome.and(done);
+        }
+        outcome
+    }
+}
