@@ -10,6 +10,8 @@ use broker_client::{Client, Replicas};
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 
+use self::moves::MoveOptions;
+use self::placement::{Hosts, is_same_rack};
 use super::broker::broker_failure;
 use super::topics::{existing, topic_name};
 use super::{Brokers, out};
@@ -17,6 +19,8 @@ use crate::config::{self, BrokerFlags};
 use crate::failure::{Failure, Outcome};
 use crate::text::counted;
 
+mod moves;
+mod placement;
 mod status;
 
 /// Show and operate a cluster of several brokers.
@@ -47,6 +51,15 @@ enum ClusterSubcommand {
     },
     /// Move a topic's replicas to other brokers, or change their number.
     Reassign(Reassign),
+    /// Spread the replicas and the leaders of all topics evenly over the running brokers and their racks.
+    Rebalance(MoveOptions),
+    /// Move all replicas away from a broker, which may be down.
+    Drain {
+        /// Its `node_id`.
+        broker: i32,
+        #[command(flatten)]
+        options: MoveOptions,
+    },
     /// Give a partition without a leader to its longest live log, which may lack acknowledged records.
     Elect {
         /// Topic.
@@ -114,17 +127,26 @@ impl ClusterCommand {
                 )
                 .await?;
             }
+            ClusterSubcommand::Rebalance(options) => {
+                Box::pin(options.run(&self.brokers.connect().await?, None)).await?;
+            }
+            ClusterSubcommand::Drain { broker, options } => {
+                Box::pin(options.run(&self.brokers.connect().await?, Some(broker))).await?;
+            }
             ClusterSubcommand::Join { config, rebuild } => join(config, rebuild).await?,
         }
         Ok(None)
     }
 }
 
-async fn list(client: &Client, topic: &TopicName) -> Result<(), Failure> {
-    let joined = |ids: &[i32]| match ids {
+fn joined(ids: &[i32]) -> String {
+    match ids {
         [] => "none".to_owned(),
         _ => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
-    };
+    }
+}
+
+async fn list(client: &Client, topic: &TopicName) -> Result<(), Failure> {
     for one in partitions(client, topic, None).await? {
         let leader = one
             .leader
@@ -156,20 +178,23 @@ async fn partitions(
     }
 }
 
-async fn live_brokers(client: &Client) -> Result<Vec<i32>, Failure> {
+async fn hosts(client: &Client) -> Result<Hosts, Failure> {
     let brokers = client.cluster().await?.brokers;
-    Ok(brokers.iter().map(|broker| broker.node_id).collect())
+    Ok(brokers
+        .into_iter()
+        .map(|broker| (broker.node_id, broker.rack))
+        .collect())
 }
 
 async fn elect(client: &Client, topic: &TopicName, partition: i32) -> Result<(), Failure> {
-    let live = live_brokers(client).await?;
+    let live = hosts(client).await?;
     for now in partitions(client, topic, Some(partition)).await? {
         if let Some(leader) = now.leader {
             return Ok(out::line(&format!(
                 "broker {leader} leads {topic}-{partition} already; nothing has changed"
             ))?);
         }
-        if !now.brokers.iter().any(|id| live.contains(id)) {
+        if !live.iter().any(|(id, _)| now.brokers.contains(id)) {
             let error = anyhow!("no replica of {topic}-{partition} is running");
             return Err(Failure::new(Exit::Unavailable, error)
                 .try_this(format!("start one of the brokers {:?}", now.brokers)));
@@ -194,7 +219,7 @@ impl Reassign {
             ))?);
         }
         // The cluster judges each partition by itself, so a mistake must be found before any has moved.
-        let live = live_brokers(client).await?;
+        let live = hosts(client).await?;
         let min_isr = client.topic_config(&topic, "min.insync.replicas").await?;
         let min_isr = min_isr.and_then(|text| text.parse().ok()).unwrap_or(1);
         let mut moves = Vec::new();
@@ -215,7 +240,7 @@ impl Reassign {
         &self,
         now: &Replicas,
         turn: usize,
-        live: &[i32],
+        hosts: &Hosts,
         min_isr: usize,
     ) -> Result<Vec<i32>, String> {
         let factor = self
@@ -236,14 +261,15 @@ impl Reassign {
                 "with {replicas}, the topic would refuse acks=all; lower its min.insync.replicas of {min_isr} first"
             ));
         }
-        let brokers: Vec<i32> = self
-            .to
-            .iter()
-            .copied()
-            .cycle()
-            .skip(turn)
-            .take(factor)
-            .collect();
+        let (mut free, mut brokers) = (self.to.clone(), Vec::new());
+        free.rotate_left(turn % self.to.len());
+        while brokers.len() < factor {
+            let in_new_rack = free
+                .iter()
+                .position(|id| !brokers.iter().any(|other| is_same_rack(hosts, *id, *other)));
+            brokers.push(free.remove(in_new_rack.unwrap_or(0)));
+        }
+        let live = Vec::from_iter(hosts.iter().map(|(id, _)| *id));
         match brokers
             .iter()
             .find(|id| !live.contains(id) && !now.brokers.contains(id))

@@ -1,5 +1,6 @@
 //! The replicas of partitions: their placement, reassignments, and elections by an operator.
 
+use broker_common::sync::Mutex;
 use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
@@ -7,11 +8,15 @@ use broker_protocol::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
 use broker_protocol::messages::elect_leaders::TopicPartitions;
+use broker_protocol::messages::list_partition_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 use broker_protocol::messages::metadata::MetadataResponsePartition;
 use broker_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     DescribeClusterRequest, ElectLeadersRequest, ElectLeadersResponse, Message as _,
 };
+use futures::future::BoxFuture;
 
 use crate::backoff::retry;
 use crate::client::Client;
@@ -22,6 +27,9 @@ use crate::versions::ANY;
 
 /// Kafka's election type for any live replica.
 const UNCLEAN: i8 = 1;
+
+/// A topic, a partition, and its new brokers.
+type Reassignment = (TopicName, i32, Vec<i32>);
 
 /// The replicas of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,6 +145,38 @@ impl Client {
             })
         };
         self.on_controller(topic, &ANY, request, read).await
+    }
+
+    /// Returns the partitions that are moving, each with the brokers that it is being copied to. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Kafka`](crate::Error::Kafka) without the right Describe on the cluster.
+    pub fn reassignments(&self) -> BoxFuture<'_, Result<Vec<Reassignment>>> {
+        Box::pin(async move {
+            let moving = Mutex::new(Vec::new());
+            let request = |_| ListPartitionReassignmentsRequest {
+                topics: None,
+                ..Default::default()
+            };
+            let read = |response: ListPartitionReassignmentsResponse| {
+                RequestContext::new(ListPartitionReassignmentsRequest::NAME)
+                    .check(response.error_code, response.error_message.as_ref())?;
+                for topic in response.topics {
+                    let Ok(name) = TopicName::try_from(topic.name) else {
+                        continue;
+                    };
+                    moving.lock().extend(
+                        topic
+                            .partitions
+                            .into_iter()
+                            .map(|one| (name.clone(), one.partition_index, one.adding_replicas)),
+                    );
+                }
+                Ok(())
+            };
+            self.on_controller(None, &ANY, request, read).await?;
+            Ok(std::mem::take(&mut *moving.lock()))
+        })
     }
 
     /// Gives a partition without a leader to a live replica, although that may lack acknowledged records. Cancel safe.
