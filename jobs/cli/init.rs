@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
+use broker_registry::client::RegistrySettings;
 use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
@@ -243,22 +244,33 @@ fn schema_text(job: &JobConfig, schema: &TableSchema) -> String {
 }
 
 fn registry_tables(job: &JobConfig) -> String {
-    let Some(mut registry) = job.source.registry.clone() else {
-        return String::new();
-    };
+    let registry = job.source.registry.clone();
+    registry
+        .map(|all| tables_of_registry("source.registry", all))
+        .unwrap_or_default()
+}
+
+fn tables_of_registry(name: &str, mut registry: RegistrySettings) -> String {
     if registry.password.is_some() {
         registry.password_env = Some("REGISTRY_PASSWORD".to_owned());
     }
-    table("source.registry", &json!(registry)) + &table("source.registry.tls", &json!(registry.tls))
+    let mut text =
+        table(name, &json!(registry)) + &table(&format!("{name}.tls"), &json!(registry.tls));
+    for (pattern, origin) in registry.origins {
+        text += &tables_of_registry(&format!("{name}.origins.{}", quoted(&pattern)), origin);
+    }
+    text
 }
 
-/// Returns an object of strings as a TOML table, and nothing for null.
+/// Returns the simple values of an object as a TOML table, and nothing for null.
 fn table(name: &str, settings: &Value) -> String {
     let Some(settings) = settings.as_object() else {
         return String::new();
     };
-    let line =
-        |(key, value): (&String, &Value)| Some(format!("{key} = {}\n", quoted(value.as_str()?)));
+    let line = |(key, value): (&String, &Value)| match value {
+        Value::Bool(_) | Value::Number(_) => Some(format!("{key} = {value}\n")),
+        _ => Some(format!("{key} = {}\n", quoted(value.as_str()?))),
+    };
     format!(
         "\n[{name}]\n{}",
         settings.iter().filter_map(line).collect::<String>()

@@ -190,7 +190,9 @@ pub fn registry_config(
 ) -> Result<Option<RegistrySettings>, Failure> {
     let mut config = brokers.security()?.registry;
     if let Some(url) = url {
-        config.get_or_insert_default().url = Some(url.to_owned());
+        let config = config.get_or_insert_default();
+        config.url = Some(url.to_owned());
+        config.origins.clear();
     }
     match config.iter().flat_map(RegistrySettings::problems).next() {
         Some(problem) => Err(Failure::usage(format!("the registry {problem}"))),

@@ -21,7 +21,10 @@ fn below<T: DeserializeOwned>(path: &[&'static str]) -> Vec<Key> {
     let mut keys = Vec::new();
     for field in fields.get() {
         let key = [path, &[*field]].concat();
-        keys.extend(below::<T>(&key));
+        // A table may contain tables of its own type.
+        if !path.ends_with(&[*field]) {
+            keys.extend(below::<T>(&key));
+        }
         keys.push(key);
     }
     keys

@@ -130,6 +130,17 @@ impl RegistryClient {
         &self.settings
     }
 
+    /// Returns the client for a topic's records.
+    ///
+    /// # Errors
+    /// See [`RegistrySettings::of_topic`].
+    pub fn of_topic(&self, topic: &str) -> Result<Self, Error> {
+        Ok(Self::new(
+            self.settings.of_topic(topic)?.clone(),
+            self.timeouts,
+        ))
+    }
+
     const fn http(&self) -> Http<'_> {
         Http {
             config: &self.settings,

@@ -186,6 +186,8 @@ impl broker_client::protocol::successor::Released for RegistryConfig {
             id_type: None,
             id_bytes: None,
             context: None,
+            origins: [].into(),
+            shared: false,
             ..successor.clone()
         };
         Self::of(&without_newer_keys).unwrap_or_default()

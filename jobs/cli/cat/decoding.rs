@@ -115,10 +115,13 @@ impl RecordDecoder {
                     part.of(&record).map(|payload| decoder.row_schema(payload))
                 {
                     let subject = format!("{topic}-{}", part.subject_suffix());
-                    decoder.learn_schema(
-                        id,
-                        look_up(self.registry.as_ref(), format, subject, id).await?,
-                    );
+                    let registry = self
+                        .registry
+                        .as_ref()
+                        .map(|all| all.of_topic(topic.as_str()).map(Box::new))
+                        .transpose()?;
+                    decoder
+                        .learn_schema(id, look_up(registry.as_deref(), format, subject, id).await?);
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The settings of a registry client.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use broker_client::{Secret, TlsConfig};
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
+use super::error::Error;
 use crate::subject;
 
 /// The sources of schemas: a registry, a directory, or both.
@@ -46,6 +48,12 @@ pub struct RegistrySettings {
     pub token_env: Option<String>,
     /// Certificates for `https://`. Default: the system's CAs, and no client certificate.
     pub tls: Option<TlsConfig>,
+    /// The registries of mirrored clusters, by a pattern for the names of their topics here, such as `dc1.*`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub origins: BTreeMap<String, Self>,
+    /// Confirms that the producers of all mirrored clusters use this one registry.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 /// A registry product.
@@ -91,6 +99,31 @@ impl RegistrySettings {
             url: Some(url.into()),
             ..Self::default()
         }
+    }
+
+    /// Returns the registry whose ids a topic's records have: the origin with the longest pattern that fits.
+    ///
+    /// # Errors
+    /// If there are `origins`, and none has the topic.
+    pub fn of_topic(&self, topic: &str) -> Result<&Self, Error> {
+        if self.origins.is_empty() {
+            return Ok(self);
+        }
+        let fitting = self
+            .origins
+            .iter()
+            .filter(|(pattern, _)| match pattern.split_once('*') {
+                Some((start, end)) => topic
+                    .strip_prefix(start)
+                    .is_some_and(|rest| rest.ends_with(end)),
+                None => *pattern == topic,
+            });
+        let best = fitting.max_by_key(|(pattern, _)| (*pattern == topic, pattern.len()));
+        best.map(|(_, origin)| origin).ok_or_else(|| {
+            Error::Config(format!(
+                "topic {topic} has no registry: add a pattern for it to `origins`"
+            ))
+        })
     }
 
     /// The framing that the producers write.
@@ -155,7 +188,15 @@ impl RegistrySettings {
                 "needs a `context` such as \"dc2\"",
             ),
             (
-                self.url.is_none() && self.directory.is_none(),
+                self.origins.iter().any(|(pattern, origin)| {
+                    pattern.matches('*').count() > 1
+                        || !origin.origins.is_empty()
+                        || origin.wire_format() != self.wire_format()
+                }),
+                "needs `origins` with at most one * in a pattern, with its own `kind` and ids, and without further `origins`",
+            ),
+            (
+                self.url.is_none() && self.directory.is_none() && self.origins.is_empty(),
                 "needs `url` or `directory`",
             ),
             (
@@ -175,6 +216,7 @@ impl RegistrySettings {
         broken
             .map(|(_, problem)| problem)
             .chain(self.urls().err())
+            .chain(self.origins.values().flat_map(Self::problems))
             .collect()
     }
 

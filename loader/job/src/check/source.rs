@@ -28,25 +28,26 @@ pub(super) async fn brokers(session: &Session) -> Result<CheckResult, Failure> {
 }
 
 pub(super) async fn registry(job: &JobConfig) -> Result<CheckResult, Failure> {
-    let config = job
-        .source
-        .registry
-        .as_ref()
-        .filter(|config| config.url.is_some());
-    let Some(config) = config else {
-        return Ok(CheckResult::Unused);
+    let timeouts = Timeouts {
+        request: job.source.request_timeout.as_duration(),
+        retries: Duration::ZERO,
     };
-    let request = job.source.request_timeout.as_duration();
-    let registry = RegistryClient::new(
-        config.clone(),
-        Timeouts {
-            request,
-            retries: Duration::ZERO,
-        },
-    );
-    // An unknown id is an answer too.
-    drop(registry.fetch_bundle(SchemaId::Number(1), &[]).await?);
-    Ok(CheckResult::Fine("the registry responds".to_owned()))
+    let mut result = CheckResult::Unused;
+    let Some(all) = &job.source.registry else {
+        return Ok(result);
+    };
+    for config in all.origins.values().chain([all]) {
+        if config.url.is_some() {
+            // An unknown id is an answer too.
+            drop(
+                RegistryClient::new(config.clone(), timeouts)
+                    .fetch_bundle(SchemaId::Number(1), &[])
+                    .await?,
+            );
+            result = CheckResult::Fine("the registry responds".to_owned());
+        }
+    }
+    Ok(result)
 }
 
 /// Reports each topic whose records may expire before they are loaded, and the others in one line.

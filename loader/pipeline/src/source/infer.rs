@@ -388,7 +388,7 @@ impl<'a> InferenceInput<'a> {
             None => whole.collect(),
         };
         let mut selected = |topic: &TopicName, record: &Record<'_>| {
-            if self.sample_filter.takes(record) {
+            if self.sample_filter.takes(topic, record) {
                 sampler(topic, record);
             }
         };

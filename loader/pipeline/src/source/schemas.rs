@@ -100,7 +100,28 @@ impl<'a> SchemaResolver<'a> {
         {
             return Ok(Ok(ParsedSchema::Avro(Arc::new(reader))));
         }
-        Ok(parsed(id, self.lookup(format, topic, part, id).await?))
+        Ok(parsed(
+            id,
+            Box::pin(self.of_topic(topic)?.lookup(format, topic, part, id)).await?,
+        ))
+    }
+
+    /// Returns the resolver for one topic, with the registry of its origin.
+    fn of_topic(&self, topic: &TopicName) -> Result<Self, Error> {
+        let registry = self
+            .registry
+            .as_ref()
+            .map(|all| all.of_topic(topic.as_str()));
+        let original = self.original_names.get(topic.as_str());
+        Ok(Self {
+            registry: registry.transpose()?,
+            writer_subjects: self.writer_subjects.clone(),
+            original_names: original
+                .map(|name| (topic.to_string(), name.clone()))
+                .into_iter()
+                .collect(),
+            ..*self
+        })
     }
 
     fn subjects_of(
@@ -230,21 +251,27 @@ impl<'a> SchemaResolver<'a> {
         part: RecordPart,
         ids: &[(SchemaId, TopicName)],
     ) -> Result<(), Error> {
-        let Some(registry) = &self.registry else {
-            return Ok(());
-        };
-        let impatient = RegistryClient::new(registry.settings().clone(), REVALIDATION_TIMEOUTS);
+        let mut silent = Vec::new();
         for (id, topic) in ids {
+            let own = Box::new(self.of_topic(topic)?);
+            let Some(registry) = own
+                .registry
+                .as_ref()
+                .filter(|registry| !silent.contains(&registry.settings().url))
+            else {
+                continue;
+            };
+            let impatient = RegistryClient::new(registry.settings().clone(), REVALIDATION_TIMEOUTS);
             let subjects = self.subjects_of(registry, topic, part);
             if let (None, Some((name, stored))) = (
                 registry.bundle_file(*id, format.language()).await?,
-                self.stored_id(registry, *id, &subjects).await?,
-            ) && self
+                own.stored_id(registry, *id, &subjects).await?,
+            ) && own
                 .revalidate(&impatient, *id, &subjects, (&name, &stored))
                 .await?
                 .is_none()
             {
-                break;
+                silent.push(registry.settings().url.clone());
             }
         }
         Ok(())

@@ -17,11 +17,11 @@ impl InferenceInput<'_> {
         }
         let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
         let mut decoder = self.renderer(&ValueFormat::Json, &WriterSchemas::default())?;
-        self.try_to_sample(&mut |_, record| {
+        self.try_to_sample(&mut |topic, record| {
             if let Some(value) = RecordPart::Value.of(record)
                 && !sampler.add(value.bytes)
                 && obstacle.is_none()
-                && let Err(Refusal::Bad(reject)) = decoder.decode_payload(value)
+                && let Err(Refusal::Bad(reject)) = decoder.of(topic).decode_payload(value)
             {
                 obstacle = Some(reject);
             }

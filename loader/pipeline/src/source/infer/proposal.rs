@@ -9,7 +9,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
 
-use super::writers::WriterSchemas;
+use super::writers::{SampleDecoder, WriterSchemas};
 use super::{InferenceInput, RowFormat};
 use crate::columns::TableSchema;
 use crate::decode::json::{FieldLookup, lookup};
@@ -91,7 +91,7 @@ pub fn propose<'a>(
         };
         let mut times = Vec::new();
         input
-            .sample(&mut |_, record| times.extend(proposal.add(record, &mut decoder)))
+            .sample(&mut |topic, record| times.extend(proposal.add(record, decoder.of(topic))))
             .await?;
         proposal.timestamps_ms = without_outliers(times);
         Ok(proposal)
@@ -118,12 +118,14 @@ fn without_outliers(mut times: Vec<i64>) -> Option<RangeInclusive<i64>> {
     Some(*least..=*greatest)
 }
 
-pub(super) fn trial_decoder(found: &RowFormat, writers: &WriterSchemas) -> Result<Decoder, Error> {
+pub(super) fn trial_decoder(
+    found: &RowFormat,
+    writers: &WriterSchemas,
+) -> Result<SampleDecoder, Error> {
     let mut decoder =
         Decoder::for_format(&found.format, &found.schema).map_err(TransformError::from)?;
     decoder.mark_guessed(&found.schema, &found.guessed);
-    writers.add_to(&mut decoder);
-    Ok(decoder)
+    Ok(SampleDecoder::new(decoder, writers))
 }
 
 impl JobProposal {

@@ -137,7 +137,8 @@ impl InferenceInput<'_> {
             sampler: Sampler::beside(&base.columns),
             obstacle: None,
         };
-        self.try_to_sample(&mut |_, record| {
+        self.try_to_sample(&mut |topic, record| {
+            let decoder = decoder.of(topic);
             let Some(value) = RecordPart::Value.of(record) else {
                 return;
             };

@@ -1,32 +1,35 @@
 //! Keeps the records that a job's filter leaves out from shaping its columns.
 
+use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use broker_common::sync::Mutex;
 
 use super::InferenceInput;
+use super::writers::SampleDecoder;
 use crate::aliases::PathAliases;
-use crate::decode::{Decoder, RecordPart};
+use crate::decode::RecordPart;
 use crate::error::{Error, refused};
 use crate::filter::Filter;
 use crate::transform::TransformError;
 
 /// The filter that samples must pass, if there is one, and decoders for their values and their keys.
 #[derive(Default)]
-pub(super) struct SampleFilter(Mutex<Option<(Filter, Decoder, Option<Decoder>)>>);
+pub(super) struct SampleFilter(Mutex<Option<(Filter, SampleDecoder, Option<SampleDecoder>)>>);
 
 impl SampleFilter {
     /// A record that cannot be judged is a sample, so that its reason is reported.
-    pub(super) fn takes(&self, record: &Record<'_>) -> bool {
+    pub(super) fn takes(&self, topic: &TopicName, record: &Record<'_>) -> bool {
         let mut filter = self.0.lock();
         filter.as_mut().is_none_or(|(filter, values, keys)| {
             let key = keys
                 .as_mut()
                 .zip(RecordPart::Key.of(record))
-                .map(|(keys, key)| keys.render(key));
+                .map(|(keys, key)| keys.of(topic).render(key));
             let takes_key = key
                 .transpose()
                 .and_then(|key| filter.takes_key(key.as_deref().unwrap_or("null")));
-            takes_key.unwrap_or(true) && filter.takes_value(record, values).unwrap_or(true)
+            takes_key.unwrap_or(true)
+                && filter.takes_value(record, values.of(topic)).unwrap_or(true)
         })
     }
 

@@ -172,7 +172,8 @@ async fn drops_fields(
     }
     let planned = RowFormat::exact(plan.format.clone(), plan.schema.clone());
     let (mut decoder, mut drops) = (trial_decoder(&planned, &writers)?, false);
-    sample(client, job, ranges, &mut |_, record| {
+    sample(client, job, ranges, &mut |topic, record| {
+        let decoder = decoder.of(topic);
         if let Some(value) = record.value.filter(|_| !drops) {
             drops = matches!(decoder.decode(value, record.headers), Ok(1..))
                 && decoder.has_leftover_values();

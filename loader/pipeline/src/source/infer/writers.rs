@@ -1,6 +1,6 @@
 //! The schemas that sampled records name, and decoders that know them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use broker_avro::framing::{SchemaId, WireFormat};
@@ -23,6 +23,39 @@ const MAX_SAMPLED_IDS: usize = 1_000;
 pub(super) struct WriterSchemas {
     /// In the order of their ids, which is the order of their registration.
     pub(super) found: Vec<(SchemaId, FoundSchema)>,
+    by_topic: SchemasByTopic,
+}
+
+type SchemasByTopic = BTreeMap<TopicName, Vec<(SchemaId, FoundSchema)>>;
+
+/// Decodes the samples of several topics, in which one id may stand for different schemas.
+pub(super) struct SampleDecoder {
+    decoder: Decoder,
+    schemas: SchemasByTopic,
+    topic: Option<TopicName>,
+}
+
+impl SampleDecoder {
+    pub(super) fn new(decoder: Decoder, writers: &WriterSchemas) -> Self {
+        Self {
+            decoder,
+            schemas: writers.by_topic.clone(),
+            topic: None,
+        }
+    }
+
+    /// Returns the decoder, which then knows the schemas of this topic.
+    pub(super) fn of(&mut self, topic: &TopicName) -> &mut Decoder {
+        if self.topic.as_ref() != Some(topic) {
+            if self.topic.replace(topic.clone()).is_some() {
+                self.decoder.forget_schemas();
+            }
+            for (id, found) in self.schemas.get(topic).into_iter().flatten() {
+                self.decoder.learn_schema(*id, found.clone());
+            }
+        }
+        &mut self.decoder
+    }
 }
 
 impl WriterSchemas {
@@ -41,12 +74,6 @@ impl WriterSchemas {
     /// The full names of the Avro record types.
     pub(super) fn record_types(&self) -> Vec<String> {
         by_short_name(self.iter().flat_map(record_types).collect())
-    }
-
-    pub(super) fn add_to(&self, decoder: &mut Decoder) {
-        for (id, found) in &self.found {
-            decoder.learn_schema(*id, found.clone());
-        }
     }
 }
 
@@ -90,11 +117,17 @@ impl SampledIds {
     ) -> Result<WriterSchemas, Error> {
         let ids: Vec<_> = self.ids.into_iter().collect();
         schemas.refuse_reused_ids(format, self.part, &ids).await?;
-        let mut found = Vec::new();
+        let mut writers = WriterSchemas::default();
         for (id, topic) in ids {
-            found.push((id, schemas.writer(format, &topic, self.part, id).await?));
+            let found = (id, schemas.writer(format, &topic, self.part, id).await?);
+            writers
+                .by_topic
+                .entry(topic)
+                .or_default()
+                .push(found.clone());
+            writers.found.push(found);
         }
-        Ok(WriterSchemas { found })
+        Ok(writers)
     }
 }
 
@@ -119,13 +152,12 @@ impl InferenceInput<'_> {
         &self,
         format: &ValueFormat,
         writers: &WriterSchemas,
-    ) -> Result<Decoder, Error> {
+    ) -> Result<SampleDecoder, Error> {
         let decoder = Decoder::for_rendering(format).map_err(TransformError::from)?;
-        let mut decoder = decoder
+        let decoder = decoder
             .withholding(self.job.privacy.is_some())
             .with_connect_types(self.has_connect_types());
-        writers.add_to(&mut decoder);
-        Ok(decoder)
+        Ok(SampleDecoder::new(decoder, writers))
     }
 
     /// Calls `visit` with one part of each sampled record as JSON. Returns the reason of the first bad one.
@@ -138,9 +170,9 @@ impl InferenceInput<'_> {
         let mut decoder = self.renderer(format, &self.writers(format, part).await?)?;
         let mut obstacle = None;
         self.try_to_sample(
-            &mut |_, record| match part.of(record).map(|payload| match part {
-                RecordPart::Key => decoder.render(payload),
-                _ => decoder.render_row(payload),
+            &mut |topic, record| match part.of(record).map(|payload| match part {
+                RecordPart::Key => decoder.of(topic).render(payload),
+                _ => decoder.of(topic).render_row(payload),
             }) {
                 Some(Ok(json)) => visit(&json),
                 Some(Err(Refusal::Bad(reject))) => drop(obstacle.get_or_insert(reject.reason)),
