@@ -1,6 +1,11 @@
 //! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
-use std::path::Path;
+mod credentials;
+mod disks;
+mod moves;
+mod registries;
+
+use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
@@ -16,6 +21,15 @@ fn start(file: &str) -> Process {
     let mut command = logferry();
     command.args(["broker", "--config", file]);
     Process::start("broker", &command, &Path::new(file).with_extension("log")).unwrap()
+}
+
+/// Returns the settings of a new cluster's members.
+fn new_cluster() -> String {
+    format!(
+        "[broker.cluster]\nzookeeper = '{}/{}'\n",
+        zookeeper().address(),
+        random_topic("cli")
+    )
 }
 
 fn printed(output: &Output) -> String {
@@ -63,6 +77,40 @@ impl Site {
         let output = self.run(line);
         ends(&output, 0, &[]);
         printed(&output)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    #[track_caller]
+    fn wait_for(&self, condition: impl FnMut() -> bool) {
+        assert!(wait_until(PATIENCE, condition).is_ok(), "{}", self.logs());
+    }
+
+    /// Creates `views` with eight partitions once enough brokers run, and produces to it.
+    fn fill(&self) {
+        self.wait_for(|| {
+            self.run("topics create views --partitions 8")
+                .status
+                .success()
+        });
+        write(
+            self.dir.path(),
+            "events",
+            Vec::from_iter((0..200).map(|n| json!({"n": n}).to_string())).join("\n") + "\n",
+        );
+        self.produce();
+    }
+
+    fn produce(&self) {
+        self.ok("produce views --format json --key n --file events");
+    }
+
+    /// Waits for the records of so many calls of [`Self::produce`].
+    #[track_caller]
+    fn has_records(&self, times: usize) {
+        self.wait_for(|| printed(&self.run("cat views")).lines().count() == 200 * times);
     }
 
     /// Starts a mirror of `views` into this site.
@@ -380,4 +428,32 @@ fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
         2,
         &["logferry registry", "logferry mirror"],
     );
+}
+
+#[test]
+fn a_client_does_not_create_the_topic_of_a_deleted_copy() {
+    let (source, target) = (Site::new(1), Site::new(1));
+    let _brokers = [&source, &target].map(|site| start(&site.file(1, "auto_create_topics = true")));
+    source.fill();
+    let mut mirror = target.mirror(&source);
+    target.has_records(1);
+    mirror.terminate(PATIENCE).unwrap();
+    target.ok("topics delete views --execute");
+    for (topic, is_created) in [("other", true), ("views", false)] {
+        let asking = [
+            "-L",
+            "-Xallow.auto.create.topics=true",
+            "-t",
+            topic,
+            "-b",
+            &target.brokers.join(","),
+        ];
+        std::process::Command::new("kcat")
+            .args(asking)
+            .output()
+            .unwrap();
+        assert_eq!(target.ok("topics").contains(topic), is_created);
+    }
+    let _mirror = target.mirror(&source);
+    target.has_records(1);
 }

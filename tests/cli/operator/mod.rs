@@ -178,7 +178,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 /// Returns the whole response to a request such as `GET /`.
-fn http(address: &str, request: &str, body: &str) -> String {
+pub(crate) fn http(address: &str, request: &str, body: &str) -> String {
     let (mut stream, mut response) = (TcpStream::connect(address).unwrap(), String::new());
     let request = format!(
         "{request} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-type: application/json\r\n\
