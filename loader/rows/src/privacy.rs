@@ -13,7 +13,7 @@ mod rewrite;
 mod rules;
 mod unopened;
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use ring::hmac;
 use serde::{Deserialize, Serialize};

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_schema::{DataType, SchemaRef};
-use parquet::arrow::arrow_writer::{InMemoryPageStoreFactory, PageStore, PageStoreFactory};
+use parquet::arrow::arrow_writer::{InMemoryPageStoreFactory, PageStoreFactory};
 use parquet::basic::Encoding;
 use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{
