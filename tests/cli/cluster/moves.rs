@@ -1,5 +1,7 @@
 //! A broker joins, restarts and leaves.
 
+use std::process::Command;
+
 use test_support::free_ports;
 
 use super::{PATIENCE, Site, new_cluster, printed, start};
@@ -73,4 +75,42 @@ fn a_broker_that_cannot_catch_up_is_ready_but_not_in_sync() {
     answers("GET /in-sync", "catching up (8)");
     leader.resume().unwrap();
     answers("GET /in-sync", "200 OK");
+}
+
+#[test]
+fn a_broker_that_is_down_is_drained_of_copies_and_of_internal_topics() {
+    let (source, site) = (Site::new(1), Site::new(3));
+    let cluster = new_cluster() + "replication_factor = 2\noffsets_partitions = 3\n";
+    let _source = start(&source.file(1, ""));
+    let [mut first, _second, _third] = [1, 2, 3].map(|id| start(&site.file(id, &cluster)));
+    site.wait_for(|| {
+        printed(&site.run("cluster status"))
+            .matches("leads")
+            .count()
+            == 3
+    });
+    source.fill();
+    let _mirror = site.mirror(&source);
+    site.has_records(1);
+    let member = [
+        "-G",
+        "readers",
+        "-e",
+        "-o",
+        "beginning",
+        "-b",
+        &site.brokers.join(","),
+        "views",
+    ];
+    ends(&Command::new("kcat").args(member).output().unwrap(), 0, &[]);
+    first.terminate(PATIENCE).unwrap();
+    site.wait_for(|| site.run("cluster rebalance").status.code() == Some(69));
+    let moves = site.ok("cluster drain 1 --execute");
+    assert!(
+        moves.contains("__consumer_offsets-") && moves.contains("views-"),
+        "{moves}"
+    );
+    site.status_shows("every replica in sync");
+    source.produce();
+    site.catches_up(&source, 400);
 }
