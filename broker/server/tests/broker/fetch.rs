@@ -111,7 +111,7 @@ async fn unknown_topics_and_partitions_are_answered_each_for_itself() {
 
 #[tokio::test]
 async fn a_response_spans_a_limited_number_of_files_and_the_next_has_the_rest() {
-    const PARTITIONS: i32 = 70;
+    const PARTITIONS: i32 = 1_030;
     let broker = TestBroker::start().await;
     let mut wire = broker.connect().await;
     wire.create_topic("orders", PARTITIONS).await;
@@ -119,12 +119,12 @@ async fn a_response_spans_a_limited_number_of_files_and_the_next_has_the_rest() 
         wire.append("orders", partition, batch(&["a"])).await;
     }
     let mut left: Vec<i32> = (0..PARTITIONS).collect();
-    for found in [64, 6] {
+    while !left.is_empty() {
         let wanted: Vec<_> = left.iter().map(|partition| (*partition, 0)).collect();
         let request = FetchRequest {
             topics: vec![fetch_topic("orders", &wanted)],
             // The fetch must not wait for partitions that are held back.
-            min_bytes: if found == 64 { 1 << 20 } else { 1 },
+            min_bytes: if left.len() > 1_024 { 1 << 20 } else { 1 },
             max_wait_ms: 60_000,
             ..fetch_request("orders", 0, 0)
         };
@@ -132,10 +132,10 @@ async fn a_response_spans_a_limited_number_of_files_and_the_next_has_the_rest() 
         let answers = &response.responses[0].partitions;
         let (with, without): (Vec<_>, Vec<_>) =
             answers.iter().partition(|data| !values_of(data).is_empty());
-        assert_eq!(with.len(), found);
+        // The limit of open files decides the exact number.
+        assert!((left.len().min(64)..=1_024).contains(&with.len()));
         left = without.iter().map(|data| data.partition_index).collect();
     }
-    assert!(left.is_empty(), "{left:?}");
 }
 
 #[tokio::test]

@@ -115,9 +115,10 @@ struct FetchRound {
     files: Option<OwnedSemaphorePermit>,
 }
 
-/// A response holds one file open per partition: up to a quarter of those that are free, or this many. Further
+/// A response holds one file open per partition: a quarter of those that are free, within these limits. Further
 /// partitions are served by the next fetch.
-const FILES: usize = 64;
+const MIN_FILES: usize = 64;
+const MAX_FILES: usize = 1_024;
 
 /// A response and the resources attached to it.
 pub(super) struct FetchOutput {
@@ -415,7 +416,8 @@ fn locate(
     enough: CompletionCondition,
 ) -> FetchRound {
     let (max_bytes, isolation) = (enough.max_bytes, enough.isolation);
-    let max_files = FILES.max(context.broker.fetch_files.available_permits() / 4);
+    let max_files =
+        (context.broker.fetch_files.available_permits() / 4).clamp(MIN_FILES, MAX_FILES);
     let files = u32::try_from(wanted.len().min(max_files)).unwrap_or(1);
     let files = Arc::clone(&context.broker.fetch_files).try_acquire_many_owned(files);
     let files = files.ok();
