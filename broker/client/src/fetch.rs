@@ -205,7 +205,7 @@ impl PartitionResponse {
         self.partition.records.as_ref().map_or(0, Payload::len)
     }
 
-    /// Copies the records, so that they do not keep those of other partitions in memory.
+    /// Copies the records, so that the rest of the response can be freed.
     pub(crate) fn copied(mut self) -> Self {
         self.partition.records = self
             .partition

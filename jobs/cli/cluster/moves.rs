@@ -90,7 +90,7 @@ impl MoveOptions {
             .try_this("repeat the command"));
         }
         Ok(out::line(&format!(
-            "broker {broker} has no replicas; stop it, or it gets those of new topics"
+            "broker {broker} has no replicas; stop it, or new topics will use it"
         ))?)
     }
 

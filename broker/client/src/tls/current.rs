@@ -1,4 +1,4 @@
-//! Gives each handshake the present content of the files. All checks are those of the library's own verifier.
+//! Gives each handshake the present content of the files. The library's own verifier makes all checks.
 
 use std::sync::Arc;
 

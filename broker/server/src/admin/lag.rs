@@ -53,7 +53,7 @@ pub(super) struct GroupLag {
 }
 
 /// Returns the lag of each group in each topic where it has a commit, the worst first. Blocks for up to
-/// [`PEER_TIMEOUT`], so it must run on the pool. `commits` are those of the groups on other brokers.
+/// [`PEER_TIMEOUT`], so it must run on the pool. The caller passes the `commits` of groups on other brokers.
 pub(super) fn of_groups(shared: &Shared, mut commits: Vec<GroupCommits>) -> Vec<GroupLag> {
     for listed in shared.groups.list().unwrap_or_default() {
         let committed = shared.groups.look(&listed.group_id, |group| {

@@ -42,7 +42,7 @@ pub(super) struct LibraryColumn {
 }
 
 impl LibraryColumn {
-    /// `columns` are those of the file from the leaf's first on.
+    /// Takes the file's `columns`, beginning with the first column of this leaf.
     pub(super) fn new(
         leaf: &Leaf,
         columns: &[ColumnDescPtr],
