@@ -10,24 +10,27 @@ use loader_job::config::{Layers, ValidationError, extract, file};
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
-use crate::mirrors::{self, AdminSection, MirrorSection, TargetSection};
+use crate::mirrors::{self, AdminSection, MirrorSettings, TargetSection};
 
 pub use loader_job::config::read_job_file;
 pub use logferry_common::brokers::{ClientFile, is_set_empty, read_client_file};
 
 #[expect(deprecated, reason = "the path of earlier releases")]
-pub use crate::released::{Config, RegistrySection, Security, read_broker, read_client, read_job};
+pub use crate::released::{
+    BrokerFile, Config, MirrorFile, RegistrySection, Security, read_broker, read_broker_file,
+    read_client, read_job, read_mirror,
+};
 
 /// The process's configuration file (`logferry broker --config`).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
-pub struct BrokerFile {
+pub struct BrokerProcess {
     /// The broker.
     pub broker: broker_server::BrokerConfig,
     /// The mirrors that run inside the broker.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub mirror: Vec<MirrorSection>,
+    pub mirror: Vec<MirrorSettings>,
     /// The schema registry that runs inside the broker. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<EmbeddedRegistryConfig>,
@@ -68,12 +71,13 @@ impl Default for EmbeddedRegistryConfig {
 /// The file of `logferry mirror`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MirrorFile {
+#[non_exhaustive]
+pub struct MirrorProcess {
     /// The target cluster.
     pub target: TargetSection,
     /// The source clusters.
     #[serde(default)]
-    pub mirror: Vec<MirrorSection>,
+    pub mirror: Vec<MirrorSettings>,
     /// The HTTP endpoint for status and metrics. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<AdminSection>,
@@ -93,9 +97,12 @@ pub struct BrokerFlags {
 ///
 /// # Errors
 /// Names all mistakes, each with its key and the file, variable or flag.
-pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<BrokerFile, Failure> {
+pub fn read_broker_process(
+    file: Option<&Path>,
+    flags: BrokerFlags,
+) -> Result<BrokerProcess, Failure> {
     let mut layers = Layers::default();
-    layers.add_defaults(&BrokerFile::default())?;
+    layers.add_defaults(&BrokerProcess::default())?;
     layers.add_file(file)?;
     layers.add_variables("LOGFERRY__", |key| {
         !["job.", "client.", "target.", "admin."]
@@ -104,7 +111,7 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
     });
     layers.add_flag("--data-dir", "broker.data_dir", flags.data_dir)?;
     layers.add_flag("--listen", "broker.listen", flags.listen)?;
-    let config = extract("broker", &layers, |config: &BrokerFile| {
+    let config = extract("broker", &layers, |config: &BrokerProcess| {
         let problems = with_sizes_in_range(config.broker.clone())
             .validate()
             .err()
@@ -126,17 +133,17 @@ pub fn read_broker_file(file: Option<&Path>, flags: BrokerFlags) -> Result<Broke
             .chain(of_mirrors)
             .chain(of_registry)
             .chain(wrong_in_registry(config))
-            .chain(wrong_in_cluster(config))
+            .chain(needs_own_process(config))
             .collect()
     })?;
-    Ok(BrokerFile {
+    Ok(BrokerProcess {
         broker: with_sizes_in_range(config.broker),
         ..config
     })
 }
 
 /// Returns the tables that the registry's protocol needs and the broker lacks.
-fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = ValidationError> {
+fn wrong_in_registry(config: &BrokerProcess) -> impl Iterator<Item = ValidationError> {
     let protocol = config
         .registry
         .as_ref()
@@ -161,27 +168,13 @@ fn wrong_in_registry(config: &BrokerFile) -> impl Iterator<Item = ValidationErro
         })
 }
 
-/// Returns the tables that only a single broker can have.
-fn wrong_in_cluster(config: &BrokerFile) -> impl Iterator<Item = ValidationError> {
-    let tables = [
-        (
-            !config.mirror.is_empty(),
-            "a member cannot run [[mirror]]; run `logferry mirror` beside the cluster, with the cluster as its [target]",
-        ),
-        // The registry ends the process if its topic has no leader, which may need this very broker.
-        (
-            config.registry.is_some(),
-            "a member cannot run [registry]; run `logferry registry` beside the cluster",
-        ),
-    ];
-    let in_cluster = config.broker.cluster.is_some();
-    let present = tables
-        .into_iter()
-        .filter(move |(is_present, _)| in_cluster && *is_present);
-    present.map(|(_, what)| ValidationError {
-        key: "broker.cluster".to_owned(),
-        what: what.to_owned(),
-    })
+/// Returns a mistake if the file's mirrors cannot run inside this broker.
+fn needs_own_process(config: &BrokerProcess) -> Option<ValidationError> {
+    if config.broker.cluster.is_some() && !config.mirror.is_empty() {
+        return Some(ValidationError { key: "broker.cluster".to_owned(), what: "a member cannot run [[mirror]]; run `logferry mirror` beside the cluster, with the cluster as its [target]".to_owned() });
+    }
+    let index = config.mirror.iter().position(|mirror| mirror.standby)?;
+    Some(ValidationError { key: format!("mirror.{index}.standby"), what: "a mirror inside its target has no standby; remove the key, or run `logferry mirror` on two machines".to_owned() })
 }
 
 /// Reads `2G` and `1G` as the maximum where they exceed it by one byte: the protocol counts in 31 bits.
@@ -199,8 +192,8 @@ fn with_sizes_in_range(mut broker: broker_server::BrokerConfig) -> broker_server
     broker
 }
 
-fn wrong_in(mirrors: &[MirrorSection]) -> impl Iterator<Item = ValidationError> + use<> {
-    let problems = mirrors::problems(mirrors).into_iter();
+fn wrong_in(mirrors: &[MirrorSettings]) -> impl Iterator<Item = ValidationError> + use<> {
+    let problems = mirrors::mistakes(mirrors).into_iter();
     problems.map(|(key, what)| ValidationError { key, what })
 }
 
@@ -208,13 +201,13 @@ fn wrong_in(mirrors: &[MirrorSection]) -> impl Iterator<Item = ValidationError> 
 ///
 /// # Errors
 /// Names all mistakes, each with its key and the file or variable.
-pub fn read_mirror(file: &Path) -> Result<MirrorFile, Failure> {
+pub fn read_mirror_process(file: &Path) -> Result<MirrorProcess, Failure> {
     let mut layers = Layers::default();
     layers.add_file(Some(file))?;
     layers.add_variables("LOGFERRY__", |key| {
         key == "mirror" || ["target.", "admin."].iter().any(|of| key.starts_with(of))
     });
-    extract("mirror", &layers, |file: &MirrorFile| {
+    extract("mirror", &layers, |file: &MirrorProcess| {
         let of_target = file
             .target
             .problems()
@@ -248,10 +241,10 @@ pub fn read_mirror(file: &Path) -> Result<MirrorFile, Failure> {
 pub fn read_admin_address(file: &Path) -> Result<String, Failure> {
     let is_brokers = file::read(file)?.contains_key("broker");
     let (address, key) = if is_brokers {
-        let config = read_broker_file(Some(file), BrokerFlags::default())?;
+        let config = read_broker_process(Some(file), BrokerFlags::default())?;
         (config.broker.admin_listen, "broker.admin_listen")
     } else {
-        let admin = read_mirror(file)?.admin;
+        let admin = read_mirror_process(file)?.admin;
         (admin.map(|admin| admin.listen), "admin.listen")
     };
     address.ok_or_else(|| {

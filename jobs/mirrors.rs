@@ -5,30 +5,33 @@
 //!                                                              └─► its board ─► the broker's metrics, or `pages`
 //! ```
 
-pub mod embedded;
-
-pub mod kafka;
+mod in_broker;
 mod pages;
 mod process;
-pub mod remote;
 mod section;
+mod standby;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::Client;
 use broker_common::causes::in_full;
+use broker_common::quantity::Period;
+use broker_common::sync::Mutex;
 use broker_server::{MirrorReport, MirrorStatus};
-use mirror::{Board, Error, Mirror, MirrorConfig, Selection, Target};
+use mirror::{Board, Error, Mirror, MirrorConfig, Target};
 use mirror_targets::Naming as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+pub use self::in_broker::run_in_broker;
 pub use self::pages::MirrorPages;
-pub use self::section::{AdminSection, MirrorSection, TargetSection, problems};
+pub use self::process::{run_into_kafka, run_into_logferry};
+pub(crate) use self::section::mistakes;
+pub use self::section::{AdminSection, MirrorSettings, TargetSection};
 #[expect(deprecated, reason = "the path of earlier releases")]
-pub use crate::released::renamed;
+pub use crate::released::{MirrorSection, embedded, kafka, problems, remote, renamed};
 
 /// The pause between attempts to reach a source.
 const RETRY: Duration = Duration::from_secs(5);
@@ -40,21 +43,22 @@ const SELDOM: Duration = Duration::from_secs(300);
 struct ConfiguredMirror {
     /// The mirror's name in logs and metrics.
     name: String,
-    section: MirrorSection,
+    section: MirrorSettings,
     board: Arc<Board>,
-    started_at: Instant,
+    /// The time since which it is meant to copy; `None` while it stands by.
+    active_since: Mutex<Option<Instant>>,
 }
 
 impl ConfiguredMirror {
     /// Wraps the table at position `index` of the file.
-    fn new(index: usize, section: MirrorSection) -> Arc<Self> {
+    fn new(index: usize, section: MirrorSettings) -> Arc<Self> {
         let board = Board::default();
         board.set_source_error(Some("it has not responded yet".to_owned()));
         Arc::new(Self {
             name: section.name(index),
             section,
             board: Arc::new(board),
-            started_at: Instant::now(),
+            active_since: Mutex::new(Some(Instant::now())),
         })
     }
 
@@ -74,7 +78,7 @@ impl ConfiguredMirror {
             board,
             ..
         } = self;
-        let selection = match Selection::new(&section.topics, &section.exclude) {
+        let selection = match section.selection() {
             Ok(selection) => selection,
             Err(error) => {
                 error!(mirror = name, %error, "the mirror's topic selection is invalid");
@@ -85,7 +89,7 @@ impl ConfiguredMirror {
         let config = MirrorConfig {
             selection,
             refresh_interval: Duration::from_secs(10),
-            follow_log_start: section.follow_log_start,
+            follow_log_start: section.follow_log_start && section.retention.is_none(),
             sync_configs: section.sync_configs,
             start: section.start(),
             max_bytes_per_second: section.max_bytes_per_second(),
@@ -104,7 +108,7 @@ impl ConfiguredMirror {
                 Ok(mirror) => {
                     board.set_source_error(None);
                     info!(mirror = name, "mirror started");
-                    return Some(mirror);
+                    return Some(mirror.with_retention(section.retention.map(Period::as_duration)));
                 }
                 Err(error) => error,
             };
@@ -119,9 +123,16 @@ impl ConfiguredMirror {
         }
     }
 
+    fn is_standing_by(&self) -> bool {
+        self.active_since.lock().is_none()
+    }
+
     /// Time since the consumer groups were last in step, or since the start; `None` without `sync_groups`.
     fn group_sync_age(&self) -> Option<Duration> {
-        let since = self.board.groups_synced_at().unwrap_or(self.started_at);
+        let since = self
+            .board
+            .groups_synced_at()
+            .max(*self.active_since.lock())?;
         (!self.section.sync_groups.is_empty()).then(|| since.elapsed())
     }
 

@@ -14,7 +14,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use jobs::config::{BrokerFile, ClientFile, MirrorFile};
+use jobs::config::{BrokerProcess, ClientFile, MirrorProcess};
 use loader_pipeline::job::JobConfig;
 
 /// A longer guide has two tasks.
@@ -170,8 +170,8 @@ fn the_page_of_the_job_file_names_every_key() {
 #[test]
 fn the_reference_names_every_key_of_brokers_mirrors_and_clients() {
     let keys = [
-        keys::of::<BrokerFile>(),
-        keys::of::<MirrorFile>(),
+        keys::of::<BrokerProcess>(),
+        keys::of::<MirrorProcess>(),
         keys::of::<ClientFile>(),
     ];
     let reference = pages().filter(|page| page.starts_with("docs/reference") && !is_list(page));

@@ -10,12 +10,12 @@ use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 use tokio_util::sync::CancellationToken;
 
-use super::registry::{secured, warn_if_open};
+use super::registry::{bind, secured};
 use super::topics::topic_name;
 use super::user::UserCommand;
 use crate::config::{self, BrokerFlags, EmbeddedRegistryConfig};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::embedded;
+use crate::mirrors::run_in_broker;
 use crate::shutdown::{self, Hangups};
 use crate::supervisor::Supervisor;
 
@@ -60,7 +60,7 @@ impl BrokerCommand {
             data_dir: self.data_dir,
             listen: self.listen,
         };
-        let config = config::read_broker_file(self.config.as_deref(), flags)?;
+        let config = config::read_broker_process(self.config.as_deref(), flags)?;
         let stop = shutdown::on_signal()?;
         let hangups = Hangups::listen()?;
         let supervisor = Supervisor::from_environment()?;
@@ -72,12 +72,12 @@ impl BrokerCommand {
 /// Runs the broker until `stop`, and notifies the supervisor when it is ready and when it stops. SIGHUP
 /// reloads certificates and users.
 async fn serve(
-    config: config::BrokerFile,
+    config: config::BrokerProcess,
     supervisor: &Supervisor,
     mut hangups: Hangups,
     stop: CancellationToken,
 ) -> Result<(), Failure> {
-    let config::BrokerFile {
+    let config::BrokerProcess {
         broker: config,
         mirror: mirrors,
         registry,
@@ -85,12 +85,10 @@ async fn serve(
     let listeners = Listeners::open(&config).await.map_err(broker_failure)?;
     let address = listeners.local_addr()?;
     let registry = match registry {
-        Some(section) => Some((Server::bind(&section.listen).await?, section)),
+        Some(section) => Some((bind(&section, &config).await?, section)),
         None => None,
     };
-    if let Some((server, table)) = &registry {
-        warn_if_open(server, table, &config);
-    }
+
     let broker = Broker::new(config).map_err(broker_failure)?;
     let registry = registry.map(|(server, table)| (secured(server, &table, &broker), table));
     let mut readiness = broker.readiness();
@@ -114,7 +112,7 @@ async fn serve(
         std::future::pending::<()>().await;
     };
     let stop_mirrors = stop.child_token();
-    let mirroring = embedded::run(mirrors, broker.mirror_targets(), stop_mirrors.clone());
+    let mirroring = run_in_broker(mirrors, broker.mirror_targets(), stop_mirrors.clone());
     let serving = async {
         let served = broker.serve(listeners, stop.clone()).await;
         stop_mirrors.cancel();
@@ -227,9 +225,9 @@ mod tests {
         config.data_dir = folder.path().join("data");
         let stop = CancellationToken::new();
         let serving = serve(
-            config::BrokerFile {
+            config::BrokerProcess {
                 broker: config,
-                ..config::BrokerFile::default()
+                ..config::BrokerProcess::default()
             },
             &supervisor,
             Hangups::listen().unwrap(),
@@ -291,9 +289,9 @@ mod tests {
         let stop = CancellationToken::new();
         let supervisor = Supervisor::at("/nonexistent".as_ref()).unwrap();
         let serving = serve(
-            config::BrokerFile {
+            config::BrokerProcess {
                 broker: config,
-                ..config::BrokerFile::default()
+                ..config::BrokerProcess::default()
             },
             &supervisor,
             Hangups::listen().unwrap(),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::anyhow;
-
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, Replicas};
 use clap::{Args, Subcommand};
@@ -287,7 +286,7 @@ async fn join(file: Option<PathBuf>, rebuild: bool) -> Result<(), Failure> {
         data_dir: None,
         listen: None,
     };
-    let config = config::read_broker_file(file.as_deref(), flags)?.broker;
+    let config = config::read_broker_process(file.as_deref(), flags)?.broker;
     let joined = Box::pin(broker_server::add_to_cluster(&config, rebuild))
         .await
         .map_err(broker_failure)?;

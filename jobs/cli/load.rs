@@ -36,6 +36,9 @@ pub(super) struct LoadCommand {
     /// Load from a cluster that is new to the dataset although this job has loaded from another one.
     #[arg(long)]
     accept_cluster: bool,
+    /// Continue topics that were replaced at the offsets in this file, with lines such as `page_views:0:401223`.
+    #[arg(long, value_name = "FILE")]
+    continue_at: Option<PathBuf>,
     /// Go on with an Iceberg table that was rolled back, replaced or has lost a file, or whose rewound rows you have deleted.
     #[arg(long)]
     accept_table: bool,
@@ -85,6 +88,7 @@ impl LoadCommand {
         let (config, mut options) = (&job.config, LoadOptions::default());
         (options.create, options.skips) = (self.create, self.skip);
         (options.accept_gap, options.accept_cluster) = (self.accept_gap, self.accept_cluster);
+        options.continue_at = self.continue_at;
         (options.accept_table, options.stop) = (self.accept_table, shutdown::on_signal()?);
         (options.topic, options.on_yarn) = (self.topic, self.on == EngineChoice::Yarn);
         if self.dry_run || self.plan_only {

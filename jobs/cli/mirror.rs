@@ -3,6 +3,7 @@
 mod check;
 mod copies;
 mod demote;
+mod list;
 mod pause;
 mod promote;
 mod recover;
@@ -22,9 +23,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::broker::broker_failure;
-use crate::config::{self, MirrorFile};
+use crate::config::{self, MirrorProcess};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::{AdminSection, MirrorPages, TargetSection, kafka, remote};
+use crate::mirrors::{AdminSection, MirrorPages, TargetSection, run_into_kafka, run_into_logferry};
 use crate::shutdown;
 use crate::supervisor::Supervisor;
 
@@ -63,6 +64,7 @@ pub(super) struct MirrorCommand {
 enum MirrorSubcommand {
     Check(check::MirrorCheck),
     Status(status::MirrorStatus),
+    List(list::MirrorList),
     Pause(pause::Pause),
     Resume(pause::Resume),
     Promote(promote::Promote),
@@ -76,13 +78,14 @@ impl MirrorCommand {
         match (self.what, self.file) {
             (Some(MirrorSubcommand::Check(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Status(command)), _) => command.run().await,
+            (Some(MirrorSubcommand::List(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Pause(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Resume(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Promote(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Recover(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Demote(command)), _) => command.run().await,
             (Some(MirrorSubcommand::Verify(command)), _) => command.run().await,
-            (None, Some(file)) => run(config::read_mirror(&file)?).await,
+            (None, Some(file)) => run(config::read_mirror_process(&file)?).await,
             (None, None) => Err(Failure::usage("name a configuration file")),
         }
     }
@@ -93,8 +96,8 @@ impl MirrorCommand {
     }
 }
 
-async fn run(file: MirrorFile) -> Outcome {
-    let MirrorFile {
+async fn run(file: MirrorProcess) -> Outcome {
+    let MirrorProcess {
         target,
         mirror,
         admin,
@@ -142,9 +145,9 @@ async fn run(file: MirrorFile) -> Outcome {
     let running = async {
         let (client, stop) = (client.clone(), stop.clone());
         if is_logferry {
-            remote::run(mirror, client, cluster_id, &pages, stop).await;
+            run_into_logferry(mirror, client, cluster_id, &pages, stop).await;
         } else {
-            kafka::run(mirror, client, cluster_id, &pages, stop).await;
+            run_into_kafka(mirror, client, cluster_id, &pages, stop).await;
         }
     };
     tokio::join!(running, stopping);

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::Brokers;
 use crate::config::EmbeddedRegistryConfig;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 
 /// Run a schema registry that Confluent's clients can use.
@@ -42,6 +42,19 @@ impl RegistryCommand {
     }
 }
 
+/// Binds the address of a broker's registry.
+pub(super) async fn bind(
+    table: &EmbeddedRegistryConfig,
+    broker: &BrokerConfig,
+) -> Result<Server, Failure> {
+    let server = Server::bind(&table.listen).await?;
+    warn_if_open(&server, table, broker);
+    Ok(match &broker.cluster {
+        Some(cluster) => server.waiting_for_cluster(cluster.replication_factor),
+        None => server,
+    })
+}
+
 /// Gives the registry the broker's certificate, users and ACLs, if its protocol asks for them.
 pub(super) fn secured(server: Server, table: &EmbeddedRegistryConfig, broker: &Broker) -> Server {
     if table.protocol == SecurityProtocol::Plaintext {
@@ -54,7 +67,7 @@ pub(super) fn secured(server: Server, table: &EmbeddedRegistryConfig, broker: &B
 }
 
 /// Warns if the broker has users or ACLs, but anonymous clients can change its registry.
-pub(super) fn warn_if_open(server: &Server, table: &EmbeddedRegistryConfig, broker: &BrokerConfig) {
+fn warn_if_open(server: &Server, table: &EmbeddedRegistryConfig, broker: &BrokerConfig) {
     let needs_certificate = broker
         .tls
         .as_ref()
@@ -83,19 +96,21 @@ impl AccessControl for BrokerAccess {
         self.access.tls_acceptor()
     }
 
+    fn user<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, Option<String>> {
+        Box::pin(self.access.authenticate(
+            caller.peer,
+            caller.certificate.as_ref(),
+            caller.credentials.as_ref(),
+        ))
+    }
+
     fn authorize<'a>(
         &'a self,
         caller: &'a Caller,
         is_change: bool,
     ) -> BoxFuture<'a, Result<(), Denial>> {
         Box::pin(async move {
-            let (certificate, credentials) =
-                (caller.certificate.as_ref(), caller.credentials.as_ref());
-            let user = self
-                .access
-                .authenticate(caller.peer, certificate, credentials)
-                .await;
-            let user = user.ok_or(Denial::Unauthenticated)?;
+            let user = self.user(caller).await.ok_or(Denial::Unauthenticated)?;
             if !is_change {
                 return Ok(());
             }

@@ -8,12 +8,16 @@ use clap::Args;
 use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
 use loader_job::Job;
+use loader_pipeline::error::Exit;
 use loader_pipeline::maintenance::status::{Status, TableStatus};
 
 use self::limits::Limits;
 use super::{columns, out};
 use crate::failure::Outcome;
 use crate::text::{counted, time};
+
+/// The status whose code, 2, means CRITICAL to a monitor.
+pub(super) const CRITICAL: Exit = Exit::Usage;
 
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
 #[derive(Debug, Args)]
@@ -152,6 +156,7 @@ fn print_partitions(status: &Status) -> std::io::Result<()> {
             partition.topic, partition.partition
         ))?;
     }
+    out::lines(status.stale_copies.iter().map(|copy| format!("  {copy}")))?;
     for left in &status.left_out {
         out::line(&format!(
             "  {}-{}: left out: {}",

@@ -3,6 +3,7 @@
 use broker_client::manage::Listing;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::topic_settings::{MIRROR, VISIBILITY};
 use broker_client::{Client, IsolationLevel, TopicMetadata};
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -166,6 +167,7 @@ impl Topics {
                 changes.extend(unset.iter().map(|key| (key.as_str(), None)));
                 client.alter_topic_config(&name, &changes).await?;
                 self.configured(&name, &changes)?;
+                warn_if_mirrored(&client, &name, &changes).await;
             }
         }
         Ok(None)
@@ -354,5 +356,17 @@ fn row(topic: &TopicMetadata, offsets: impl Fn(i32) -> Option<Offsets>) -> Topic
         topic: topic.name.to_string(),
         topic_id: topic.topic_id.map(|id| id.to_string()),
         partitions: partitions.collect(),
+    }
+}
+
+/// Warns of a change to a copy that its mirror may undo.
+async fn warn_if_mirrored(client: &Client, topic: &TopicName, changes: &[(&str, Option<&str>)]) {
+    let is_synced = changes
+        .iter()
+        .any(|(key, _)| !mirror::is_clusters_own(key) && *key != VISIBILITY);
+    if is_synced && matches!(client.topic_config(topic, MIRROR).await, Ok(Some(_))) {
+        super::warn(&format!(
+            "{topic} is a copy, so a mirror with `sync_configs` reverts this; change the source's topic, or set `retention` in [[mirror]]"
+        ));
     }
 }

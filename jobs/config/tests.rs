@@ -4,7 +4,7 @@ fn refused(text: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("broker.toml");
     std::fs::write(&file, text).unwrap();
-    let failure = read_broker_file(Some(&file), BrokerFlags::default()).unwrap_err();
+    let failure = read_broker_process(Some(&file), BrokerFlags::default()).unwrap_err();
     assert_eq!(failure.exit().code(), 2);
     let folder = format!("{}/", folder.path().display());
     failure.report().replace(&folder, "")
@@ -76,7 +76,7 @@ fn a_key_that_is_left_out_as_wrong_is_not_reported_as_missing() {
     let file = folder.path().join("mirror.toml");
     let text = "[target]\nbrokers = \"a:1\"\n[[mirror]]\nbrokers = [\"b:1\"]\ntopics = [\"x\"]\n";
     std::fs::write(&file, text).unwrap();
-    let message = read_mirror(&file).unwrap_err().report();
+    let message = read_mirror_process(&file).unwrap_err().report();
     assert_eq!(message.matches("caused by").count(), 1, "{message}");
     assert!(message.contains("target.brokers: is text"), "{message}");
 }
@@ -112,10 +112,10 @@ fn flags_go_first_and_are_named() {
         data_dir: Some(PathBuf::from("here")),
         listen: Some(listen.to_owned()),
     };
-    let config = read_broker_file(Some(&file), flags("b:2")).unwrap();
+    let config = read_broker_process(Some(&file), flags("b:2")).unwrap();
     assert_eq!(config.broker.listen, "b:2");
     assert_eq!(config.broker.data_dir, PathBuf::from("here"));
-    let message = read_broker_file(Some(&file), flags("nowhere"))
+    let message = read_broker_process(Some(&file), flags("nowhere"))
         .unwrap_err()
         .report();
     assert!(
@@ -131,7 +131,7 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
     let text = "[broker]\nprotocol = \"SASL_Plaintext\"\n[broker.sasl.users]\na = \"b\"\n\
                 [[broker.listeners]]\nname = \"L\"\nlisten = \"127.0.0.1:0\"\nprotocol = \"PLAINTEXT\"\n";
     std::fs::write(&file, text).unwrap();
-    let config = read_broker_file(Some(&file), BrokerFlags::default()).unwrap();
+    let config = read_broker_process(Some(&file), BrokerFlags::default()).unwrap();
     assert_eq!(config.broker.protocol.name(), "SASL_PLAINTEXT");
     assert_eq!(config.broker.listeners[0].protocol.name(), "PLAINTEXT");
 }
@@ -139,7 +139,7 @@ fn kafkas_spelling_of_a_protocol_is_taken() {
 #[test]
 fn a_file_that_cannot_be_read_is_reported_with_cause_and_remedy() {
     let folder = tempfile::tempdir().unwrap();
-    let message = read_broker_file(Some(folder.path()), BrokerFlags::default())
+    let message = read_broker_process(Some(folder.path()), BrokerFlags::default())
         .unwrap_err()
         .report();
     assert!(
@@ -191,7 +191,7 @@ fn mirrors_are_tables_of_their_own_and_their_mistakes_are_named() {
     let file = dir.path().join("broker.toml");
     let read = |text: &str| {
         std::fs::write(&file, text).unwrap();
-        read_broker_file(Some(&file), BrokerFlags::default())
+        read_broker_process(Some(&file), BrokerFlags::default())
     };
     let two = "[[mirror]]\nbrokers = ['a:1']\ntopics = ['*']\n[[mirror]]\nbrokers = ['b:2']\ntopics = ['x']\nexclude = ['x.y']\n";
     let config = read(two).unwrap();
@@ -261,7 +261,7 @@ fn sizes_mean_the_same_in_every_file() {
             "[broker]\nsegment_bytes = {size}\n[[mirror]]\n{source}\nmax_bytes_per_second = {size}"
         );
         std::fs::write(&file, text).unwrap();
-        let config = read_broker_file(Some(&file), BrokerFlags::default()).unwrap();
+        let config = read_broker_process(Some(&file), BrokerFlags::default()).unwrap();
         let text = format!(
             "[source]\n{source}\n[output]\ndataset = '/d'\n[engine]\nmemory = {size}\nprefetch_bytes = {size}"
         );
@@ -285,6 +285,6 @@ fn the_largest_round_sizes_of_a_broker_are_accepted() {
         "[broker]\nsegment_bytes = '2G'\nfetch_max_bytes = '1G'\nfetch_bytes_in_flight = '1G'",
     )
     .unwrap();
-    let config = read_broker_file(Some(file.path()), BrokerFlags::default()).unwrap();
+    let config = read_broker_process(Some(file.path()), BrokerFlags::default()).unwrap();
     assert_eq!(config.broker.segment_bytes.0, (1 << 31) - 1);
 }

@@ -73,7 +73,11 @@ impl MirrorPages {
         let now_ms = SystemClock.now_ms();
         let outage = self.outage.lock().clone();
         let mirrors = self.mirrors.lock();
-        let mut reports: Vec<_> = mirrors.iter().map(|mirror| mirror.report(now_ms)).collect();
+        let mut reports: Vec<_> = mirrors
+            .iter()
+            .filter(|mirror| !mirror.is_standing_by())
+            .map(|mirror| mirror.report(now_ms))
+            .collect();
         if let Some((reason, since)) = outage {
             let healthy = [State::Beginning.word(), State::Following.word()];
             let last_error = Some((reason.clone(), since.elapsed()));
@@ -104,6 +108,15 @@ impl Pages for MirrorPages {
     async fn metrics(&self) -> Option<String> {
         let text = mirror_metrics(&self.reports(), self.per_partition);
         std::future::ready(text).await
+    }
+
+    fn standbys(&self) -> Vec<String> {
+        let mirrors = self.mirrors.lock();
+        mirrors
+            .iter()
+            .filter(|mirror| mirror.is_standing_by())
+            .map(|mirror| mirror.name.clone())
+            .collect()
     }
 
     fn mirrors(&self) -> Option<Vec<MirrorReport>> {

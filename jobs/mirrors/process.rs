@@ -4,21 +4,55 @@ use std::time::Duration;
 
 use broker_client::Client;
 use mirror::Target;
-use mirror_targets::Ends;
+use mirror_targets::{Ends, Kafka, Remote, Renaming};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
-use super::{ConfiguredMirror, MirrorPages, MirrorSection};
+use super::{ConfiguredMirror, MirrorPages, MirrorSettings, standby};
 
 /// The time that writes in flight may take after a shutdown request.
 const LAST_TRY: Duration = Duration::from_secs(10);
 /// The time that mirrors may take to exit after that.
 const TO_END: Duration = Duration::from_secs(1);
 
+/// Runs mirrors into a logferry broker or cluster until `stop`, then finishes the appends in flight.
+pub async fn run_into_logferry(
+    sections: Vec<MirrorSettings>,
+    target: Client,
+    cluster_id: String,
+    pages: &MirrorPages,
+    stop: CancellationToken,
+) {
+    let ends = Ends::new(stop);
+    let (client, of_remote) = (target.clone(), ends.clone());
+    let of = move |index, section: &MirrorSettings, source: &Client| {
+        let remote = Remote::new(client.clone(), cluster_id.clone(), index, of_remote.clone());
+        Renaming::new(remote, source, section.clone())
+    };
+    run(sections, of, target, pages, ends).await;
+}
+
+/// Runs mirrors into any other Kafka cluster until `stop`, then finishes the writes in flight.
+pub async fn run_into_kafka(
+    sections: Vec<MirrorSettings>,
+    target: Client,
+    cluster_id: String,
+    pages: &MirrorPages,
+    stop: CancellationToken,
+) {
+    let client = target.clone();
+    let of = move |_, section: &MirrorSettings, source: &Client| {
+        Kafka::new(&client, &cluster_id, source, section)
+    };
+    run(sections, of, target, pages, Ends::new(stop)).await;
+}
+
 /// Runs mirrors until shutdown and reports them on `pages`. `target` creates each mirror's target once its
 /// source responds.
-pub(super) async fn run<T: Target>(
-    sections: Vec<MirrorSection>,
-    target: impl Fn(usize, &MirrorSection, &Client) -> T + Clone + Send + Sync + 'static,
+async fn run<T: Target>(
+    sections: Vec<MirrorSettings>,
+    target: impl Fn(usize, &MirrorSettings, &Client) -> T + Clone + Send + Sync + 'static,
+    client: Client,
     pages: &MirrorPages,
     ends: Ends,
 ) {
@@ -26,10 +60,14 @@ pub(super) async fn run<T: Target>(
     for (index, section) in sections.into_iter().enumerate() {
         let mirror = ConfiguredMirror::new(index, section);
         pages.add(&mirror);
-        let (target, stop) = (target.clone(), ends.stop.clone());
+        let (target, client, stop) = (target.clone(), client.clone(), ends.stop.clone());
         running.spawn(async move {
             let target = |source: &Client| target(index, &mirror.section, source);
-            mirror.run(target, stop).await;
+            if mirror.section.standby {
+                standby::run(&mirror, target, &client, stop).await;
+            } else {
+                mirror.run(target, stop).await;
+            }
         });
     }
     let all = async { while running.join_next().await.is_some() {} };

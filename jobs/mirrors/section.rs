@@ -5,8 +5,9 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use broker_client::protocol::ids::{InvalidTopicName, TopicName};
+use broker_client::selection::{BadPattern, fits};
 use broker_client::{ClientConfig, Rename, SaslConfig, TlsConfig};
-use broker_common::quantity::deserialize_optional_size;
+use broker_common::quantity::{Period, deserialize_optional_size};
 use broker_server::host_and_port;
 use bytesize::ByteSize;
 use loader_pipeline::job::StartAt;
@@ -19,10 +20,14 @@ const LOOKUP_DEADLINE: Duration = Duration::from_secs(5);
 /// The maximum age of cached leaders in a lookup, which must not exceed the mirror's own refresh interval.
 const METADATA_AGE: Duration = Duration::from_secs(1);
 
+/// The topics in which `MirrorMaker` 2 keeps its state, which means nothing in another cluster.
+const MIRROR_MAKER_TOPICS: [&str; 2] = ["mm2-*.internal", "*.checkpoints.internal"];
+
 /// One source, `[[mirror]]`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct MirrorSection {
+#[non_exhaustive]
+pub struct MirrorSettings {
     /// Bootstrap brokers of the source, each `host:port`.
     pub brokers: Vec<String>,
     /// Names of the topics to copy; `*` matches any characters.
@@ -50,6 +55,12 @@ pub struct MirrorSection {
     /// The [rule](Rename) for the name of each copy, such as `dc1.{topic}`. Default: the source's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rename: Option<String>,
+    /// The age at which copies delete records, whatever their sources do. Default: see `follow_log_start`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Period>,
+    /// Lets several processes run this table, of which one copies at a time. Default false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub standby: bool,
     /// TLS to the source. Without the table: plaintext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
@@ -62,7 +73,7 @@ const fn yes() -> bool {
     true
 }
 
-impl Naming for MirrorSection {
+impl Naming for MirrorSettings {
     fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName> {
         match self.rename.as_deref().map(str::parse::<Rename>) {
             Some(Ok(rename)) => rename.apply(topic),
@@ -72,7 +83,40 @@ impl Naming for MirrorSection {
     }
 }
 
-impl MirrorSection {
+impl MirrorSettings {
+    /// Returns the defaults.
+    #[must_use]
+    pub fn new(brokers: Vec<String>, topics: Vec<String>) -> Self {
+        Self {
+            brokers,
+            topics,
+            exclude: Vec::new(),
+            follow_log_start: true,
+            sync_configs: true,
+            start: StartAt::default(),
+            sync_groups: Vec::new(),
+            max_bytes_per_second: None,
+            rename: None,
+            retention: None,
+            standby: false,
+            tls: None,
+            sasl: None,
+        }
+    }
+
+    /// Returns the topics to copy. The state of `MirrorMaker` is among them only if `topics` spells it out.
+    pub(crate) fn selection(&self) -> Result<Selection, BadPattern> {
+        let unnamed = MIRROR_MAKER_TOPICS
+            .iter()
+            .filter(|state| !self.topics.iter().any(|topic| fits(state, topic)));
+        let exclude = self
+            .exclude
+            .iter()
+            .cloned()
+            .chain(unnamed.map(ToString::to_string));
+        Selection::new(&self.topics, &Vec::from_iter(exclude))
+    }
+
     /// Returns the key and message of each mistake.
     fn problems(&self) -> Vec<(&'static str, String)> {
         let mut problems = Vec::new();
@@ -83,7 +127,7 @@ impl MirrorSection {
             let what = "is empty; name a topic, or \"*\" for all";
             problems.push(("topics", what.to_owned()));
         }
-        if let Err(error) = Selection::new(&self.topics, &self.exclude) {
+        if let Err(error) = self.selection() {
             problems.push(("topics", error.to_string()));
         }
         if let Some(Err(error)) = self.rename.as_deref().map(str::parse::<Rename>) {
@@ -92,6 +136,17 @@ impl MirrorSection {
         if self.max_bytes_per_second == Some(ByteSize(0)) {
             let what = "is 0, so nothing would be copied; to pause a topic: logferry mirror pause";
             problems.push(("max_bytes_per_second", what.to_owned()));
+        }
+        if self.retention.is_some() && !self.sync_configs {
+            let what = "needs sync_configs; without that, set follow_log_start = false here, and retention.ms on each copy";
+            problems.push(("retention", what.to_owned()));
+        }
+        if self.retention.is_some_and(|age| age.as_ms() == 0) {
+            problems.push((
+                "retention",
+                "is 0, so every record would be deleted at once; give an age such as \"30d\""
+                    .to_owned(),
+            ));
         }
         if self.start.is_takeover() {
             let what = "is a consumer group or another loader's position; a copy starts at earliest, latest or a \
@@ -131,8 +186,7 @@ impl MirrorSection {
 }
 
 /// Returns the key of each mistake in the tables, with a message that names the table's brokers.
-#[must_use]
-pub fn problems(sections: &[MirrorSection]) -> Vec<(String, String)> {
+pub(crate) fn mistakes(sections: &[MirrorSettings]) -> Vec<(String, String)> {
     let mut problems = Vec::new();
     let mut first_by_name = HashMap::new();
     for (index, section) in sections.iter().enumerate() {

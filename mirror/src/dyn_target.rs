@@ -10,7 +10,7 @@ use broker_client::protocol::record::RecordBatch;
 use futures::future::BoxFuture;
 
 use crate::groups::GroupOffsets;
-use crate::target::{Followed, SourceTopic, Standing, Target, TargetError};
+use crate::target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
 type TargetFuture<'a, T> = BoxFuture<'a, Result<T, TargetError>>;
 
@@ -21,6 +21,12 @@ pub(crate) type TargetPartition = Arc<dyn AnyPartition>;
 pub(crate) trait AnyTarget: Send + Sync {
     fn keeps_offsets(&self) -> bool;
     fn cluster_id(&self) -> String;
+    fn is_fenced(&self) -> bool;
+    fn note_source_ends<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        ends: &'a [(i32, SourceEnd)],
+    ) -> TargetFuture<'a, ()>;
     fn follow(&self, topic: SourceTopic) -> TargetFuture<'_, Followed<TargetPartition>>;
     fn accepts_gaps<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool>;
     fn has_own_epochs<'a>(&'a self, topic: &'a TopicName) -> TargetFuture<'a, bool>;
@@ -61,6 +67,18 @@ impl<T: Target> AnyTarget for Arc<T> {
 
     fn cluster_id(&self) -> String {
         T::cluster_id(self)
+    }
+
+    fn is_fenced(&self) -> bool {
+        T::is_fenced(self)
+    }
+
+    fn note_source_ends<'a>(
+        &'a self,
+        topic: &'a TopicName,
+        ends: &'a [(i32, SourceEnd)],
+    ) -> TargetFuture<'a, ()> {
+        Box::pin(T::note_source_ends(self, topic, ends))
     }
 
     fn follow(&self, topic: SourceTopic) -> TargetFuture<'_, Followed<TargetPartition>> {

@@ -24,6 +24,7 @@
 //! - `checksum`: compares the two sides by a checksum where their leader epochs are unrelated.
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
 //! - `cycles`: prevents copying a topic back to its origin.
+//! - `freshness`: tells the target up to which time its copies are complete.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
 //! - [`Recovery`]: appends to a promoted copy what only its source has.
@@ -40,6 +41,7 @@ mod error;
 mod fetch_size;
 mod fetcher;
 mod fetcher_manager;
+mod freshness;
 mod groups;
 mod lag;
 mod mailbox;
@@ -69,5 +71,5 @@ pub use mirror::Mirror;
 pub use recovery::{Recovered, Recovery, RecoveryError};
 pub use settings::is_clusters_own;
 pub use status::{Board, PartitionStatus, State};
-pub use target::{Followed, SourceTopic, Standing, Target, TargetError};
+pub use target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

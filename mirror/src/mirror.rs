@@ -32,7 +32,7 @@ use crate::rate_limit::RateLimit;
 use crate::status::{Board, State};
 use crate::target::{Followed, SourceTopic, Target, TargetError};
 use crate::topic::{Assignment, Leader, PartitionPhase, PartitionSlot, RetrySchedule, TopicState};
-use crate::{groups, lag};
+use crate::{freshness, groups, lag};
 
 mod source;
 
@@ -82,6 +82,26 @@ impl<T: Target> Mirror<T> {
         Ok(Self(control, PhantomData))
     }
 
+    /// Gives the copies this age limit and no size limit, instead of their sources' limits. It needs
+    /// [`MirrorConfig::sync_configs`] without [`MirrorConfig::follow_log_start`].
+    #[must_use]
+    pub const fn with_retention(mut self, retention: Option<Duration>) -> Self {
+        self.0.retention = retention;
+        self
+    }
+
+    /// Returns the id of the source cluster.
+    #[must_use]
+    pub fn source_id(&self) -> &str {
+        &self.0.cluster_id
+    }
+
+    /// Returns a function that tells, also while the mirror runs, whether [another has taken over](Target::is_fenced).
+    pub fn fence_probe(&self) -> impl Fn() -> bool + use<T> {
+        let context = Arc::clone(&self.0.context);
+        move || context.target.is_fenced()
+    }
+
     /// Copies until `stop`, then completes in-flight appends and cancels lookups. Dropping the future is like
     /// a kill: the copies stay consistent up to their ends.
     pub async fn run(self, stop: CancellationToken) {
@@ -101,6 +121,7 @@ impl<T: Target> std::fmt::Debug for Mirror<T> {
 struct ControlLoop {
     context: Arc<MirrorContext>,
     config: MirrorConfig,
+    retention: Option<Duration>,
     cluster_id: String,
     /// The cluster that is written to.
     target_id: String,
@@ -155,6 +176,7 @@ impl ControlLoop {
             work: JoinSet::new(),
             follow_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_TOPICS)),
             lookup_permits: BTreeMap::new(),
+            retention: None,
             generations: 0,
             failing: None,
         })
@@ -166,8 +188,14 @@ impl ControlLoop {
             let interval = self.config.refresh_interval;
             let groups = groups::run_sync(&context, &wanted, interval);
             let lag = lag::poll_source_ends(&context, interval);
+            let freshness = async {
+                if context.target.keeps_offsets() {
+                    freshness::report_source_ends(&context, interval / 2).await;
+                }
+            };
             tokio::join!(
                 self.copy(stop.clone()),
+                stop.run_until_cancelled(freshness),
                 stop.run_until_cancelled(groups),
                 stop.run_until_cancelled(lag)
             );

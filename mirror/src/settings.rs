@@ -4,16 +4,17 @@
 //! - Replication settings are omitted, because the target has its own replicas.
 //! - A copy that follows the source's log start has no retention limits, so it holds exactly the source's
 //!   records. The source's retention is recorded separately, in case the source is lost. Any other copy
-//!   applies the source's retention itself.
+//!   applies the source's retention itself, unless the mirror gives it its own.
 //! - An empty `cleanup.policy` keeps records forever. The copy then gets no retention limits either, because
 //!   a target may refuse the empty policy and fall back to deleting.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use broker_client::TopicSetting;
 use broker_client::protocol::topic_settings::{
     CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
 };
+use broker_client::{Retention, TopicSetting};
 
 /// Settings that concern the cluster rather than the topic.
 const CLUSTERS_OWN: [&str; 11] = [
@@ -41,7 +42,11 @@ pub fn is_clusters_own(name: &str) -> bool {
 }
 
 /// The settings of a copy whose source has these.
-pub(crate) fn of_copy(source: &[TopicSetting], follow_log_start: bool) -> Vec<(String, String)> {
+pub(crate) fn of_copy(
+    source: &[TopicSetting],
+    follow_log_start: bool,
+    own_retention: Option<Duration>,
+) -> Vec<(String, String)> {
     let own = source
         .iter()
         .filter(|setting| setting.set && !is_clusters_own(&setting.name));
@@ -50,9 +55,10 @@ pub(crate) fn of_copy(source: &[TopicSetting], follow_log_start: bool) -> Vec<(S
     if follow_log_start {
         kept.insert(MIRROR_RETENTION.to_owned(), retention(source));
     }
-    if follow_log_start || keeps_for_ever(source) {
+    if follow_log_start || own_retention.is_some() || keeps_for_ever(source) {
         kept.extend(RETENTION.map(|name| (name.to_owned(), "-1".to_owned())));
     }
+    kept.extend(own_retention.map(|age| ("retention.ms".to_owned(), age.as_millis().to_string())));
     kept.into_iter().collect()
 }
 
@@ -68,6 +74,11 @@ fn keeps_for_ever(source: &[TopicSetting]) -> bool {
 /// Formats the source's effective retention, such as `retention.bytes=-1,retention.ms=604800000`.
 fn retention(source: &[TopicSetting]) -> String {
     let of = |name| source.iter().find(|setting| setting.name == name);
+    if Retention::of(source).follows_source {
+        return of(MIRROR_RETENTION)
+            .and_then(|noted| noted.value.clone())
+            .unwrap_or_default();
+    }
     let retention_pairs = RETENTION.iter().filter_map(|name| {
         let value: i64 = of(*name)?.value.as_ref()?.trim().parse().ok()?;
         let value = if keeps_for_ever(source) { -1 } else { value };
@@ -121,11 +132,11 @@ mod tests {
             pairs.iter().map(owned).collect()
         };
         assert_eq!(
-            of_copy(&source, false),
+            of_copy(&source, false, None),
             pairs(&[("max.message.bytes", "5000000"), ("retention.ms", "1000")])
         );
         assert_eq!(
-            of_copy(&source, true),
+            of_copy(&source, true, None),
             pairs(&[
                 ("logferry.mirror.retention", "retention.ms=1000"),
                 ("max.message.bytes", "5000000"),

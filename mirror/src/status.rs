@@ -367,6 +367,15 @@ impl Board {
         }
     }
 
+    /// Removes all entries, once their mirror has ended.
+    pub fn clear(&self) {
+        let bytes = std::mem::take(&mut *self.lock())
+            .values()
+            .map(|place| place.lock().copied_bytes)
+            .sum();
+        self.forgotten_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
     /// Removes a topic's entries.
     pub(crate) fn forget(&self, topic: &TopicName) {
         self.forget_from(topic, 0);

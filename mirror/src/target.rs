@@ -3,11 +3,11 @@
 use std::future::Future;
 
 use broker_client::protocol::copies::RefusalKind;
-pub use broker_client::protocol::copies::{SourceTopic, Standing};
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 
 use crate::groups::GroupOffsets;
+pub use broker_client::protocol::copies::{SourceEnd, SourceTopic, Standing};
 
 /// A topic that a mirror may write.
 #[derive(Debug, Clone)]
@@ -183,6 +183,23 @@ pub trait Target: Clone + Send + Sync + 'static {
         _topic: &TopicName,
     ) -> impl Future<Output = Result<Option<TopicId>, TargetError>> + Send {
         std::future::ready(Ok(None))
+    }
+
+    /// Tells the target where the source's partitions have ended, so that readers know how fresh the copy is.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn note_source_ends(
+        &self,
+        _topic: &TopicName,
+        _ends: &[(i32, SourceEnd)],
+    ) -> impl Future<Output = Result<(), TargetError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Returns true if another mirror has taken over one of this mirror's topics. Only a new target takes it back.
+    fn is_fenced(&self) -> bool {
+        false
     }
 
     /// Advances an empty group to these offsets, and at least to the copies' log start. Never moves it back.

@@ -1,12 +1,19 @@
 //! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
+mod copies;
 mod credentials;
 mod disks;
+mod mirror_maker;
 mod moves;
 mod registries;
+mod standby;
+mod year;
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -30,6 +37,39 @@ fn new_cluster() -> String {
         zookeeper().address(),
         random_topic("cli")
     )
+}
+
+fn free_address() -> String {
+    format!("127.0.0.1:{}", free_ports(1).unwrap().pop().unwrap())
+}
+
+/// Returns the address and the settings of a further listener, `SAFE`.
+fn listener(protocol: &str) -> (String, String) {
+    let port = free_ports(1).unwrap().pop().unwrap();
+    let settings = format!(
+        "[[broker.listeners]]\nname = 'SAFE'\nlisten = '127.0.0.1:{port}'\nadvertised = 'localhost:{port}'\nprotocol = '{protocol}'\n"
+    );
+    (format!("localhost:{port}"), settings)
+}
+
+/// Calls `step` twice a second while `work` runs. Returns the number of calls, and the work's result.
+fn repeating<T>(step: impl Fn(usize) + Send, work: impl FnOnce() -> T) -> (usize, T) {
+    std::thread::scope(|scope| {
+        let (running, ended) = mpsc::channel::<()>();
+        let goes_on = move |_: &usize| {
+            ended.recv_timeout(Duration::from_millis(500)) == Err(RecvTimeoutError::Timeout)
+        };
+        let steps = scope.spawn(move || {
+            (0..)
+                .take_while(goes_on)
+                .inspect(|round| step(*round))
+                .last()
+                .map_or(0, |last| last + 1)
+        });
+        let result = work();
+        drop(running);
+        (steps.join().unwrap(), result)
+    })
 }
 
 fn printed(output: &Output) -> String {
@@ -65,11 +105,16 @@ impl Site {
     }
 
     fn run(&self, line: &str) -> Output {
+        self.command(line).output().unwrap()
+    }
+
+    fn command(&self, line: &str) -> Command {
         let mut command = logferry();
         command
             .args(line.split(' '))
             .env("LOGFERRY_BROKERS", self.brokers.join(","));
-        command.current_dir(self.dir.path()).output().unwrap()
+        command.current_dir(self.dir.path());
+        command
     }
 
     #[track_caller]
@@ -115,13 +160,62 @@ impl Site {
 
     /// Starts a mirror of `views` into this site.
     fn mirror(&self, source: &Self) -> Process {
+        self.named_mirror("mirror", source, "")
+    }
+
+    /// The same with the file `NAME.toml`, which has `more` keys and an admin address.
+    fn named_mirror(&self, name: &str, source: &Self, more: &str) -> Process {
         let (target, source) = (&self.brokers, &source.brokers);
-        let text = format!(
-            "[target]\nbrokers = {target:?}\n[[mirror]]\nbrokers = {source:?}\ntopics = ['views']\n"
+        self.start_mirror(name, &format!("[target]\nbrokers = {target:?}\n[[mirror]]\nbrokers = {source:?}\ntopics = ['views']\n{more}"))
+    }
+
+    fn start_mirror(&self, name: &str, text: &str) -> Process {
+        let file = write(
+            self.dir.path(),
+            &format!("{name}.toml"),
+            format!("admin.listen = '{}'\n{text}", free_address()),
         );
-        let mut command = logferry();
-        command.args(["mirror", &write(self.dir.path(), "mirror.toml", text)]);
-        Process::start("mirror", &command, &self.dir.path().join("mirror.log")).unwrap()
+        Process::start(
+            name,
+            logferry().args(["mirror", &file]),
+            &self.path(&format!("{name}.log")),
+        )
+        .unwrap()
+    }
+
+    /// Writes `job.toml`, with `more` at the end of its `[source]`.
+    fn job(&self, topics: &str, more: &str) {
+        write(
+            self.dir.path(),
+            "job.toml",
+            format!(
+                "output.dataset = '{}'\n[source]\nbrokers = {:?}\ntopics = ['{topics}']\n{more}",
+                self.path("dataset").display(),
+                self.brokers
+            ),
+        );
+    }
+
+    /// Queries the job's dataset, named `loaded`, with `DuckDB`.
+    fn select(&self, query: &str) -> Value {
+        let program = "
+import sys, json, duckdb
+duckdb.sql('set enable_progress_bar = false')
+loaded = duckdb.read_parquet(sys.argv[1] + '/run=*/dt=*/*/*.parquet', union_by_name=True)
+print(json.dumps(duckdb.sql(sys.argv[2]).fetchall()))";
+        serde_json::from_str(
+            &test_support::python()
+                .run(program, &[self.path("dataset").to_str().unwrap(), query])
+                .unwrap(),
+        )
+        .unwrap()
+    }
+
+    /// Waits until a command prints this text.
+    #[track_caller]
+    fn shows(&self, line: &str, text: &str) {
+        let shown = wait_until(PATIENCE, || printed(&self.run(line)).contains(text));
+        assert!(shown.is_ok(), "{:?}{}", self.run(line), self.logs());
     }
 
     /// Waits until this site has so many records of `views`, and compares them with the source's.
@@ -139,9 +233,7 @@ impl Site {
 
     #[track_caller]
     fn status_shows(&self, text: &str) {
-        let status = || printed(&self.run("cluster status"));
-        let shown = wait_until(PATIENCE, || status().contains(text));
-        assert!(shown.is_ok(), "{}{}", status(), self.logs());
+        self.shows("cluster status", text);
     }
 
     /// Returns the end of each process's log.
@@ -388,10 +480,7 @@ fn a_copy_of_a_recreated_copy_continues_only_if_it_has_the_same_records() {
         source.dir.path().join("data1"),
         source.dir.path().join("backup"),
     );
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([&data, &backup])
-        .status();
+    let copied = Command::new("cp").arg("-a").args([&data, &backup]).status();
     assert!(copied.unwrap().success());
 
     origin = start(&source.file(1, ""));
@@ -414,20 +503,16 @@ fn a_copy_of_a_recreated_copy_continues_only_if_it_has_the_same_records() {
 }
 
 #[test]
-fn a_member_refuses_a_registry_and_a_mirror_at_the_start() {
+fn a_member_refuses_a_mirror_at_the_start() {
     let dir = TempDir::new().unwrap();
-    let text = "[broker.cluster]\nzookeeper = '127.0.0.1:1'\n[registry]\n[[mirror]]\nbrokers = ['127.0.0.1:1']\ntopics = ['a']\n";
+    let text = "[broker.cluster]\nzookeeper = '127.0.0.1:1'\n[[mirror]]\nbrokers = ['127.0.0.1:1']\ntopics = ['a']\n";
     let mut command = logferry();
     command.args([
         "broker",
         "--config",
         &write(dir.path(), "broker.toml", text),
     ]);
-    ends(
-        &command.output().unwrap(),
-        2,
-        &["logferry registry", "logferry mirror"],
-    );
+    ends(&command.output().unwrap(), 2, &["logferry mirror"]);
 }
 
 #[test]
@@ -448,12 +533,25 @@ fn a_client_does_not_create_the_topic_of_a_deleted_copy() {
             "-b",
             &target.brokers.join(","),
         ];
-        std::process::Command::new("kcat")
-            .args(asking)
-            .output()
-            .unwrap();
+        Command::new("kcat").args(asking).output().unwrap();
         assert_eq!(target.ok("topics").contains(topic), is_created);
     }
     let _mirror = target.mirror(&source);
     target.has_records(1);
+}
+
+#[test]
+fn a_client_with_a_dropped_api_version_is_logged() {
+    let site = Site::new(1);
+    let _broker = start(&site.file(1, ""));
+    site.ok("topics");
+    let fetch_0 = b"\0\0\0\x0d\0\x01\0\0\0\0\0\x01\0\x03old";
+    TcpStream::connect(site.brokers.concat())
+        .unwrap()
+        .write_all(fetch_0)
+        .unwrap();
+    site.wait_for(|| {
+        site.logs()
+            .contains(r#"client_id="old" api="Fetch" version=0"#)
+    });
 }

@@ -23,9 +23,10 @@ use tempfile::TempDir;
 use crate::harness::{OurBroker, catching, list, logferry};
 
 /// The guides that need no `console` block, and the files that test them.
-const TESTED_ELSEWHERE: [(&str, &str); 6] = [
+const TESTED_ELSEWHERE: [(&str, &str); 7] = [
     ("change-events.md", "formats/envelopes.rs"),
     ("install.md", "packages.rs"),
+    ("leave-mirrormaker.md", "../cli/cluster/mirror_maker.rs"),
     ("library.md", "tables/library.rs"),
     ("questions.md", "sql/examples.rs"),
     ("takeover.md", "takeover.rs"),

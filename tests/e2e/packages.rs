@@ -73,7 +73,7 @@ fn the_readme_loads_a_topic() {
 fn examples_for_remote_clusters_are_valid() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("jobs/package/examples");
     jobs::config::read_job_file(&examples.join("load-secured.toml")).unwrap();
-    jobs::config::read_mirror(&examples.join("mirror.toml")).unwrap();
+    jobs::config::read_mirror_process(&examples.join("mirror.toml")).unwrap();
 }
 
 fn build(arguments: &[&str]) -> TempDir {

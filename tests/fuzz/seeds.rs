@@ -137,6 +137,7 @@ fn main() -> io::Result<()> {
         WriteTxnMarkersRequest DescribeTransactionsRequest ListTransactionsRequest ConsumerGroupHeartbeatRequest
         ConsumerGroupDescribeRequest
         DescribeTopicPartitionsRequest MirrorBeginRequest MirrorAppendRequest MirrorMoveStartRequest
+        MirrorSourceEndsRequest
     };
     for (name, bytes) in &all {
         save("messages", name, bytes)?;

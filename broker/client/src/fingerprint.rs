@@ -105,14 +105,28 @@ impl Client {
         partition: i32,
         offset: i64,
     ) -> Result<Option<RecordFingerprint>> {
+        self.fingerprint_as_if_at(topic, partition, offset, offset)
+            .await
+    }
+
+    /// Like [`Self::fingerprint_at`], but as the record would have it at `other_offset`, in another copy of the topic.
+    ///
+    /// # Errors
+    /// Those of [`Self::match_record`].
+    pub async fn fingerprint_as_if_at(
+        &self,
+        topic: &TopicName,
+        partition: i32,
+        offset: i64,
+        other_offset: i64,
+    ) -> Result<Option<RecordFingerprint>> {
         let batch = self.readable_batch_at(topic, partition, offset).await?;
         Ok(batch.and_then(|batch| {
             let records = batch.records(self.inner.config.max_batch_bytes).ok()?;
             let mut readable = (&records).into_iter().map_while(std::result::Result::ok);
-            readable
-                .find(|record| record.offset == offset)
-                .as_ref()
-                .map(RecordFingerprint::of)
+            let mut record = readable.find(|record| record.offset == offset)?;
+            record.offset = other_offset;
+            Some(RecordFingerprint::of(&record))
         }))
     }
 

@@ -13,18 +13,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_protocol::ByteString;
-pub use broker_protocol::copies::{
-    Refusal as MirrorRefusal, RefusalKind as MirrorRefusalKind, Standing as MirrorStanding,
-};
+use broker_protocol::copies::SourceEnd;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::messages::mirror_append::{
     MirrorAppendPartition, MirrorAppendTopic, MirrorPartitionResult,
 };
 use broker_protocol::messages::mirror_begin::{MirrorBeginPartition, MirrorSetting};
+use broker_protocol::messages::mirror_source_ends::MirrorSourceEnd;
 use broker_protocol::messages::{
     Hole, MirrorAppendRequest, MirrorAppendResponse, MirrorBeginRequest, MirrorMoveStartRequest,
-    Payload,
+    MirrorSourceEndsRequest, Payload,
 };
 use broker_protocol::record::RecordBatch;
 use bytes::{Bytes, BytesMut};
@@ -34,6 +33,9 @@ use crate::connection::DetachedPayload;
 use crate::error::{Error, Result};
 use crate::pool::ConnectionPurpose;
 use crate::versions::ANY;
+pub use broker_protocol::copies::{
+    Refusal as MirrorRefusal, RefusalKind as MirrorRefusalKind, Standing as MirrorStanding,
+};
 
 pub(crate) use self::routes::CopyRoutes;
 
@@ -238,6 +240,49 @@ impl Client {
             connection.call_with(patience, &request, apart).await
         };
         read_appended(appends, self.on_one(address, ask).await?)
+    }
+
+    /// Reports the ends of a copy's source, by partition, and returns the first refusal. Cancel safe.
+    ///
+    /// # Errors
+    /// Connection errors; [`Error::UnsupportedApi`] before logferry 0.9.0.
+    pub async fn mirror_source_ends(
+        &self,
+        topic_id: TopicId,
+        mirror_epoch: i32,
+        ends: &[(i32, SourceEnd)],
+    ) -> Result<ItemResult<()>> {
+        let items = Vec::from_iter(ends.iter().map(|&(partition, end)| {
+            (
+                topic_id,
+                MirrorSourceEnd {
+                    partition,
+                    offset: end.offset,
+                    time_ms: end.time_ms,
+                },
+            )
+        }));
+        let ask = |address, some: Vec<(TopicId, MirrorSourceEnd)>| async move {
+            let request = |_| MirrorSourceEndsRequest {
+                topic_id: topic_id.0,
+                mirror_epoch,
+                partitions: some.iter().map(|(_, end)| end.clone()).collect(),
+            };
+            let call = |address| async move {
+                self.call(&address, ConnectionPurpose::Control, &ANY, request)
+                    .await
+            };
+            let codes = self.on_one(address, call).await?.error_codes.into_iter();
+            Ok(codes
+                .map(|code| {
+                    refusal(code, None, MirrorRefusalKind::Retriable.code()).map_or(Ok(()), Err)
+                })
+                .collect())
+        };
+        let noted = self
+            .on_leaders(&items, |(topic_id, end)| (*topic_id, end.partition), ask)
+            .await?;
+        Ok(noted.into_iter().collect())
     }
 
     /// Moves the start of a partition's log. Cancel safe.

@@ -76,7 +76,8 @@ impl OffsetSpec {
 pub struct ListedOffset {
     /// The offset; -1 if no record is at or after the requested time.
     pub offset: i64,
-    /// The record's timestamp in milliseconds; -1 except for a timestamp lookup.
+    /// The record's timestamp in milliseconds; -1 except for a timestamp lookup, and for the latest offset of a copy,
+    /// where it is the copy's [`Freshness`](broker_protocol::copies::Freshness).
     pub timestamp: i64,
     /// The leader epoch of the record or of the log end, if the broker reports it.
     pub leader_epoch: Option<i32>,

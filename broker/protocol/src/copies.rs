@@ -28,6 +28,51 @@ pub struct Standing {
     pub leader_epoch: Option<i32>,
 }
 
+/// The end of a source's partition at a time. A copy that has reached it is complete up to that time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceEnd {
+    /// The source's high watermark.
+    pub offset: i64,
+    /// A time at which the source had no later record, in milliseconds since the epoch.
+    pub time_ms: i64,
+}
+
+impl SourceEnd {
+    /// Returns the end `offset` as of `time_ms`.
+    #[must_use]
+    pub const fn new(offset: i64, time_ms: i64) -> Self {
+        Self { offset, time_ms }
+    }
+}
+
+/// The time up to which a copy is known to have all records of its source. An unknown time is the earliest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Freshness(i64);
+
+impl Freshness {
+    /// The age above which a copy is stale. Mirrors report every few seconds.
+    const MAX_AGE_MS: i64 = 60_000;
+
+    /// Reads the timestamp that `ListOffsets` gives with the latest offset. Returns `None` unless the log is a copy.
+    #[must_use]
+    pub fn from_timestamp(timestamp: i64) -> Option<Self> {
+        (timestamp >= 0).then_some(Self(timestamp))
+    }
+
+    /// Returns the time in milliseconds since the epoch; `None` if no mirror has reported to the present leader.
+    #[must_use]
+    pub fn time_ms(self) -> Option<i64> {
+        (self.0 > 0).then_some(self.0)
+    }
+
+    /// Returns true if the copy may lack records that are older than a minute.
+    #[must_use]
+    pub const fn is_stale(self, now_ms: i64) -> bool {
+        now_ms.saturating_sub(self.0) > Self::MAX_AGE_MS
+    }
+}
+
 /// The action to take when the target rejects a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {

@@ -15,23 +15,29 @@ mod connections;
 mod content;
 mod contract;
 mod http;
+mod ids;
 mod journal;
 mod records;
 #[cfg(test)]
 mod tests;
+mod topic;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, ClientConfig};
+use broker_common::causes::in_full;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
-pub use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-pub use self::access::{AccessControl, Caller, Denial};
 use self::journal::Journal;
+pub use tokio_rustls::TlsAcceptor;
+
+pub use self::access::{AccessControl, Caller, Denial};
+pub use self::ids::RegisteredIds;
 
 /// The default address.
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:8081";
@@ -69,6 +75,8 @@ pub struct Server {
     listener: TcpListener,
     address: SocketAddr,
     access: Option<Arc<dyn AccessControl>>,
+    /// The replicas of a new topic, for a registry that starts together with its cluster.
+    replicas: Option<usize>,
 }
 
 impl Server {
@@ -87,6 +95,7 @@ impl Server {
             listener,
             address,
             access: None,
+            replicas: None,
         })
     }
 
@@ -95,6 +104,34 @@ impl Server {
     pub fn with_access_control(mut self, access: impl AccessControl + 'static) -> Self {
         self.access = Some(Arc::new(access));
         self
+    }
+
+    /// Makes the registry wait for a cluster that is starting: for its topic's leader, or for enough brokers to create
+    /// the topic with so many replicas.
+    #[must_use]
+    pub const fn waiting_for_cluster(mut self, replicas: usize) -> Self {
+        self.replicas = Some(replicas);
+        self
+    }
+
+    async fn open(&self, brokers: &ClientConfig, topic: &TopicName) -> Result<Journal, Error> {
+        let mut logged = String::new();
+        loop {
+            let opened = async {
+                let client = Client::connect(brokers.clone()).await?;
+                topic::prepare(&client, topic, self.replicas).await?;
+                Journal::open(client, topic.clone()).await
+            };
+            let error = match opened.await {
+                Err(Error::Brokers(error)) if self.replicas.is_some() => in_full(&error),
+                opened => return opened,
+            };
+            if error != logged {
+                tracing::warn!(error, "the registry cannot use its topic yet, retrying");
+            }
+            logged = error;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// The bound address.
@@ -116,8 +153,7 @@ impl Server {
     ) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(async move {
             let serving = async {
-                let journal =
-                    Arc::new(Journal::open(Client::connect(brokers).await?, topic).await?);
+                let journal = Arc::new(self.open(&brokers, &topic).await?);
                 tracing::info!(address = %self.address, "serving the schema registry");
                 tokio::join!(
                     journal.follow(),

@@ -17,29 +17,28 @@
 use std::sync::Arc;
 
 use broker_log::ReadLimits;
-pub use broker_protocol::copies::SourceTopic as MirroredTopic;
+use broker_protocol::copies::SourceEnd;
 use broker_protocol::{
     TopicId, TopicName,
     copies::Standing,
     record::{RecordBatch, batches},
 };
-
 use uuid::Uuid;
 
+use self::settings::{overrides, with_own};
 use self::{claims::MirrorIdentity, error::failed};
 use crate::{
     cluster::{
         file_store::MirrorOf,
         node::Node,
-        topic_config::{CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides, VISIBILITY},
         topics::{Topic, Topics},
     },
-    config::BrokerConfig,
     coordinator::GroupCoordinator,
     error::change::ChangeError,
     pool::JobFailed,
     replica::partition::{MirrorGrant, Partition, PartitionError, Writer},
 };
+pub use broker_protocol::copies::SourceTopic as MirroredTopic;
 
 mod claims;
 mod cluster;
@@ -49,6 +48,7 @@ mod leader;
 mod permissions;
 mod promotion;
 mod remote;
+mod settings;
 
 pub(crate) use self::claims::TopicClaims;
 pub use self::claims::{MirrorReport, MirrorStatus};
@@ -237,6 +237,15 @@ impl MirrorTarget {
     pub fn accepts_gaps(&self, topic: &TopicName) -> bool {
         let topic = self.mirrors.topics.get(topic.as_str());
         topic.is_some_and(|topic| topic.config.accepts_gaps)
+    }
+
+    /// Notes the ends of a copy's source, by partition.
+    pub fn note_source_ends(&self, topic: &TopicName, ends: &[(i32, SourceEnd)]) {
+        for &(index, end) in ends {
+            if let Ok(partition) = self.mirrors.topics.partition(topic.as_str(), index) {
+                partition.note_source_end(end);
+            }
+        }
     }
 
     /// Returns the checksum of a copy's batch with this offset; `None` if it cannot be read.
@@ -450,8 +459,10 @@ impl FollowRequest<'_> {
             grown = topics.grow(here.name.as_str(), wanted.partitions);
         }
         if settings.is_some()
-            && let Err(error) =
-                topics.configure(&here.name, false, |now| Ok(with_own(overrides, now, &[])))
+            && let Err(error) = topics.configure(&here.name, false, |now| {
+                settings::warn_of_replaced_retention(&here.name, now, &overrides);
+                Ok(with_own(overrides, now, &[]))
+            })
         {
             left_out.push(error.to_string());
         }
@@ -553,34 +564,6 @@ fn check_holds(what: &impl ToString, holds: Option<i32>, newest: i32) -> Result<
         }),
         Some(_) | None => Ok(()),
     }
-}
-
-/// Splits settings into accepted overrides and messages for the rejected ones.
-fn overrides(config: &BrokerConfig, settings: &[(String, String)]) -> (Overrides, Vec<String>) {
-    let (mut overrides, mut left_out) = (Overrides::default(), Vec::new());
-    for (name, value) in settings {
-        let mut with = overrides.clone();
-        let set = with.set(name, value);
-        match set.and_then(|()| with.check_for("", config)) {
-            Ok(()) => overrides = with,
-            Err(reason) => left_out.push(format!("{name} = {value} ({reason})")),
-        }
-    }
-    (overrides, left_out)
-}
-
-/// Returns the source's settings, together with a copy's own visibility, mirror controls and the settings in `more`.
-fn with_own(mut wanted: Overrides, now: &Overrides, more: &[&str]) -> Overrides {
-    for name in [VISIBILITY, CATCH_UP_RATE, MIRROR_PAUSED, MIRROR_ACCEPT_GAPS]
-        .iter()
-        .chain(more)
-    {
-        if let (Some(own), None) = (now.get(name), wanted.get(name)) {
-            let kept = wanted.set(name, own);
-            debug_assert!(kept.is_ok(), "the setting was already validated");
-        }
-    }
-    wanted
 }
 
 /// The mirror epoch on the wire for a topic that no mirror writes.

@@ -14,6 +14,7 @@ use loader_pipeline::error::Exit;
 
 use super::placement::{self, Hosts, Placed, Shortage};
 use super::{counted, hosts, joined};
+use crate::cli::omissions::Omissions;
 use crate::cli::out;
 use crate::failure::Failure;
 
@@ -43,7 +44,9 @@ struct Move {
 
 impl MoveOptions {
     pub(super) async fn run(self, client: &Client, drained: Option<i32>) -> Result<(), Failure> {
-        Box::pin(client.warn_of_hidden(Listing::Topics, &["*".to_owned()])).await?;
+        let mut hidden = Omissions::default();
+        hidden.check_rights(client, Listing::Topics).await;
+        hidden.refuse()?;
         let moving = client.reassignments().await?;
         if !moving.is_empty() {
             out::line(&format!(

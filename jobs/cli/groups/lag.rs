@@ -50,7 +50,10 @@ pub(super) async fn run(
     let (mut omissions, mut partitions) = (Omissions::default(), Vec::new());
     let mut topics = BTreeSet::from_iter(named);
     if topics.is_empty() {
-        omissions.check_rights(client, Listing::Topics).await;
+        // The group's own user sees all topics that it consumes.
+        if offsets.is_empty() || !client.may_join_group(group).await? {
+            omissions.check_rights(client, Listing::Topics).await;
+        }
         topics.extend(offsets.keys().map(|(topic, _)| topic.clone()));
         let assigned = described
             .members

@@ -7,15 +7,14 @@ use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, MirrorTopic, TopicMetadata};
 use clap::Args;
 use loader_pipeline::error::Exit;
-use mirror::{Selection, SourceTopic, refuse_circles};
-use mirror_targets::Naming as _;
+use mirror::{SourceTopic, refuse_circles};
+use mirror_targets::{Kafka, Naming as _};
 
 use super::{TargetCluster, connect};
 use crate::cli::out;
-use crate::config::{self, MirrorFile};
+use crate::config::{self, MirrorProcess};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::MirrorSection;
-use crate::mirrors::kafka::Kafka;
+use crate::mirrors::MirrorSettings;
 use crate::text::counted;
 
 /// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
@@ -66,7 +65,7 @@ impl UsedNames {
 
 impl MirrorCheck {
     pub(super) async fn run(self) -> Outcome {
-        let MirrorFile { target, mirror, .. } = config::read_mirror(&self.file)?;
+        let MirrorProcess { target, mirror, .. } = config::read_mirror_process(&self.file)?;
         let target = connect(&target).await?;
         let mut taken = UsedNames {
             has_alike: !target.is_logferry,
@@ -87,7 +86,7 @@ impl MirrorCheck {
 
 /// Prints the fate of each topic of a source, and returns the number that cannot be copied.
 async fn of_source(
-    section: &MirrorSection,
+    section: &MirrorSettings,
     target: &TargetCluster,
     taken: &mut UsedNames,
 ) -> Result<usize, Failure> {
@@ -139,7 +138,7 @@ struct ConnectedSource {
 }
 
 impl ConnectedSource {
-    async fn reach(section: &MirrorSection, target_id: &str) -> Result<Self, Failure> {
+    async fn reach(section: &MirrorSettings, target_id: &str) -> Result<Self, Failure> {
         let client = Client::connect(section.client_config()).await?;
         let cluster_id = client.cluster().await?.cluster_id;
         let cluster_id = cluster_id.ok_or_else(|| {
@@ -158,10 +157,9 @@ impl ConnectedSource {
     /// Returns the topics to copy, and the patterns that match none.
     async fn chosen(
         &self,
-        section: &MirrorSection,
+        section: &MirrorSettings,
     ) -> Result<(Vec<TopicMetadata>, Vec<String>), Failure> {
-        let selection = Selection::new(&section.topics, &section.exclude);
-        let selection = selection.map_err(Failure::usage)?;
+        let selection = section.selection().map_err(Failure::usage)?;
         let mut topics = self.client.topics(None).await?;
         let unmet = selection.unmet(&topics);
         topics.retain(|topic| selection.takes(topic));
@@ -173,7 +171,7 @@ impl ConnectedSource {
         &self,
         (topic, copy): (&TopicMetadata, &TopicName),
         target: &TargetCluster,
-        section: &MirrorSection,
+        section: &MirrorSettings,
     ) -> Result<PlannedAction, Failure> {
         if let Some(code) = topic.error {
             return Ok(PlannedAction::Not(format!("the source returned {code}")));

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use broker_common::quantity::Period;
 use broker_registry::client::http_client;
 use clap::Args;
 use loader_pipeline::error::Exit;
 use tokio::time::timeout;
 
 use crate::cli::out;
+use crate::cli::status::CRITICAL;
 use crate::config;
 use crate::failure::{Failure, Outcome};
 
@@ -23,12 +25,42 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct MirrorStatus {
     /// Configuration file of the running process.
     file: PathBuf,
+    /// Print only OK or CRITICAL, and exit with 2 if a partition is not being copied or lags by more than this, such as 5m.
+    #[arg(long, value_name = "PERIOD")]
+    max_lag: Option<Period>,
 }
 
 impl MirrorStatus {
     pub(super) async fn run(self) -> Outcome {
+        if let Some(limit) = self.max_lag {
+            return self.judge(limit).await;
+        }
+        let text = self.page("mirrors").await?;
+        if text.is_empty() {
+            out::line("the process runs no mirrors")?;
+        } else {
+            out::lines(text.trim_end().lines())?;
+        }
+        Ok(None)
+    }
+
+    /// Prints a verdict for Nagios and its relatives.
+    async fn judge(&self, limit: Period) -> Outcome {
+        let problems = match self.page("metrics").await {
+            Ok(metrics) => problems(&metrics, limit),
+            Err(failure) => vec![failure.line()],
+        };
+        if problems.is_empty() {
+            out::line("OK: every mirror copies within the limit, or stands by")?;
+            return Ok(None);
+        }
+        out::line(&format!("CRITICAL: {}", problems.join("; ")))?;
+        Ok(Some(CRITICAL))
+    }
+
+    async fn page(&self, path: &str) -> Result<String, Failure> {
         let address = config::read_admin_address(&self.file)?;
-        let answered = timeout(REQUEST_TIMEOUT, get(&address)).await;
+        let answered = timeout(REQUEST_TIMEOUT, get(&address, path)).await;
         let answered = answered.map_err(anyhow::Error::from).flatten();
         let (is_ready, text) = answered.map_err(|error| {
             let what = format!("the mirror process does not respond at {address}");
@@ -46,18 +78,34 @@ impl MirrorStatus {
             );
             return Err(Failure::new(Exit::Unavailable, anyhow::anyhow!(what)));
         }
-        if text.is_empty() {
-            out::line("the process runs no mirrors")?;
-        } else {
-            out::lines(text.trim_end().lines())?;
-        }
-        Ok(None)
+        Ok(text)
     }
 }
 
-/// Returns whether the process is ready, and its page about the mirrors.
-async fn get(address: &str) -> anyhow::Result<(bool, String)> {
-    let request = http_client(None)?.get(format!("http://{}/mirrors", reachable(address)));
+/// Returns the alerts that a process's metrics raise.
+fn problems(metrics: &str, limit: Period) -> Vec<String> {
+    let above = |name: &str, most: f64| {
+        let value = metrics.lines().find_map(|line| {
+            line.strip_prefix("broker_mirror_")?
+                .strip_prefix(name)?
+                .strip_prefix(' ')
+        });
+        value?.parse::<f64>().ok().filter(|value| *value > most)
+    };
+    let sources =
+        above("failing_sources", 0.0).map(|count| format!("unavailable sources: {count}"));
+    let halted = ["stopped", "retrying", "paused"].map(|state| {
+        above(&format!("partitions{{state=\"{state}\"}}"), 0.0)
+            .map(|count| format!("{state} partitions: {count}"))
+    });
+    let lag = above("lag_seconds", limit.as_duration().as_secs_f64())
+        .map(|seconds| format!("the lag of {seconds:.0} s is above {limit}"));
+    [sources, lag].into_iter().chain(halted).flatten().collect()
+}
+
+/// Returns whether the process is ready, and one of its pages.
+async fn get(address: &str, path: &str) -> anyhow::Result<(bool, String)> {
+    let request = http_client(None)?.get(format!("http://{}/{path}", reachable(address)));
     let response = request.header("host", address).send().await?;
     Ok((response.status().is_success(), response.text().await?))
 }

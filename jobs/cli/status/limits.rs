@@ -11,12 +11,10 @@ use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
+use super::CRITICAL;
 use crate::cli::out;
 use crate::failure::{Failure, Outcome};
 use crate::text::{counted, time};
-
-/// The status whose code, 2, means CRITICAL to a monitor.
-const CRITICAL: Exit = Exit::Usage;
 
 /// The limits of a healthy job.
 #[derive(Debug, Args)]
@@ -166,7 +164,12 @@ impl<'a> LimitsVerdict<'a> {
             .unavailable
             .first()
             .map(|stuck| format!("{}-{}: {}", stuck.topic, stuck.partition, stuck.reason));
-        match status.source_error.clone().or(stuck) {
+        match status
+            .source_error
+            .clone()
+            .or(stuck)
+            .or_else(|| status.stale_copies.first().map(ToString::to_string))
+        {
             Some(cause) => self
                 .limits
                 .max_lag

@@ -4,6 +4,7 @@ mod hooks;
 pub(crate) mod metrics;
 mod report;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -37,6 +38,8 @@ pub struct LoadOptions {
     pub accept_gap: bool,
     /// Allows the job to add another cluster to its dataset.
     pub accept_cluster: bool,
+    /// A file with the offsets at which topics continue that have replaced the loaded ones.
+    pub continue_at: Option<PathBuf>,
     /// Accepts an Iceberg table that was rolled back or replaced.
     pub accept_table: bool,
     /// Offsets that are not read.
@@ -78,6 +81,7 @@ impl LoadOptions {
             let mut load = Load::new(session.job(), target, now_ms());
             load.create = self.create || (has_begun && target.is_from_pattern(session.job()));
             (load.accept_gap, load.accept_cluster) = (self.accept_gap, self.accept_cluster);
+            load.continue_at.clone_from(&self.continue_at);
             (load.accept_table, load.stop) = (self.accept_table, self.stop.clone());
             load.skips.clone_from(&self.skips);
             load.skips.retain(|skip| load.topics.contains(&skip.topic));

@@ -604,7 +604,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
             .any(|l| matches!(l, LostOffsets::Broken { reason, .. } if *reason == cause))
     };
     if lost.iter().any(is_topic_gone) {
-        "remove the topic from `source.topics` if it is gone for good; its runs are kept".to_owned()
+        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`; its runs are kept".to_owned()
     } else if lost.iter().any(is_partition_gone) {
         "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
          `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"
@@ -623,7 +623,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
             .to_owned()
     } else if has_gap(GapReason::TopicRecreated) {
         "run once with --accept-gap, which loads the log from its start, including any records that the dataset \
-         already has"
+         already has; or with --continue-at FILE, if you know the offsets at which the new records begin"
             .to_owned()
     } else {
         "restore the offsets at the source if you can; to continue without them, run once with \

@@ -1157,6 +1157,7 @@ pub mod load {
         pub(super) fn successor(&self, accepted: &Accepted) -> new::Load {
             new::Load {
                 accept_table: false,
+                continue_at: None,
                 job: self.job.successor(),
                 topics: self.topics.clone(),
                 location: self.location.clone(),

@@ -147,7 +147,8 @@ impl ControlLoop {
                 }
                 topic.logged_limit = limit;
                 topic.logged_unread = None;
-                let kept = settings::of_copy(&described, self.config.follow_log_start);
+                let kept =
+                    settings::of_copy(&described, self.config.follow_log_start, self.retention);
                 if topic.settings.as_ref() != Some(&kept) {
                     topic.settings = Some(kept);
                     topic.is_due = true;
@@ -182,7 +183,7 @@ impl ControlLoop {
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
-                info!(topic = %name, "the topic no longer exists at the source; keeping its copy");
+                warn!(topic = %name, "the topic no longer exists at the source; keeping its copy, which `logferry mirror list` shows as stale");
                 for slot in &topic.slots {
                     fetchers.recall(slot);
                 }

@@ -4,7 +4,7 @@ use broker_client::CommittedOffset;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_server::{GroupPosition, MirrorError, MirrorTarget, MirroredAt, MirroredPartition};
-use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
+use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
 /// The broker in this process.
 #[derive(Debug, Clone)]
@@ -73,6 +73,15 @@ impl Target for Embedded {
             .batch_at(topic, partition, offset)
             .await
             .map_err(refused)
+    }
+
+    async fn note_source_ends(
+        &self,
+        topic: &TopicName,
+        ends: &[(i32, SourceEnd)],
+    ) -> Result<(), TargetError> {
+        self.0.note_source_ends(topic, ends);
+        std::future::ready(Ok(())).await
     }
 
     async fn advance_group(

@@ -28,7 +28,6 @@ use mirror::{
     is_clusters_own, refuse_circles,
 };
 use tokio::time::Instant;
-
 use uuid::Uuid;
 
 use self::offset_map::OffsetMap;
@@ -393,6 +392,13 @@ impl Target for Kafka {
     }
 
     /// Translates the offsets so that the group misses no record: they differ between source and target.
+    fn is_fenced(&self) -> bool {
+        self.topics()
+            .values()
+            .flat_map(|topic| &topic.partitions)
+            .any(|partition| partition.0.is_fenced())
+    }
+
     async fn advance_group(
         &self,
         group: &str,

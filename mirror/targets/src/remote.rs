@@ -32,8 +32,7 @@ use broker_client::{
 };
 use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
-use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
-
+use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
 use tracing::{info, warn};
 
 use self::appends::{AppendQueue, fitting};
@@ -320,6 +319,30 @@ impl Target for Remote {
         mirror::batch_at(&self.inner.client, topic, partition, offset)
             .await
             .map_err(|error| unavailable(&error))
+    }
+
+    async fn note_source_ends(
+        &self,
+        topic: &TopicName,
+        ends: &[(i32, SourceEnd)],
+    ) -> Result<(), TargetError> {
+        let Some(BegunTopic { right, .. }) = self.inner.topics.lock().get(topic).cloned() else {
+            return Ok(());
+        };
+        let noted = self
+            .inner
+            .client
+            .mirror_source_ends(right.topic_id, right.mirror_epoch, ends)
+            .await;
+        noted.map_err(|error| unavailable(&error))?.map_err(refused)
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.inner
+            .topics
+            .lock()
+            .values()
+            .any(|topic| topic.is_fenced)
     }
 
     async fn advance_group(

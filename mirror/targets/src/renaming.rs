@@ -10,7 +10,7 @@ use broker_client::protocol::topic_settings::MIRROR_ORIGIN;
 use broker_client::{Client, TopicOrigin};
 use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
-use mirror::{Followed, GroupOffsets, SourceTopic, Standing, Target, TargetError};
+use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
 /// The rule that names a mirror's copies.
 pub trait Naming: std::fmt::Debug + Send + Sync + 'static {
@@ -149,6 +149,18 @@ impl<T: Target> Target for Renaming<T> {
 
     async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {
         self.target.id_of_copy(&self.name(topic)?).await
+    }
+
+    async fn note_source_ends(
+        &self,
+        topic: &TopicName,
+        ends: &[(i32, SourceEnd)],
+    ) -> Result<(), TargetError> {
+        self.target.note_source_ends(&self.name(topic)?, ends).await
+    }
+
+    fn is_fenced(&self) -> bool {
+        self.target.is_fenced()
     }
 
     async fn advance_group(

@@ -4,31 +4,17 @@ use std::fs;
 use std::process::Command;
 
 use rustix::process::Signal;
-use test_support::{Authority, Kdc, Process, free_ports, kafka, process};
+use test_support::{Authority, Kdc, Process, kafka, process};
 
-use super::{PATIENCE, Site, new_cluster, printed, start};
+use super::{PATIENCE, Site, listener, new_cluster, printed, start};
 use crate::{ends, logferry, write};
-
-/// Returns the address and the settings of a further listener, `SAFE`.
-fn listener(protocol: &str) -> (String, String) {
-    let port = free_ports(1).unwrap().pop().unwrap();
-    let settings = format!(
-        "[[broker.listeners]]\nname = 'SAFE'\nlisten = '127.0.0.1:{port}'\nadvertised = 'localhost:{port}'\nprotocol = '{protocol}'\n"
-    );
-    (format!("localhost:{port}"), settings)
-}
 
 fn mirror(target: &Site, source: &str, settings: &str) -> Process {
     let text = format!(
         "[target]\nbrokers = {:?}\n[[mirror]]\nbrokers = ['{source}']\ntopics = ['views']\n{settings}",
         target.brokers
     );
-    Process::start(
-        "mirror",
-        logferry().args(["mirror", &write(target.dir.path(), "mirror.toml", text)]),
-        &target.path("mirror.log"),
-    )
-    .unwrap()
+    target.start_mirror("mirror", &text)
 }
 
 #[test]
@@ -224,6 +210,14 @@ fn java_librdkafka_and_logferry_log_in_by_kerberos_and_acls_apply_to_the_mapped_
             site.logs()
         );
     }
+    site.ok("acls remove --principal User:alice --operation Read --topic secrets --execute");
+    assert!(
+        site.logs().lines().any(|line| line.contains("deleted")
+            && line.contains("secrets")
+            && line.contains("User:ANONYMOUS")),
+        "{}",
+        site.logs()
+    );
     assert!(!run_as(&mut ours, "kafka/localhost").status.success());
     site.wait_for(|| site.logs().contains("no rule of kerberos.rules"));
 }

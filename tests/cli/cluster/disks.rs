@@ -91,6 +91,14 @@ fn an_old_directory_gains_a_disk_which_never_passes_as_empty() {
 fn a_member_refills_only_the_disk_that_has_failed() {
     let (site, cluster) = (Site::new(3), new_cluster());
     fs::create_dir(site.path("second")).unwrap();
+    site.file(1, &(extra(&site, &["second"]) + &cluster));
+    ends(
+        &site.run("broker --config broker1.toml"),
+        2,
+        &["all data directories are empty"],
+    );
+    fs::create_dir(site.path("data1")).unwrap();
+    fs::write(site.path("data1/new-disk"), "").unwrap();
     let first = |names| start(&site.file(1, &(extra(&site, names) + &cluster)));
     let (mut broker, _others) = (
         first(&["second"]),

@@ -2,11 +2,9 @@
 
 use std::process::Command;
 
-use test_support::free_ports;
-
-use super::{PATIENCE, Site, new_cluster, printed, start};
-use crate::ends;
+use super::{PATIENCE, Site, free_address, new_cluster, printed, start};
 use crate::operator::http;
+use crate::{ends, write};
 
 #[test]
 fn a_new_broker_takes_its_share_of_its_rack_and_the_old_one_is_drained() {
@@ -20,7 +18,7 @@ fn a_new_broker_takes_its_share_of_its_rack_and_the_old_one_is_drained() {
         2,
         &["fewer replicas"],
     );
-    let admin = format!("127.0.0.1:{}", free_ports(1).unwrap().pop().unwrap());
+    let admin = free_address();
     let _fourth = start(&site.file(
         4,
         &format!("admin_listen = '{admin}'\n{cluster}rack = 'a'\n"),
@@ -58,7 +56,7 @@ fn a_new_broker_takes_its_share_of_its_rack_and_the_old_one_is_drained() {
 #[test]
 fn a_broker_that_cannot_catch_up_is_ready_but_not_in_sync() {
     let (site, cluster) = (Site::new(2), new_cluster() + "replication_factor = 2\n");
-    let admin = format!("127.0.0.1:{}", free_ports(1).unwrap().pop().unwrap());
+    let admin = free_address();
     let file = site.file(2, &format!("admin_listen = '{admin}'\n{cluster}"));
     let (leader, mut follower) = (start(&site.file(1, &cluster)), start(&file));
     site.fill();
@@ -113,4 +111,61 @@ fn a_broker_that_is_down_is_drained_of_copies_and_of_internal_topics() {
     site.status_shows("every replica in sync");
     source.produce();
     site.catches_up(&source, 400);
+}
+
+#[test]
+fn new_and_reassigned_partitions_spread_over_leaders_and_racks() {
+    let (site, cluster, admin) = (Site::new(4), new_cluster(), free_address());
+    let _brokers = [(1, "a"), (2, "b"), (3, "c"), (4, "a")].map(|(id, rack)| {
+        let admin = if id == 1 {
+            admin.clone()
+        } else {
+            free_address()
+        };
+        start(&site.file(
+            id,
+            &format!("admin_listen = '{admin}'\n{cluster}rack = '{rack}'\n"),
+        ))
+    });
+    site.wait_for(|| {
+        printed(&site.run("cluster status"))
+            .matches("leads")
+            .count()
+            == 4
+    });
+    site.fill();
+    assert_eq!(site.ok("cluster status").matches("leads 2 of").count(), 4);
+    site.ok("cluster reassign views --to 1,4,2 --replication-factor 2");
+    site.wait_for(|| {
+        site.ok("cluster replicas views")
+            .lines()
+            .all(|line| line.ends_with("in sync 1,2") || line.ends_with("in sync 2,4"))
+    });
+    for group in ["g1", "g2", "g3", "g4"] {
+        site.ok(&format!(
+            "groups reset {group} --topic views --to earliest --execute"
+        ));
+        site.wait_for(|| {
+            http(&admin, "GET /audit", "")
+                .contains(&format!(r#""group":"{group}","topic":"views","lag":200"#))
+        });
+    }
+}
+
+#[test]
+fn a_move_is_no_faster_than_its_rate() {
+    let (site, cluster) = (Site::new(2), new_cluster() + "replication_factor = 1\n");
+    let _first = start(&site.file(1, &cluster));
+    site.wait_for(|| site.run("topics create views").status.success());
+    write(
+        site.dir.path(),
+        "events",
+        ("x".repeat(1023) + "\n").repeat(24 << 10),
+    );
+    site.ok("produce views --file events");
+    let _second = start(&site.file(2, &cluster));
+    site.status_shows("broker 2: ");
+    let began = std::time::Instant::now();
+    site.ok("cluster drain 1 --execute --rate 4MiB");
+    assert!(began.elapsed().as_secs() >= 3, "{:?}", began.elapsed());
 }

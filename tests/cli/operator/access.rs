@@ -147,6 +147,8 @@ fn no_report_is_healthy_while_acls_hide_a_part() {
         &["name the topics"],
     );
     assert!(!ends(&node.by("alice", "topics"), 0, &["ACLs may hide topics"]).contains("no topics"));
+    node.by_admin("acls add --principal User:alice --operation Read --topic orders --accept-lockout --execute");
+    has(&printed(&node.by("alice", "groups lag g"), 0), "orders");
     follow(&lacks("cluster status", "all topics"));
     follow(&lacks("transactions", "all transactional ids"));
     for line in ["cluster status", "groups", "groups lag g", "transactions"] {

@@ -100,5 +100,6 @@ pub fn run(input: &[u8]) {
         MirrorBegin = MirrorBeginRequest, MirrorBeginResponse;
         MirrorAppend = MirrorAppendRequest, MirrorAppendResponse;
         MirrorMoveStart = MirrorMoveStartRequest, MirrorMoveStartResponse;
+        MirrorSourceEnds = MirrorSourceEndsRequest, MirrorSourceEndsResponse;
     );
 }

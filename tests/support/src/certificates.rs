@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::Result;
 use rcgen::{
@@ -53,7 +54,7 @@ impl Authority {
     /// # Errors
     /// If the files cannot be written.
     pub fn host(&self, name: &str, hosts: &[&str]) -> Result<Identity> {
-        self.sign(name, hosts, false)
+        self.sign(name, hosts, None)
     }
 
     /// Issues a host certificate that expired in 2020.
@@ -61,7 +62,15 @@ impl Authority {
     /// # Errors
     /// If the files cannot be written.
     pub fn expired_host(&self, name: &str, hosts: &[&str]) -> Result<Identity> {
-        self.sign(name, hosts, true)
+        self.sign(name, hosts, Some(date_time_ymd(2020, 1, 1).into()))
+    }
+
+    /// Issues a host certificate that expires at this time.
+    ///
+    /// # Errors
+    /// If the files cannot be written.
+    pub fn host_until(&self, name: &str, hosts: &[&str], expiry: SystemTime) -> Result<Identity> {
+        self.sign(name, hosts, Some(expiry))
     }
 
     /// A certificate for a client, with the subject `CN=name,O=Test`.
@@ -69,19 +78,19 @@ impl Authority {
     /// # Errors
     /// If the files cannot be written.
     pub fn client(&self, name: &str) -> Result<Identity> {
-        self.sign(name, &[], false)
+        self.sign(name, &[], None)
     }
 
-    fn sign(&self, name: &str, hosts: &[&str], expired: bool) -> Result<Identity> {
+    fn sign(&self, name: &str, hosts: &[&str], expiry: Option<SystemTime>) -> Result<Identity> {
         let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = named(&[
             (DnType::OrganizationName, "Test"),
             (DnType::CommonName, name),
         ]);
-        if expired {
+        if let Some(expiry) = expiry {
             params.not_before = date_time_ymd(2019, 1, 1);
-            params.not_after = date_time_ymd(2020, 1, 1);
+            params.not_after = expiry.into();
         }
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;

@@ -59,6 +59,7 @@ pub(super) struct MemberInGeneration {
 pub(super) struct Generation {
     pub(super) member: MemberInGeneration,
     pub(super) partitions: BTreeMap<TopicName, Vec<i32>>,
+    pub(super) is_leader: bool,
     /// Cancelled when the consumer must give the partitions up.
     pub(super) revoked: CancellationToken,
     _release: DropGuard,
@@ -167,6 +168,7 @@ impl Member {
                     generation: self.generation,
                 },
                 partitions,
+                is_leader: self.assigned_from.is_some(),
                 revoked: revoked.clone(),
                 _release: released.clone().drop_guard(),
             };

@@ -14,6 +14,7 @@
 
 mod assignor;
 mod config;
+mod election;
 mod membership;
 mod offsets;
 mod takeover;
@@ -26,6 +27,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 pub use self::config::ConsumerConfig;
+pub use self::election::Candidate;
 use self::membership::{Generation, Membership};
 use self::offsets::{GroupOffsets, Offsets};
 use self::takeover::Ranges;

@@ -149,6 +149,23 @@ impl Client {
             .await
     }
 
+    /// Returns true if the coordinator confirms that this user may consume in a group.
+    ///
+    /// # Errors
+    /// A timeout.
+    pub async fn may_join_group(&self, group: &str) -> Result<bool> {
+        const READ: i32 = 1 << 3;
+        let request = |version| DescribeGroupsRequest {
+            groups: vec![group.into()],
+            include_authorized_operations: version >= 3,
+        };
+        let read = |response: DescribeGroupsResponse| {
+            Ok(only(response.groups.first(), "described group")?.authorized_operations & READ != 0)
+        };
+        self.on_coordinator(CoordinatorKey::Group(group), None, &ANY, request, read)
+            .await
+    }
+
     /// Deletes a group without members, and its offsets.
     ///
     /// # Errors

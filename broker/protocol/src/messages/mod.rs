@@ -207,6 +207,7 @@ apis! {
     MirrorBegin = mirror_begin, MirrorBeginRequest => MirrorBeginResponse;
     MirrorAppend = mirror_append, MirrorAppendRequest => MirrorAppendResponse;
     MirrorMoveStart = mirror_move_start, MirrorMoveStartRequest => MirrorMoveStartResponse;
+    MirrorSourceEnds = mirror_source_ends, MirrorSourceEndsRequest => MirrorSourceEndsResponse;
 }
 
 /// The first API key of logferry's extensions.

@@ -16,6 +16,11 @@ pub trait AccessControl: fmt::Debug + Send + Sync {
     /// Returns the acceptor for the next connection, or `None` for plain HTTP.
     fn tls_acceptor(&self) -> Option<TlsAcceptor>;
 
+    /// Returns a caller's verified name, for the log.
+    fn user<'a>(&'a self, _caller: &'a Caller) -> BoxFuture<'a, Option<String>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Decides whether a caller may read, or also change the registry.
     fn authorize<'a>(
         &'a self,

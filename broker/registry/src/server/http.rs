@@ -117,6 +117,7 @@ impl Connection {
                 "the registry accepts no changes from web pages",
             ));
         }
+        let (is_deletion, mut user) = (head.method == Method::DELETE, None);
         let request = Request::new(head.method, &head.uri)?;
         if let Some(access) = &self.access {
             let caller = Caller {
@@ -124,6 +125,9 @@ impl Connection {
                 ..self.caller.clone()
             };
             access.authorize(&caller, !request.only_reads()).await?;
+            if is_deletion {
+                user = access.user(&caller).await;
+            }
         }
         self.permit.set_working(false);
         let body = timeout(READ_TIMEOUT, self.read(body)).await;
@@ -135,6 +139,9 @@ impl Connection {
             .answer(request.with_body(body))
             .await?
             .to_string();
+        if is_deletion {
+            tracing::info!(path = %head.uri, principal = %format_args!("User:{}", user.as_deref().unwrap_or("ANONYMOUS")), peer = %self.caller.peer, "a client has deleted from the registry");
+        }
         let mut held = self.permit.empty_body();
         held.append(text.as_bytes())
             .then(|| Bytes::from_owner(held))

@@ -7,9 +7,7 @@ use std::time::Duration;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
-use broker_client::{
-    BatchKind, Client, FetchOptions, IsolationLevel, ProducerConfig, ProducerRecord,
-};
+use broker_client::{Client, ProducerConfig, ProducerRecord};
 use broker_common::causes::in_full;
 use broker_common::sync::RwLock;
 use bytes::Bytes;
@@ -21,6 +19,7 @@ use super::Error;
 use super::api::{self, ApiError, ApiResponse, Request};
 use super::catalog::{Catalog, OnConflict};
 use super::records::{CatalogChange, RecordKey};
+use super::topic::{log_range, read_records, unusable};
 
 /// The time that a request may wait for the brokers.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -30,8 +29,6 @@ const FALLBACK_TIMEOUT: Duration = Duration::from_secs(1);
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The attempts at a change while other registries win the race for its id or version.
 const ATTEMPTS: usize = 20;
-/// The size limit of a decompressed batch.
-const MAX_BATCH_BYTES: usize = 256 << 20;
 
 /// The reads of each kind that are worked on at once.
 const MAX_CONCURRENT_READS: usize = 4;
@@ -63,7 +60,6 @@ struct Tail {
 
 impl Journal {
     pub(super) async fn open(client: Client, topic: TopicName) -> Result<Self, Error> {
-        prepare(&client, &topic).await?;
         let journal = Self {
             client,
             topic,
@@ -235,38 +231,22 @@ impl Journal {
     /// Reads to the end of the topic. Cancel safe.
     async fn catch_up(&self) -> Result<(), Error> {
         let tail = &mut *self.tail.lock().await;
-        let isolation = IsolationLevel::ReadCommitted;
-        let mut ranges = self.client.log_ranges(&self.topic, &[0], isolation).await?;
-        let log = ranges.remove(&0).transpose()?.unwrap_or_default();
+        let log = log_range(&self.client, &self.topic).await?;
         if log.end < tail.position {
             return Err(self.unusable("it has lost records since the registry started; restore it, and restart the registry"));
         }
-        let options = FetchOptions {
-            isolation,
-            prefetch_bytes: None,
-        };
         let wanted = tail.position.max(log.start)..log.end;
-        let mut fetch = self
-            .client
-            .fetch_range(self.topic.clone(), 0, wanted.clone(), options);
-        while let Some(fetched) = fetch.next().await? {
-            let damaged = |error| self.unusable(&format!("a batch is damaged: {error}"));
-            if fetched.kind == BatchKind::Data {
-                for record in &fetched.batch.records(MAX_BATCH_BYTES).map_err(damaged)? {
-                    let record = record.map_err(damaged)?;
-                    if wanted.contains(&record.offset)
-                        && let Err(reason) = self.apply(&record, tail)
-                    {
-                        tracing::warn!(
-                            offset = record.offset,
-                            reason,
-                            "ignoring a record of the schemas' topic"
-                        );
-                    }
-                }
+        read_records(&self.client, &self.topic, wanted, |record| {
+            if let Err(reason) = self.apply(record, tail) {
+                tracing::warn!(
+                    offset = record.offset,
+                    reason,
+                    "ignoring a record of the schemas' topic"
+                );
             }
-            tail.position = fetched.batch.header().next_offset().min(log.end);
-        }
+            tail.position = record.offset + 1;
+        })
+        .await?;
         tail.position = log.end;
         Ok(())
     }
@@ -315,44 +295,6 @@ impl Journal {
 
 fn too_late() -> ApiError {
     ApiError::store("the brokers did not answer in time, or earlier changes took too long")
-}
-
-fn unusable(topic: &TopicName, problem: &str) -> Error {
-    Error::Topic {
-        topic: topic.clone(),
-        problem: problem.to_owned(),
-    }
-}
-
-/// Creates the topic, or checks that the existing one keeps its records and their order.
-async fn prepare(client: &Client, topic: &TopicName) -> Result<(), Error> {
-    let found = client.topics(Some(std::slice::from_ref(topic))).await?;
-    let Some(existing) = found.iter().find(|found| found.error.is_none()) else {
-        let replicas = client.cluster().await?.brokers.len().clamp(1, 3);
-        // An id that a power cut erased would be given out again.
-        let settings = [("cleanup.policy", "compact"), ("flush.messages", "1")];
-        return match client
-            .create_topic(topic, 1, replicas.try_into().unwrap_or(1), &settings)
-            .await
-        {
-            Err(broker_client::Error::Kafka {
-                code: ErrorCode::TopicAlreadyExists,
-                ..
-            }) => Ok(()),
-            created => Ok(created?),
-        };
-    };
-    if existing.partitions.len() != 1 {
-        return Err(unusable(topic, "it must have exactly one partition"));
-    }
-    match client.topic_config(topic, "cleanup.policy").await {
-        Ok(Some(policy)) if policy.contains("delete") => Err(unusable(
-            topic,
-            "retention would delete schemas; set its cleanup.policy to compact",
-        )),
-        // The registry's user may lack the right to describe the topic.
-        _ => Ok(()),
-    }
 }
 
 impl From<Error> for ApiError {

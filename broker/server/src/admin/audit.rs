@@ -2,16 +2,18 @@
 //!
 //! The page's script draws everything from the JSON that this module embeds, and loads nothing else.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use broker_common::saved_text::without_bom;
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
-use super::lag::{self, GroupLag};
+use super::lag::{self, ByPartition, GroupLag, LedLog};
 use super::peers::PeerFigures;
+use crate::cluster::topics::Topic;
 use crate::{mirrored::MirrorReport, shared::Shared};
 
 /// The value of `format` in a saved report.
@@ -134,13 +136,53 @@ impl AuditPage {
         page.problems.extend(peers.silent.iter().map(|id| {
             format!("broker {id} did not answer, so its groups and its bytes are missing")
         }));
+        let mut topics = shared.topics.all();
+        topics.retain(|topic| !topic.is_internal());
+        let logs = lag::logs(shared, topics.iter());
         page.cluster = Some(ClusterSection {
-            topics: topics(shared, &peers),
+            topics: topic_rows(&topics, &logs, &peers),
             groups: lag::of_groups(shared, peers.commits),
             mirrors: Vec::new(),
         });
         page.add_mirrors(&shared.mirrors.claims.reports(page.generated_at_ms));
+        page.add_copies(&topics, &logs);
         page
+    }
+
+    /// Adds one row for each copy that no mirror of this process reports.
+    fn add_copies(&mut self, topics: &[Arc<Topic>], logs: &ByPartition<LedLog>) {
+        let rows = &mut self.cluster.get_or_insert_default().mirrors;
+        let reported: BTreeSet<_> = rows.iter().filter_map(|row| row.topic.clone()).collect();
+        for topic in topics
+            .iter()
+            .filter(|topic| !reported.contains(topic.name.as_str()))
+        {
+            let Some(source) = &topic.mirror else {
+                continue;
+            };
+            let of_partitions = topic
+                .indexes()
+                .map(|index| logs.get(&(topic.name.to_byte_string(), index))?.freshness);
+            let freshness = of_partitions.min().flatten().unwrap_or_default();
+            let is_stale = freshness.is_stale(self.generated_at_ms);
+            rows.push(MirrorRow {
+                source: format!("cluster {}", source.cluster_id),
+                topic: Some(topic.name.to_string()),
+                state: match is_stale {
+                    _ if topic.config.mirror_paused => "paused",
+                    true => "stale",
+                    false => "current",
+                },
+                lag_records: None,
+                error: is_stale.then(|| match freshness.time_ms() {
+                    Some(time_ms) => format!(
+                        "may lack the records of the last {} s",
+                        (self.generated_at_ms - time_ms) / 1000
+                    ),
+                    None => "no mirror reports on it".to_owned(),
+                }),
+            });
+        }
     }
 
     fn add_saved(&mut self, files: &[PathBuf]) {
@@ -176,10 +218,11 @@ fn read(file: &Path, most: usize) -> io::Result<String> {
 }
 
 /// Counts each partition once, at its leader. The records are unknown if a leader does not answer.
-fn topics(shared: &Shared, peers: &PeerFigures) -> Vec<TopicRow> {
-    let mut topics = shared.topics.all();
-    topics.retain(|topic| !topic.is_internal());
-    let logs = lag::logs(shared, topics.iter());
+fn topic_rows(
+    topics: &[Arc<Topic>],
+    logs: &ByPartition<LedLog>,
+    peers: &PeerFigures,
+) -> Vec<TopicRow> {
     let rows = topics.iter().map(|topic| {
         let own = topic
             .online()

@@ -3,11 +3,11 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
-    ops::Range,
     sync::Arc,
     time::Duration,
 };
 
+use broker_protocol::copies::Freshness;
 use broker_protocol::{
     ByteString,
     messages::{
@@ -32,10 +32,28 @@ const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 /// A value for each topic and partition.
-type ByPartition<T> = HashMap<(ByteString, i32), T>;
+pub(super) type ByPartition<T> = HashMap<(ByteString, i32), T>;
 
 /// A group, a topic, and its committed offsets by partition.
 pub(super) type GroupCommits = (ByteString, Arc<Topic>, HashMap<i32, i64>);
+
+/// The readable offsets of a partition.
+pub(super) struct LedLog {
+    pub(super) start: i64,
+    pub(super) end: i64,
+    /// Only a mirror's copy has one.
+    pub(super) freshness: Option<Freshness>,
+}
+
+impl LedLog {
+    fn new(start: i64, (end, timestamp): (i64, i64)) -> Self {
+        Self {
+            start,
+            end,
+            freshness: Freshness::from_timestamp(timestamp),
+        }
+    }
+}
 
 /// One group's lag in one topic.
 #[derive(Debug, Serialize)]
@@ -96,7 +114,7 @@ impl GroupLag {
         group: &str,
         topic: &Topic,
         offsets: &HashMap<i32, i64>,
-        logs: &ByPartition<Range<i64>>,
+        logs: &ByPartition<LedLog>,
     ) -> Self {
         let mut row = Self {
             group: group.to_owned(),
@@ -132,18 +150,23 @@ impl GroupLag {
 pub(super) fn logs<'a>(
     shared: &Shared,
     topics: impl Iterator<Item = &'a Arc<Topic>>,
-) -> ByPartition<Range<i64>> {
+) -> ByPartition<LedLog> {
     let (mut logs, mut elsewhere) = (HashMap::new(), BTreeMap::<BrokerId, Vec<_>>::new());
     for topic in topics {
         for index in topic.indexes() {
             let key = (topic.name.to_byte_string(), index);
             if let Ok(partition) = topic.led(index) {
                 let log = partition.reader().offsets();
-                logs.extend(
-                    partition
-                        .knows_high_watermark()
-                        .then_some((key, log.log_start..log.high_watermark)),
-                );
+                logs.extend(partition.knows_high_watermark().then_some((
+                    key,
+                    LedLog::new(
+                        log.log_start,
+                        (
+                            log.high_watermark,
+                            partition.end_timestamp(log.high_watermark),
+                        ),
+                    ),
+                )));
             } else if let Some(leader) = topic.stored(index).and_then(|stored| stored.state.leader)
             {
                 elsewhere.entry(leader).or_default().push(key);
@@ -154,21 +177,22 @@ pub(super) fn logs<'a>(
         let asked = elsewhere.iter().map(async |(leader, partitions)| {
             let list = |timestamp| list_offsets(member, *leader, partitions, timestamp);
             let (starts, ends) = tokio::join!(list(EARLIEST), list(LATEST));
-            starts
-                .into_iter()
-                .filter_map(move |(key, start)| ends.get(&key).map(|end| (key, start..*end)))
+            starts.into_iter().filter_map(move |(key, (start, _))| {
+                ends.get(&key).map(|end| (key, LedLog::new(start, *end)))
+            })
         });
         logs.extend(runtime.block_on(join_all(asked)).into_iter().flatten());
     }
     logs
 }
 
+/// Returns each offset with its timestamp.
 async fn list_offsets(
     member: &Member,
     leader: BrokerId,
     partitions: &[(ByteString, i32)],
     timestamp: i64,
-) -> ByPartition<i64> {
+) -> ByPartition<(i64, i64)> {
     let topics = partitions
         .chunk_by(|one, next| one.0 == next.0)
         .filter_map(|of_topic| {
@@ -193,7 +217,12 @@ async fn list_offsets(
     let mut offsets = HashMap::new();
     for topic in response.ok().flatten().unwrap_or_default().topics {
         let found = topic.partitions.iter().filter(|one| one.error_code == 0);
-        offsets.extend(found.map(|one| ((topic.name.clone(), one.partition_index), one.offset)));
+        offsets.extend(found.map(|one| {
+            (
+                (topic.name.clone(), one.partition_index),
+                (one.offset, one.timestamp),
+            )
+        }));
     }
     offsets
 }

@@ -95,8 +95,11 @@ fn observe_partition(metrics: &MirrorMetrics, status: &MirrorStatus) {
 }
 
 /// Renders one line per mirror, followed by one line per partition.
-pub(super) fn lines(reports: &[MirrorReport]) -> String {
-    let mut text = String::new();
+pub(super) fn lines(reports: &[MirrorReport], standbys: &[String]) -> String {
+    let mut text: String = standbys
+        .iter()
+        .map(|name| format!("{name}: standing by\n"))
+        .collect();
     for report in reports {
         let what = match &report.source_error {
             Some(error) => format!("source unavailable: {error}"),

@@ -85,6 +85,11 @@ pub trait Pages: Send + Sync + 'static {
     /// Returns the progress of the mirrors, or `None` while it is unavailable.
     fn mirrors(&self) -> Option<Vec<MirrorReport>>;
 
+    /// Returns the names of the mirrors that wait while another process copies.
+    fn standbys(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the HTML of an [`AuditPage`], or `None` while it is unavailable. Must be cancel safe. The default shows
     /// the mirrors.
     fn audit(&self) -> impl Future<Output = Option<String>> + Send {
@@ -252,7 +257,7 @@ async fn answer(
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
         "/mirrors" => match pages.mirrors() {
-            Some(reports) => text(StatusCode::OK, mirrors::lines(&reports)),
+            Some(reports) => text(StatusCode::OK, mirrors::lines(&reports, &pages.standbys())),
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
         _ => text(StatusCode::NOT_FOUND, PATHS.to_owned()),

@@ -29,8 +29,7 @@ use crate::{
 
 /// The file of topics in the data directory.
 pub(crate) const FILE_NAME: &str = "topics.json";
-/// The file that names cluster and node.
-pub(crate) const PROPERTIES: &str = "meta.properties";
+pub(crate) use crate::replica::data_dirs::PROPERTIES;
 const FORMAT: &str = "logferry-topics";
 
 /// The stored form of a topic.

@@ -19,6 +19,12 @@ pub enum DataDirError {
         path.display()
     )]
     NotMounted { path: PathBuf },
+    #[error(
+        "all data directories are empty; mount their disks. If the broker is new, confirm that with \
+         `mkdir -p {0} && touch {0}/new-disk`, as its user",
+        path.display()
+    )]
+    AllEmpty { path: PathBuf },
     #[error("{} has been a data_dir, or belongs to another broker; correct the configuration, or empty the directory", path.display())]
     Foreign { path: PathBuf },
     #[error(

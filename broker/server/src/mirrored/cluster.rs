@@ -11,7 +11,8 @@ use uuid::Uuid;
 
 use super::{
     BegunCopy, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds,
-    check_paused, check_source, overrides, promotion::set_source, with_own,
+    check_paused, check_source, overrides, promotion::set_source,
+    settings::warn_of_replaced_retention, with_own,
 };
 use crate::{
     cluster::{
@@ -156,6 +157,7 @@ impl BeginRequest<'_> {
     }
 
     async fn configure(&self, here: &Topic, settings: Overrides) -> Result<(), ChangeError> {
+        warn_of_replaced_retention(&here.name, &here.overrides, &settings);
         let merged = move |now: &Overrides| with_own(settings.clone(), now, &OWN_SETTINGS);
         if merged(&here.overrides) == here.overrides {
             return Ok(());

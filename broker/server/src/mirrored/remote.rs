@@ -9,6 +9,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use broker_protocol::copies::SourceEnd;
 use broker_protocol::{ErrorCode, TopicId, copies::Standing, record};
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -256,6 +257,10 @@ impl WriteTarget<'_> {
             Some(leader) => leader.position().await,
             None => local_position(&self.to, false).map(Standing::from),
         }
+    }
+
+    pub(crate) fn note_source_end(&self, end: SourceEnd) {
+        self.to.partition.note_source_end(end);
     }
 
     /// Starts the copy at `offset` if it `begins` there, and otherwise deletes the records before it.

@@ -5,6 +5,8 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::Broker;
+use crate::cluster::topic_config::{Overrides, VISIBILITY};
+use crate::config::BrokerConfig;
 
 fn open(dir: &TempDir) -> Broker {
     Broker::new(BrokerConfig {

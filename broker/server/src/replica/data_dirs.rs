@@ -15,6 +15,9 @@ use super::space::{DiskFull, DiskSpace};
 use crate::config::BrokerConfig;
 use crate::error::{DataDirError, Error};
 
+/// The file that names cluster and node.
+pub(crate) const PROPERTIES: &str = "meta.properties";
+
 /// One directory, and the guard of its free space.
 #[derive(Debug)]
 pub(crate) struct DataDir {

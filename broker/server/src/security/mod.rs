@@ -125,12 +125,13 @@ impl Security {
             .tls
             .as_ref()
             .is_some_and(|tls| tls.client_ca_file.is_some());
+        let has_logins = self.users.is_some() || self.kerberos.is_some() || by_certificate;
         if is_new {
             warnings.extend(data_dir::close_to_others(path));
-        } else if self.users.is_some() || by_certificate {
+        } else if has_logins {
             warnings.extend(data_dir::open_to_others(path));
         }
-        if self.users.is_some() || by_certificate {
+        if has_logins {
             warnings.extend(
                 config
                     .extra_data_dirs

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use broker_avro::framing::SchemaId;
-use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::topic_settings::MIRROR;
+use broker_client::{Client, Retention};
 use broker_registry::client::{RegistryClient, Timeouts};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::quantity::Period;
@@ -89,28 +90,25 @@ async fn doubt(
             )));
         }
     };
-    let setting = |name: &str| {
-        settings
-            .iter()
-            .find(|setting| setting.name == name)
-            .and_then(|setting| setting.value.as_deref())
+    let retention = Retention::of(&settings);
+    let is_copy = settings
+        .iter()
+        .any(|setting| setting.name == MIRROR && setting.value.is_some());
+    let has_own = settings
+        .iter()
+        .any(|setting| setting.name == "retention.ms" && setting.set);
+    let raise = if is_copy {
+        "give the copy a longer `retention` in its [[mirror]]"
+    } else {
+        "raise the topic's retention.ms"
     };
-    let limit = |name: &str| {
-        setting(name)
-            .and_then(|value| value.parse::<i64>().ok())
-            .filter(|limit| *limit >= 0)
-    };
-    if setting("cleanup.policy").is_some_and(|policy| !policy.contains("delete")) {
-        return Ok(None);
-    }
-    match (
-        limit("retention.ms").map(Period::from_ms),
-        limit("retention.bytes"),
-    ) {
+    match (retention.ms.map(Period::from_ms), retention.bytes) {
         (Some(kept), _) if kept <= every => Err(Failure::usage(format!(
             "{topic} keeps records for {kept}, but loads run every {every}"
         ))
-        .try_this("raise the topic's retention.ms, or load more often and say so with --every")),
+        .try_this(format!(
+            "{raise}, or load more often and say so with --every"
+        ))),
         (Some(kept), _) if kept.as_ms() - every.as_ms() < OUTAGE.as_ms() => {
             let spare = Period::from_ms(kept.as_ms() - every.as_ms());
             Ok(Some(format!(
@@ -119,6 +117,9 @@ async fn doubt(
         }
         (_, Some(bytes)) => Ok(Some(format!(
             "{topic} keeps only {bytes} bytes per partition, however young they are"
+        ))),
+        _ if is_copy && !has_own => Ok(Some(format!(
+            "{topic} is a copy, whose mirror may delete records as early as its source does; set `retention` in [[mirror]]"
         ))),
         _ => Ok(None),
     }

@@ -24,7 +24,7 @@ use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
 use crate::run::load::LoadFailure;
 use crate::run::session::Session;
-use crate::source::snapshot::{self, SourceSnapshot};
+use crate::source::snapshot::{self, SourceSnapshot, StaleCopy};
 use crate::untaken::Untaken;
 
 /// The state of a dataset.
@@ -69,6 +69,9 @@ pub struct Status {
     pub partitions: Vec<PartitionStatus>,
     /// Partitions whose logs cannot be queried, or no longer continue the dataset. Their lag means nothing.
     pub unavailable: Vec<LeftOut>,
+    /// Copies that may be behind their sources, by more records than their lag shows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stale_copies: Vec<StaleCopy>,
     /// Runs that are active, or dead and waiting to be taken over.
     pub staging: Vec<StagingStatus>,
     /// The error from querying the source. If set, lags are unknown.
@@ -179,6 +182,10 @@ impl OpenDataset {
                 failure,
                 partitions: partitions(states, source.as_ref().ok(), continued),
                 unavailable: source.iter().flat_map(stuck).collect(),
+                stale_copies: source
+                    .iter()
+                    .flat_map(|source| source.stale_copies(crate::now_ms()))
+                    .collect(),
                 staging: staging(place).await?,
                 source_error: source.as_ref().err().map(|error| chain(error)),
                 run_limit: RunLimit::if_near(self, held.newest.as_ref()).await,
@@ -391,6 +398,7 @@ mod tests {
                 .collect(),
         };
         SourceSnapshot {
+            retired: Vec::new(),
             cluster_id: cluster.to_owned(),
             topics: vec![topic("old"), topic("new")],
             missing: Vec::new(),

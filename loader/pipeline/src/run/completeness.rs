@@ -1,7 +1,8 @@
 //! Hour completeness: finds the hours that expect no more records.
 //!
 //! The job assumes that a record reaches the log at most `grace` after its event time. An hour is therefore
-//! complete once every partition is loaded past the first record stamped `hour end + grace`.
+//! complete once every partition is loaded past the first record stamped `hour end + grace`. In a mirror's copy, time
+//! passes only as far as the copy is known to be complete.
 //!
 //! An hour is an hour on the clock of the grouping's zone. It ends when that clock leaves it for the
 //! last time, so the hour that occurs twice in autumn is one hour of 120 minutes.
@@ -65,7 +66,13 @@ pub(crate) fn claim(
     if !nothing_left_out || !all_loaded(request, partitions) {
         return unchanged;
     }
-    let settled_ms = request.now_ms - completeness.grace.as_ms();
+    for copy in request.source.stale_copies(request.now_ms) {
+        tracing::warn!("completeness waits: {copy}");
+    }
+    let Some(known_ms) = request.source.complete_until_ms(request.now_ms) else {
+        return unchanged;
+    };
+    let settled_ms = known_ms - completeness.grace.as_ms();
     HourCalendar::of(&request.job.grouping)
         .and_then(|hours| hours.claim(before, settled_ms))
         .unwrap_or(unchanged)
@@ -156,15 +163,30 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
             .find(|p| p.topic == *topic && p.partition == partition);
         matches!((until, planned), (Some(until), Some(planned)) if until <= planned.end)
     });
-    let others = request.newest.is_some_and(|manifest| {
-        manifest.partitions.iter().any(|state| {
-            let planned = partitions.iter().any(|planned| {
-                planned.topic == state.key.topic && planned.partition == state.key.partition
-            });
-            state.key.cluster_id != request.source.cluster_id || !planned
-        })
+    let mut known = request
+        .newest
+        .iter()
+        .flat_map(|manifest| &manifest.partitions)
+        .map(|state| &state.key);
+    if known
+        .clone()
+        .any(|key| key.cluster_id != request.source.cluster_id)
+    {
+        return false;
+    }
+    let other = known.find(|key| {
+        !request.source.retired.contains(&key.topic)
+            && !partitions
+                .iter()
+                .any(|planned| planned.topic == key.topic && planned.partition == key.partition)
     });
-    loaded && !others
+    if let Some(key) = other.filter(|_| loaded) {
+        tracing::warn!(
+            "completeness waits: the dataset has {}, which this load lacks; if it is retired, both delete it at the source and add it to `source.exclude`",
+            key.topic
+        );
+    }
+    loaded && other.is_none()
 }
 
 /// Returns true if the grouping has exactly one directory per hour.

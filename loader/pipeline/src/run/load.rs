@@ -9,6 +9,7 @@ mod planning;
 mod single_task;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,6 +60,8 @@ pub struct Load {
     pub accept_gap: bool,
     /// Allows the job to add another cluster to its dataset.
     pub accept_cluster: bool,
+    /// A file with the offsets at which topics continue that have replaced the loaded ones.
+    pub continue_at: Option<PathBuf>,
     /// Accepts an Iceberg table that was rolled back or replaced.
     pub accept_table: bool,
     /// Offsets that are not read.
@@ -109,6 +112,7 @@ impl Load {
             create: false,
             accept_gap: false,
             accept_cluster: false,
+            continue_at: None,
             accept_table: false,
             skips: Vec::new(),
             progress: Arc::new(Quiet),

@@ -2,7 +2,6 @@
 //!
 //! Passwords are never serialized, so a plan holds only the places from which to read them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use broker_client::ClientConfig;
@@ -40,28 +39,8 @@ pub(crate) fn planned_source(
         .map(|topic| (topic.topic.to_string(), topic.original_name().to_string()))
         .collect();
     planned.writer_subjects = job.records.writer_subjects();
-    warn_of_one_registry(job, snapshot);
-    Ok(planned)
-}
 
-/// An id of one registry usually stands for another schema in a second one, and may decode without an error.
-fn warn_of_one_registry(job: &JobConfig, snapshot: &SourceSnapshot) {
-    let registry = job.source.registry.as_ref();
-    let is_unconfirmed = registry.is_some_and(|one| {
-        !one.shared && one.origins.is_empty() && job.records.wire_format(registry).uses_registry()
-    });
-    let clusters = snapshot.topics.iter().map(|topic| {
-        topic
-            .origin
-            .as_ref()
-            .map_or(&snapshot.cluster_id, |origin| &origin.cluster_id)
-    });
-    if is_unconfirmed && BTreeSet::from_iter(clusters).len() > 1 {
-        tracing::warn!(
-            "one registry decodes the topics of several clusters, which gives wrong values if each has its own; \
-             name them in the registry's `origins`, or confirm it with `shared = true`"
-        );
-    }
+    Ok(planned)
 }
 
 /// Returns the settings of the client for a stored plan.

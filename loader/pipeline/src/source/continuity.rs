@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use broker_client::protocol::copies::Freshness;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, EpochEnd, Error, RecordMatch, Result};
@@ -26,7 +27,8 @@ pub struct LogOffsets {
     pub end: i64,
     /// Leader epoch that goes with `end`; −1 when unknown.
     pub leader_epoch: i32,
-    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
+    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset. In a topic that
+    /// has replaced the loaded one, it is the offset of `--continue-at`.
     pub start_at: Option<i64>,
     /// The offset of the job's `end` in this log; `None` until a record has reached its time.
     pub end_at: Option<i64>,
@@ -43,6 +45,8 @@ pub struct LogOffsets {
     pub confirmed_end: Option<i64>,
     /// First offset stamped at or after the completeness boundary; `end` when there is none.
     pub complete_until: Option<i64>,
+    /// Set for a mirror's copy, unless the job has reached its `end` there.
+    pub freshness: Option<Freshness>,
     /// Size of the log in bytes, if the broker reports it.
     pub bytes: Option<u64>,
 }
@@ -68,7 +72,10 @@ impl LogOffsets {
         topic_id: Option<TopicId>,
     ) -> Option<(GapReason, i64)> {
         if position.is_of_other_topic(topic_id) {
-            return Some((GapReason::TopicRecreated, self.earliest));
+            return Some((
+                GapReason::TopicRecreated,
+                self.start_at.unwrap_or(self.earliest),
+            ));
         }
         // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
         let epoch_end = self.previous_epoch.map(|epoch| match epoch.leader_epoch {

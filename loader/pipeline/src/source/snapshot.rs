@@ -5,16 +5,21 @@
 
 mod dataset_start;
 mod earlier_positions;
+mod freshness;
+mod replaced_topics;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::protocol::copies::Freshness;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::selection::Selection;
 use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use loader_dataset::manifest::{LeftOut, Manifest, PartitionState};
 use loader_dataset::plan::Isolation;
 
+pub use self::freshness::StaleCopy;
 pub use super::continuity::LogOffsets;
 use super::continuity::PositionChecker;
 use super::known_positions::KnownPositions;
@@ -38,6 +43,8 @@ pub struct SourceSnapshot {
     pub topics: Vec<TopicSnapshot>,
     /// The job's topics that do not exist.
     pub missing: Vec<TopicName>,
+    /// The dataset's topics that neither the job nor the source has any more. Queried only for completeness.
+    pub retired: Vec<TopicName>,
 }
 
 impl SourceSnapshot {
@@ -65,13 +72,18 @@ impl SourceSnapshot {
         KnownPositions::new(states, (&self.cluster_id, continued), topics)
     }
 
+    /// Returns the id of the cluster that a topic's producers write.
+    pub(crate) fn original_cluster<'a>(&'a self, topic: &'a TopicSnapshot) -> &'a String {
+        topic
+            .origin
+            .as_ref()
+            .map_or(&self.cluster_id, |origin| &origin.cluster_id)
+    }
+
     /// Returns the value of the column `_cluster` for each topic.
     pub(crate) fn clusters(&self, job: &JobConfig) -> BTreeMap<String, String> {
         let of_topic = |topic: &TopicSnapshot| {
-            let id = topic
-                .origin
-                .as_ref()
-                .map_or(&self.cluster_id, |origin| &origin.cluster_id);
+            let id = self.original_cluster(topic);
             (
                 topic.topic.to_string(),
                 job.source.cluster_names.get(id).unwrap_or(id).clone(),
@@ -167,8 +179,7 @@ pub async fn take(
     };
     let mut snapshot = SourceSnapshot {
         cluster_id,
-        topics: Vec::new(),
-        missing: Vec::new(),
+        ..SourceSnapshot::default()
     };
     let known = KnownPositions::new(
         previous.map_or(&[], |manifest| &manifest.partitions),
@@ -207,7 +218,35 @@ pub async fn take(
         .buffered(MAX_CONCURRENT_TOPICS)
         .try_collect()
         .await?;
+    if let Some(previous) = previous.filter(|_| complete_at_ms.is_some()) {
+        snapshot.retired = retired_topics(client, job, previous).boxed().await?;
+    }
     Ok(snapshot)
+}
+
+/// A topic that still exists may be another job's, and a deleted one that the job selects may be a copy that returns.
+async fn retired_topics(
+    client: &Client,
+    job: &JobConfig,
+    previous: &Manifest,
+) -> Result<Vec<TopicName>, Error> {
+    let selection = Selection::new(&job.source.topics, &job.source.exclude)
+        .map_err(|error| config(error.to_string()))?;
+    let loaded = BTreeSet::from_iter(previous.partitions.iter().map(|state| &state.key.topic));
+    let unselected = Vec::from_iter(
+        loaded
+            .into_iter()
+            .filter(|topic| !selection.takes_name(topic))
+            .cloned(),
+    );
+    if unselected.is_empty() {
+        return Ok(unselected);
+    }
+    let found = client.topics(Some(&unselected)).await?.into_iter();
+    Ok(found
+        .filter(|topic| topic.error == Some(ErrorCode::UnknownTopicOrPartition))
+        .map(|topic| topic.name)
+        .collect())
 }
 
 struct OffsetLookup<'a> {
@@ -292,8 +331,10 @@ impl OffsetLookup<'_> {
         partitions: &[i32],
     ) -> Result<(LookupResults, LookupResults), Error> {
         let list = |at| self.list(topic, partitions, at).boxed();
-        let (starts, ends) =
-            futures::try_join!(list(OffsetSpec::Earliest), list(OffsetSpec::Latest))?;
+        let (starts, ends) = futures::try_join!(
+            list(OffsetSpec::Earliest),
+            self.fresh_ends(topic, partitions).boxed()
+        )?;
         // A deletion between the two answers can put a start after its end.
         let is_reversed = starts
             .values()
@@ -492,12 +533,14 @@ impl LogAnswers {
                 at.offset
             }
         };
+        let end_at = self.end_at?.filter(|offset| *offset >= 0);
         Ok(LogOffsets {
+            freshness: Freshness::from_timestamp(end.timestamp).filter(|_| end_at.is_none()),
             earliest: self.first?.offset,
             end: end.offset,
             leader_epoch: end.leader_epoch.unwrap_or(-1),
             start_at: self.start_at?.map(|at| at.unwrap_or(end.offset)),
-            end_at: self.end_at?.filter(|offset| *offset >= 0),
+            end_at,
             complete_until: self.complete_until?.map(or_end),
             bytes,
             ..continuity
@@ -534,7 +577,7 @@ pub(crate) async fn readable_settings(
     }
 }
 
-fn is_denied(error: &broker_client::Error) -> bool {
+pub(super) fn is_denied(error: &broker_client::Error) -> bool {
     matches!(
         error.code(),
         Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)

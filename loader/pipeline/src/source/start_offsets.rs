@@ -4,7 +4,7 @@
 //! A topic without any position is refused, because a misspelled name would otherwise load everything again.
 
 mod connect;
-mod file;
+pub(super) mod file;
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub(crate) async fn offsets(
         StartAt::Connect(location) => {
             connect::offsets(client, job, location, topic, partitions).await?
         }
-        StartAt::Offsets(path) => file::offsets(path, topic, partitions).await?,
+        StartAt::Offsets(path) => file::offsets(path, topic, partitions, NEW_TOPIC).await?,
         StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => StartOffsets::new(),
     };
     match offsets

@@ -11,6 +11,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_client::protocol::error_code::ErrorCode;
@@ -112,6 +113,8 @@ pub(super) struct PartitionWriter {
     partition: i32,
     note: PositionMetadata,
     state: Mutex<WriterState>,
+    /// True if the last check found another mirror as the owner.
+    is_fenced: AtomicBool,
     /// The map of the last confirmed transaction; `None` until this mirror owns the partition.
     offsets: broker_common::sync::Mutex<Option<OffsetMap>>,
 }
@@ -143,8 +146,13 @@ impl PartitionWriter {
             partition,
             note,
             state: Mutex::default(),
+            is_fenced: AtomicBool::new(false),
             offsets: broker_common::sync::Mutex::default(),
         }
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.is_fenced.load(Ordering::Relaxed)
     }
 
     pub(super) fn note(&self) -> &PositionMetadata {
@@ -236,9 +244,11 @@ impl PartitionWriter {
         ] {
             let first = self.read(0, isolation).await?;
             if first.is_none_or(|(_, note)| note.mirror == self.note.mirror) {
+                self.is_fenced.store(false, Ordering::Relaxed);
                 return Ok(());
             }
         }
+        self.is_fenced.store(true, Ordering::Relaxed);
         Err(TargetError::Refused(format!(
             "another mirror has taken over {}; restart this one to take it back",
             self.topic

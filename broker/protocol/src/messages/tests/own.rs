@@ -11,7 +11,8 @@ use crate::messages::mirror_append::{
 use crate::messages::mirror_begin::{MirrorBeginPartition, MirrorSetting};
 use crate::messages::{
     ApiKey, Message as _, MirrorAppendRequest, MirrorAppendResponse, MirrorBeginRequest,
-    MirrorBeginResponse, MirrorMoveStartRequest, MirrorMoveStartResponse,
+    MirrorBeginResponse, MirrorMoveStartRequest, MirrorMoveStartResponse, MirrorSourceEndsRequest,
+    MirrorSourceEndsResponse,
 };
 
 macro_rules! for_each_of_ours {
@@ -39,6 +40,7 @@ for_each_of_ours! {
     MirrorBeginRequest MirrorBeginResponse
     MirrorAppendRequest MirrorAppendResponse
     MirrorMoveStartRequest MirrorMoveStartResponse
+    MirrorSourceEndsRequest MirrorSourceEndsResponse
 }
 
 fn comes_back<O: Ours>() {

@@ -400,7 +400,7 @@ function mirrorsTable(mirrors) {
     countColumn("Lag (records)", "lag_records"),
     textColumn("Error", (mirror) => (mirror.error == null ? "–" : alarm(mirror.error))),
   ];
-  return table(columns, mirrors, "This broker mirrors nothing.");
+  return table(columns, mirrors, "Nothing is mirrored here.");
 }
 
 function runsTable(audits) {

@@ -9,6 +9,7 @@ use broker_log::LogDir;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::PROPERTIES;
 use crate::config::BrokerConfig;
 use crate::durable::replace_file;
 use crate::envelope::{seal, unseal};
@@ -18,8 +19,6 @@ const FILE_NAME: &str = "disks.json";
 const FORMAT: &str = "logferry-disks";
 /// The file by which an operator confirms that an empty directory replaces a failed disk.
 const NEW_DISK: &str = "new-disk";
-/// A file of the metadata.
-const PROPERTIES: &str = "meta.properties";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -83,6 +82,16 @@ impl MountedDisks {
                 continue;
             };
             return Err(fault.into());
+        }
+        let is_blank = !disks.are_known()
+            && [PROPERTIES, NEW_DISK]
+                .iter()
+                .all(|name| !config.data_dir.join(name).is_file());
+        if is_blank && disks.0.len() > 1 {
+            return Err(DataDirError::AllEmpty {
+                path: config.data_dir.clone(),
+            }
+            .into());
         }
         Ok(disks)
     }

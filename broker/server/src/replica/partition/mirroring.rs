@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use broker_log::{ActiveProducer, PartitionLog, Visibility};
+use broker_protocol::copies::SourceEnd;
 use broker_protocol::record::RecordBatch;
 
 use super::{AppendTime, Partition, PartitionError, Writer};
@@ -25,6 +26,21 @@ impl Partition {
             self.role.lock().writer = writer;
             Ok(())
         })
+    }
+
+    pub(crate) fn note_source_end(&self, end: SourceEnd) {
+        let high_watermark = self.reader().offsets().high_watermark;
+        self.source_ends.lock().note(end, high_watermark);
+    }
+
+    /// Returns the timestamp that goes with the latest offset: a copy's freshness, and otherwise -1.
+    pub(crate) fn end_timestamp(&self, high_watermark: i64) -> i64 {
+        match self.writer() {
+            Writer::Producers | Writer::Leader(_) => -1,
+            Writer::Mirror(_) | Writer::Nobody => {
+                self.source_ends.lock().complete_until_ms(high_watermark)
+            }
+        }
     }
 
     /// [`Self::with_log`] for the mirror that may write.

@@ -44,6 +44,7 @@ use crate::{pool::BlockingPool, rate_limited::RateLimiter};
 mod following;
 mod leading;
 mod mirroring;
+mod source_ends;
 mod source_epochs;
 mod transactions;
 mod watch;
@@ -171,6 +172,7 @@ pub(crate) struct Partition {
     long_work: tokio::sync::Mutex<()>,
     /// A replicated copy's source epochs, once this leader has read them. Held for the length of a mirror's request.
     pub(crate) source_epochs: tokio::sync::Mutex<Option<SourceEpochs>>,
+    source_ends: Mutex<source_ends::SourceEnds>,
     /// Limits the warnings about old timestamps.
     warned: RateLimiter,
     waiting: watch::Waiters,
@@ -251,6 +253,7 @@ impl Partition {
             flush_turn: Arc::default(),
             long_work: tokio::sync::Mutex::default(),
             source_epochs: tokio::sync::Mutex::default(),
+            source_ends: Mutex::default(),
             warned: RateLimiter::new(),
             waiting: watch::Waiters::default(),
             transactions: transactions::VerificationState::default(),

@@ -57,8 +57,10 @@ const STEP: usize = 4;
 /// Size limit of a request without records. Small fields take many times their wire size once decoded.
 const MAX_CONTROL_REQUEST: usize = 8 * 1024 * 1024;
 
-/// Request size limit before authentication; a Kerberos ticket is a few kilobytes.
+/// Request size limit before authentication.
 const UNAUTHENTICATED_REQUEST: usize = 16 * 1024;
+/// The same with Kerberos, whose tickets may list all of a user's groups.
+const KERBEROS_REQUEST: usize = 64 * 1024;
 
 /// The time that an idle client keeps its enlarged buffer.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -102,7 +104,11 @@ impl ReadBuffer {
             in_flight: None,
             set_aside: None,
             timer: None,
-            limit: UNAUTHENTICATED_REQUEST,
+            limit: if shared.config.kerberos.is_some() {
+                KERBEROS_REQUEST
+            } else {
+                UNAUTHENTICATED_REQUEST
+            },
         }
     }
 

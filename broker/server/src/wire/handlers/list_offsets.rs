@@ -3,7 +3,8 @@
 //!
 //! As in Apache Kafka without tiered storage, −4 is the earliest offset and −5 finds nothing. A special
 //! timestamp in a version that predates it gives `UNSUPPORTED_VERSION`, and a duplicate partition
-//! `INVALID_REQUEST`. Deviation: the timeout of version 10 is unused, since no lookup is remote.
+//! `INVALID_REQUEST`. Deviations: the timeout of version 10 is unused, since no lookup is remote, and the latest offset
+//! of a mirror's copy has the copy's freshness as its timestamp.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -136,20 +137,27 @@ async fn find(
         });
     }
     let offsets = partition.reader().offsets();
-    let at = |offset, leader_epoch| {
-        Ok(ListedOffset {
-            offset,
-            timestamp: -1,
-            leader_epoch,
-        })
+    let visible_end = if committed {
+        offsets.last_stable
+    } else {
+        offsets.high_watermark
     };
     let timestamp = match wanted.timestamp {
-        LATEST if committed => return at(offsets.last_stable, partition.leader_epoch()),
-        LATEST => return at(offsets.high_watermark, partition.leader_epoch()),
+        LATEST => {
+            return Ok(ListedOffset {
+                offset: visible_end,
+                timestamp: partition.end_timestamp(offsets.high_watermark),
+                leader_epoch: partition.leader_epoch(),
+            });
+        }
         LATEST_TIERED => return Ok(ListedOffset::NOTHING),
         EARLIEST | EARLIEST_LOCAL => {
             let epoch = partition.reader().leader_epoch_at(offsets.log_start);
-            return at(offsets.log_start, epoch.unwrap_or(-1));
+            return Ok(ListedOffset {
+                offset: offsets.log_start,
+                timestamp: -1,
+                leader_epoch: epoch.unwrap_or(-1),
+            });
         }
         timestamp => timestamp,
     };
@@ -162,11 +170,6 @@ async fn find(
         })
         .await
         .map_err(|JobFailed| ErrorCode::KafkaStorageError)?;
-    let visible_end = if committed {
-        offsets.last_stable
-    } else {
-        offsets.high_watermark
-    };
     match found {
         Ok(Some(found)) if found.offset >= visible_end => Ok(ListedOffset::NOTHING),
         Ok(Some(found)) => Ok(ListedOffset {

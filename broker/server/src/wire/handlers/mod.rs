@@ -60,6 +60,7 @@ mod metadata;
 mod mirror_append;
 mod mirror_begin;
 mod mirror_move_start;
+mod mirror_source_ends;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
@@ -150,6 +151,7 @@ pub(crate) const SERVED: &[ServedApi] = &[
     served(ApiKey::MirrorBegin, 0, 0),
     served(ApiKey::MirrorAppend, 0, 0),
     served(ApiKey::MirrorMoveStart, 0, 0),
+    served(ApiKey::MirrorSourceEnds, 0, 0),
 ];
 
 /// A request's origin and the resources available to it.

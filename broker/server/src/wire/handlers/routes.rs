@@ -14,8 +14,8 @@ use super::{
     describe_topic_partitions, describe_transactions, elect_leaders, end_txn, fetch,
     find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
     leave_group, list_groups, list_offsets, list_partition_reassignments, list_transactions,
-    metadata, mirror_append, mirror_begin, mirror_move_start, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch,
+    metadata, mirror_append, mirror_begin, mirror_move_start, mirror_source_ends, offset_commit,
+    offset_delete, offset_fetch, offset_for_leader_epoch,
     reply::{FatalRequestError, Reply, reply, reply_into},
     sasl_authenticate, sasl_handshake, scram_users, sync_group,
     throttle::{Throttle, announce},
@@ -121,6 +121,7 @@ impl RoutedRequest<'_> {
             AlterUserScramCredentials => scram_users::alter().await,
             MirrorBegin => mirror_begin::handle().await,
             MirrorMoveStart => mirror_move_start::handle().await,
+            MirrorSourceEnds => mirror_source_ends::handle().await,
         }
         if api == ApiKey::SaslHandshake {
             self.answer(sasl_handshake::too_late(), None)

@@ -36,6 +36,7 @@ pub(super) async fn plan(
     topics.sort_by(|one, other| one.topic.cmp(&other.topic));
     topics.dedup_by(|one, other| one.topic == other.topic);
     let source = SourceSnapshot {
+        retired: Vec::new(),
         cluster_id: newest.cluster_id.clone(),
         topics,
         missing: Vec::new(),

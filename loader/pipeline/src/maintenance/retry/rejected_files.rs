@@ -169,6 +169,7 @@ fn source_of(run: &Manifest, task: u32, newest: &Manifest) -> SourceSnapshot {
         }
     };
     SourceSnapshot {
+        retired: Vec::new(),
         topics: names.into_iter().map(topic).collect(),
         cluster_id,
         missing: Vec::new(),

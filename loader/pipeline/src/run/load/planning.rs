@@ -18,6 +18,7 @@ use crate::run::job_checks::{check_job, check_schema, set_columns};
 use crate::run::planner::{PlanRequest, checked_skips, plan, resumption};
 use crate::run::targets::is_matched;
 use crate::source::infer::{self, InferenceInput, PinnedSchema, SampleSource};
+use crate::source::one_registry::check_one_registry;
 use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot;
 
@@ -46,6 +47,7 @@ impl Load {
     pub(super) async fn new_dataset(&self, client: &Client) -> Result<Dataset, Error> {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
+        check_one_registry(client, &self.job, &snapshot).await?;
         let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
         let schema = match infer::first_columns(client, &self.job, &snapshot).await {
             Err(error)
@@ -82,7 +84,17 @@ impl Load {
             source
                 .confirm_earlier_positions(client, job, (&driver.place, newest))
                 .await?;
+            if let Some(path) = &self.continue_at {
+                Box::pin(source.continue_replaced_topics(
+                    client,
+                    (job, newest),
+                    path,
+                    self.accept_gap,
+                ))
+                .await?;
+            }
         }
+        check_one_registry(client, job, &source).await?;
         let mut plan = plan(&PlanRequest {
             job,
             schema: &driver.dataset.schema,

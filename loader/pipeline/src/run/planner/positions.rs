@@ -194,7 +194,11 @@ impl PartitionPlanner<'_> {
         };
         match self.log.break_after(previous, self.topic.topic_id) {
             None => PositionDecision::Go(self.planned(Some(previous), previous.end)),
-            Some((reason, start)) if self.request.accept_gap => {
+            Some((reason, start))
+                if self.request.accept_gap
+                    || (previous.is_of_other_topic(self.topic.topic_id)
+                        && self.log.start_at.is_some()) =>
+            {
                 let gap = AcceptedGap {
                     topic: self.topic.topic.clone(),
                     partition: self.partition,

@@ -46,6 +46,7 @@ fn source(logs: &[Result<LogOffsets, &str>]) -> SourceSnapshot {
             offsets: log.map_err(str::to_owned),
         });
     SourceSnapshot {
+        retired: Vec::new(),
         cluster_id: "c".to_owned(),
         topics: vec![TopicSnapshot {
             origin: None,
@@ -352,6 +353,7 @@ fn a_loaded_topic_that_is_gone_is_lost_and_a_new_one_that_never_was_is_a_mistake
     let job = job("");
     let manifest = loaded(&planned(&job, None, &source(&[Ok(log(0, 20))])), None);
     let gone = SourceSnapshot {
+        retired: Vec::new(),
         cluster_id: "c".to_owned(),
         topics: Vec::new(),
         missing: vec![topic("t")],

@@ -6,7 +6,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_common::saved_text::without_bom;
 use tokio::io::AsyncReadExt as _;
 
-use super::{NEW_TOPIC, StartOffsets};
+use super::StartOffsets;
 use crate::error::{Error, refused};
 
 /// The size limit of the file, enough for 200,000 partitions.
@@ -14,10 +14,12 @@ const MAX_BYTES: u64 = 64 << 20;
 
 const FORM: &str = "write one line for each partition, such as `page_views:0:401223`, with the next offset to load";
 
-pub(super) async fn offsets(
+/// Returns the offsets of a topic, among which must be `partitions`. `hint` ends the advice if they are missing.
+pub(crate) async fn offsets(
     path: &Path,
     topic: &TopicName,
     partitions: &[i32],
+    hint: &str,
 ) -> Result<StartOffsets, Error> {
     let refuse = |problem: String, remedy: String| {
         refused(
@@ -31,7 +33,7 @@ pub(super) async fn offsets(
     let text = read(path).await.map_err(|error| {
         refuse(
             error.to_string(),
-            format!("name a readable UTF-8 file in `source.start`; {NEW_TOPIC}"),
+            format!("name a readable UTF-8 file; {hint}"),
         )
     })?;
     let offsets = parse(&text, topic).map_err(|problem| refuse(problem, FORM.to_owned()))?;
@@ -41,7 +43,7 @@ pub(super) async fn offsets(
     {
         Some(missing) => Err(refuse(
             format!("it has no line for {topic}-{missing}"),
-            format!("{FORM}; {NEW_TOPIC}"),
+            format!("{FORM}; {hint}"),
         )),
         None => Ok(offsets),
     }

@@ -8,11 +8,11 @@ use mirror_targets::{Embedded, Renaming};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{ConfiguredMirror, MirrorSection};
+use super::{ConfiguredMirror, MirrorSettings};
 
 /// Runs the mirrors of a broker until `stop`. `target` creates the write handle for a named mirror.
-pub async fn run(
-    sections: Vec<MirrorSection>,
+pub async fn run_in_broker(
+    sections: Vec<MirrorSettings>,
     target: impl Fn(String) -> MirrorTarget,
     stop: CancellationToken,
 ) {

@@ -1,0 +1,135 @@
+//! Lets one of several processes run a `[[mirror]]` table.
+//!
+//! ```text
+//!  reach the source ─► join the table's group at the target ─► stand by ─► elected: copy
+//!         ▲                                                                       │
+//!         └────────── withdraw ◄── replaced, fenced, or cut off from the source ◄─┘
+//! ```
+//! The election only avoids needless takeovers. The target's fencing keeps two mirrors from writing at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_client::Client;
+use broker_client::consumer::Candidate;
+use broker_common::causes::in_full;
+use mirror::{Mirror, OWN_GROUP, Target};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::{ConfiguredMirror, MirrorSettings, RETRY};
+
+/// The pause between two checks that the elected mirror can copy.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Runs a mirror whenever the group at the cluster of `coordinator` elects it, until `stop`.
+pub(super) async fn run<T: Target>(
+    table: &ConfiguredMirror,
+    target: impl Fn(&Client) -> T + Sync,
+    coordinator: &Client,
+    stop: CancellationToken,
+) {
+    let mut logged = None;
+    while let Some(Some(mirror)) = stop.run_until_cancelled(table.begin(&target)).await {
+        let group = group_name(mirror.source_id(), &table.section);
+        let mut candidate = Candidate::join(coordinator, &group);
+        table.board.set_source_error(Some(
+            logged
+                .clone()
+                .unwrap_or_else(|| "waiting for the election at the target".to_owned()),
+        ));
+        let served = Box::pin(serve(table, mirror, &mut candidate, &stop)).await;
+        table.active_since.lock().get_or_insert_with(Instant::now);
+        candidate.withdraw().await;
+        let failure = served.err().map(|error| {
+            format!(
+                "the election in the target's group {group} has failed: {}; {}",
+                in_full(&error),
+                error.remedy()
+            )
+        });
+        if let Some(reason) = &failure {
+            if failure != logged {
+                warn!(
+                    mirror = table.name,
+                    reason, "the mirror cannot copy, retrying"
+                );
+            }
+            table.board.set_source_error(failure.clone());
+            stop.run_until_cancelled(sleep(RETRY)).await;
+        }
+        logged = failure;
+    }
+}
+
+/// Stands by until this process is elected, and copies for one term.
+async fn serve<T: Target>(
+    table: &ConfiguredMirror,
+    mirror: Mirror<T>,
+    candidate: &mut Candidate,
+    stop: &CancellationToken,
+) -> broker_client::Result<()> {
+    while stop
+        .run_until_cancelled(candidate.next_result())
+        .await
+        .transpose()?
+        == Some(false)
+    {
+        if table.active_since.lock().take().is_some() {
+            info!(mirror = table.name, "standing by");
+        }
+    }
+    if stop.is_cancelled() {
+        return Ok(());
+    }
+    info!(mirror = table.name, "elected to copy");
+    table.board.clear();
+    table.board.set_source_error(None);
+    *table.active_since.lock() = Some(Instant::now());
+    let is_fenced = mirror.fence_probe();
+    let replaced = async {
+        while candidate.next_result().await? {}
+        broker_client::Result::Ok("another process was elected")
+    };
+    let reason = tokio::select! {
+        () = mirror.run(stop.clone()) => return Ok(()),
+        reason = replaced => reason?,
+        reason = obstacle(table, is_fenced) => reason,
+    };
+    warn!(mirror = table.name, reason, "stepping down");
+    Ok(())
+}
+
+/// Waits until two checks in a row find a fault that a new term may end.
+async fn obstacle(table: &ConfiguredMirror, is_fenced: impl Fn() -> bool) -> &'static str {
+    let mut before = None;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let now = table
+            .board
+            .source_error()
+            .map(|_| "the source is unavailable")
+            .or_else(|| is_fenced().then_some("another mirror has taken a topic over"));
+        if let Some(lasting) = before.and(now) {
+            return lasting;
+        }
+        before = now;
+    }
+}
+
+/// Names the group after what the table copies, so that a table with other topics never waits for this one.
+fn group_name(source_id: &str, section: &MirrorSettings) -> String {
+    let sorted =
+        |names: &[String]| Vec::from_iter(BTreeSet::from_iter(names.iter().cloned())).join(",");
+    let copied = [
+        sorted(&section.topics),
+        sorted(&section.exclude),
+        section.rename.clone().unwrap_or_default(),
+    ]
+    .join(";");
+    format!(
+        "{OWN_GROUP}.{source_id}.{:08x}",
+        crc32c::crc32c(copied.as_bytes())
+    )
+}

@@ -1,0 +1,101 @@
+//! Finds out how far the copies among a source's topics may be behind their own sources.
+
+use std::fmt;
+use std::time::Duration;
+
+use broker_client::OffsetSpec;
+use broker_client::protocol::TopicName;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::{LookupResults, OffsetLookup, SourceSnapshot};
+use crate::error::Error;
+
+/// The time within which a working mirror reports again.
+const REPORT_WAIT_S: i64 = 10;
+
+/// A mirror's copy that may lack records which its source has had for over a minute.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct StaleCopy {
+    /// The copy's name.
+    pub topic: String,
+    /// The time up to which it is complete, if a mirror has reported one; milliseconds since the epoch.
+    pub complete_until_ms: Option<i64>,
+}
+
+impl fmt::Display for StaleCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self
+            .complete_until_ms
+            .and_then(|ms| Timestamp::from_second(ms / 1000).ok())
+        {
+            Some(time) => write!(
+                f,
+                "the copy {} may lack all records since {time}",
+                self.topic
+            ),
+            None => write!(f, "no mirror reports on the copy {}", self.topic),
+        }?;
+        f.write_str(
+            "; check its mirror, or run `logferry mirror promote` if its source is gone for good",
+        )
+    }
+}
+
+impl SourceSnapshot {
+    pub(crate) fn stale_copies(&self, now_ms: i64) -> impl Iterator<Item = StaleCopy> {
+        self.topics.iter().filter_map(move |topic| {
+            let oldest = topic
+                .partitions
+                .iter()
+                .filter_map(|p| p.offsets.as_ref().ok()?.freshness)
+                .min()?;
+            oldest.is_stale(now_ms).then(|| StaleCopy {
+                topic: topic.topic.to_string(),
+                complete_until_ms: oldest.time_ms(),
+            })
+        })
+    }
+
+    /// Returns the time, at most `now_ms`, up to which all logs have the records that producers wrote.
+    pub(crate) fn complete_until_ms(&self, now_ms: i64) -> Option<i64> {
+        self.logs().try_fold(now_ms, |until, (.., log)| {
+            let Some(freshness) = log.freshness else {
+                return Some(until);
+            };
+            // Mirrors before 0.9.0 report nothing, so a record beyond the boundary must do.
+            let by_record = log
+                .complete_until
+                .filter(|offset| *offset < log.end)
+                .map(|_| now_ms);
+            Some(until.min(freshness.time_ms().or(by_record)?))
+        })
+    }
+}
+
+impl OffsetLookup<'_> {
+    /// Returns the ends of logs. A load that starts just as an hour's grace ends waits for the mirror's next report.
+    pub(super) async fn fresh_ends(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+    ) -> Result<LookupResults, Error> {
+        let just_before = self
+            .complete_at_ms
+            .map_or(0..0, |ms| ms - REPORT_WAIT_S * 1000..ms);
+        let mut waits = 0..REPORT_WAIT_S;
+        loop {
+            let ends = self.list(topic, partitions, OffsetSpec::Latest).await?;
+            if !ends
+                .values()
+                .flatten()
+                .any(|end| just_before.contains(&end.timestamp))
+                || waits.next().is_none()
+            {
+                return Ok(ends);
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
