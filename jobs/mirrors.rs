@@ -30,6 +30,7 @@ pub use self::pages::MirrorPages;
 pub use self::process::{run_into_kafka, run_into_logferry};
 pub(crate) use self::section::mistakes;
 pub use self::section::{AdminSection, MirrorSettings, TargetSection};
+pub(crate) use self::standby::election_group;
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::{MirrorSection, embedded, kafka, problems, remote, renamed};
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 use broker_client::Client;
 use broker_client::consumer::Candidate;
 use broker_common::causes::in_full;
+use mirror::{Board, PartitionStatus, State};
 use mirror::{Mirror, OWN_GROUP, Target};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -22,6 +23,8 @@ use super::{ConfiguredMirror, MirrorSettings, RETRY};
 
 /// The pause between two checks that the elected mirror can copy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The time for which a source may be unusable unnoticed.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a mirror whenever the group at the cluster of `coordinator` elects it, until `stop`.
 pub(super) async fn run<T: Target>(
@@ -32,7 +35,7 @@ pub(super) async fn run<T: Target>(
 ) {
     let mut logged = None;
     while let Some(Some(mirror)) = stop.run_until_cancelled(table.begin(&target)).await {
-        let group = group_name(mirror.source_id(), &table.section);
+        let group = election_group(mirror.source_id(), &table.section);
         let mut candidate = Candidate::join(coordinator, &group);
         table.board.set_source_error(Some(
             logged
@@ -70,18 +73,18 @@ async fn serve<T: Target>(
     candidate: &mut Candidate,
     stop: &CancellationToken,
 ) -> broker_client::Result<()> {
-    while stop
-        .run_until_cancelled(candidate.next_result())
-        .await
-        .transpose()?
-        == Some(false)
-    {
-        if table.active_since.lock().take().is_some() {
-            info!(mirror = table.name, "standing by");
+    let elected = async {
+        while !candidate.next_result().await? {
+            if table.active_since.lock().take().is_some() {
+                info!(mirror = table.name, "standing by");
+            }
         }
-    }
-    if stop.is_cancelled() {
-        return Ok(());
+        broker_client::Result::Ok(())
+    };
+    tokio::select! {
+        elected = elected => elected?,
+        () = source_refuses(table) => return Ok(()),
+        () = stop.cancelled() => return Ok(()),
     }
     info!(mirror = table.name, "elected to copy");
     table.board.clear();
@@ -101,15 +104,33 @@ async fn serve<T: Target>(
     Ok(())
 }
 
+/// Waits until a new connection to the source fails, which a standby should not find out only when it is needed.
+async fn source_refuses(table: &ConfiguredMirror) {
+    loop {
+        sleep(SOURCE_TIMEOUT).await;
+        let Ok(client) = Client::connect(table.section.client_config()).await else {
+            return;
+        };
+        client.close().await;
+    }
+}
+
+/// Returns true if the source gives no metadata, or none of its leaders answers.
+fn is_cut_off(board: &Board) -> bool {
+    let (partitions, is_silent) = (board.all(), |status: &PartitionStatus| {
+        matches!(status.state, State::Retrying { .. })
+            && status.answered_at.unwrap_or(status.begun_at).elapsed() > SOURCE_TIMEOUT
+    });
+    board.source_error().is_some() || (!partitions.is_empty() && partitions.values().all(is_silent))
+}
+
 /// Waits until two checks in a row find a fault that a new term may end.
 async fn obstacle(table: &ConfiguredMirror, is_fenced: impl Fn() -> bool) -> &'static str {
     let mut before = None;
     loop {
         sleep(CHECK_INTERVAL).await;
-        let now = table
-            .board
-            .source_error()
-            .map(|_| "the source is unavailable")
+        let now = is_cut_off(&table.board)
+            .then_some("the source is unavailable")
             .or_else(|| is_fenced().then_some("another mirror has taken a topic over"));
         if let Some(lasting) = before.and(now) {
             return lasting;
@@ -119,7 +140,7 @@ async fn obstacle(table: &ConfiguredMirror, is_fenced: impl Fn() -> bool) -> &'s
 }
 
 /// Names the group after what the table copies, so that a table with other topics never waits for this one.
-fn group_name(source_id: &str, section: &MirrorSettings) -> String {
+pub(crate) fn election_group(source_id: &str, section: &MirrorSettings) -> String {
     let sorted =
         |names: &[String]| Vec::from_iter(BTreeSet::from_iter(names.iter().cloned())).join(",");
     let copied = [

@@ -39,13 +39,13 @@ pub(crate) async fn poll_source_ends(context: &MirrorContext, interval: Duration
             .collect::<()>()
             .await;
         if context.target.keeps_offsets() {
-            note_source_ends(context).await;
+            commit_stalled_ends(context).await;
         }
     }
 }
 
 /// Notes the source's end for each stalled copy that may lag.
-async fn note_source_ends(context: &MirrorContext) {
+async fn commit_stalled_ends(context: &MirrorContext) {
     let mut notes = GroupOffsets::new();
     for (partition, status) in context.board.all() {
         // Without a known end or a pause, the name may belong to another topic.

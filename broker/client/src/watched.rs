@@ -16,6 +16,8 @@ type FileStamp = Option<(u64, u64, i64, i64)>;
 pub(crate) struct Watched<T> {
     files: Vec<PathBuf>,
     last: Mutex<(Vec<FileStamp>, T)>,
+    /// The state of the files at the last failure.
+    logged: Mutex<Vec<FileStamp>>,
 }
 
 impl<T: Clone> Watched<T> {
@@ -27,10 +29,11 @@ impl<T: Clone> Watched<T> {
         Self {
             files,
             last: Mutex::new((Vec::new(), value)),
+            logged: Mutex::default(),
         }
     }
 
-    /// Calls `read` if a file has changed. A failure is logged once, and the earlier value stays.
+    /// Calls `read` if a file has changed. After a failure, which is logged once, the earlier value stays until a call succeeds.
     pub(crate) fn current(&self, read: impl FnOnce() -> Result<T>) -> T {
         let stamp = |file: &PathBuf| {
             file.metadata()
@@ -40,9 +43,10 @@ impl<T: Clone> Watched<T> {
         let mut last = self.last.lock();
         let stamps: Vec<_> = self.files.iter().map(stamp).collect();
         if last.0 != stamps {
-            last.0 = stamps;
             match read() {
-                Ok(value) => last.1 = value,
+                Ok(value) => *last = (stamps, value),
+                Err(_) if std::mem::replace(&mut *self.logged.lock(), stamps.clone()) == stamps => {
+                }
                 Err(error) => tracing::error!(
                     error = in_full(&error),
                     "cannot use the changed credentials; keeping the previous ones"

@@ -24,7 +24,7 @@ const MAX_ABSENT_POLLS: u32 = 600;
 
 #[derive(Debug, Args)]
 pub(super) struct MoveOptions {
-    /// Make the moves, and wait for them. Without it the command only shows them.
+    /// Make the moves, and wait for them; begun ones go on after Ctrl-C. Without it the command only shows them.
     #[arg(long)]
     execute: bool,
     /// Bytes per second from one broker to another; 0 leaves the limit to their `catch_up_rate`.
@@ -48,18 +48,37 @@ impl MoveOptions {
         hidden.check_rights(client, Listing::Topics).await;
         hidden.refuse()?;
         let moving = client.reassignments().await?;
+        if let Some((topic, ..)) = moving
+            .iter()
+            .find(|(.., adding)| drained.is_some_and(|broker| adding.contains(&broker)))
+        {
+            return Err(Failure::usage(format!(
+                "a replica of {topic} is still moving to that broker"
+            ))
+            .try_this(format!(
+                "run `logferry cluster reassign {topic} --cancel`, and repeat the command"
+            )));
+        }
         if !moving.is_empty() {
+            let next = if self.execute {
+                "waiting for them"
+            } else {
+                "--execute waits, and then plans the rest"
+            };
             out::line(&format!(
-                "{} still moving; --execute waits, and then plans the rest",
+                "{} still moving; {next}",
                 counted(moving.len(), "partition")
             ))?;
             if !self.execute {
                 return Ok(());
             }
-            wait(client, &[]).await?;
             for (topic, ..) in &moving {
-                self.throttle(client, topic, false).await?;
+                self.throttle(client, topic, true).await?;
             }
+            wait(client, &[]).await?;
+        }
+        if self.execute {
+            self.lift_old_throttles(client).await?;
         }
         let moves = plan(client, drained).await?;
         for Move { now, to, .. } in &moves {
@@ -85,7 +104,12 @@ impl MoveOptions {
         let Some(broker) = drained else {
             return Ok(out::line("the cluster is balanced")?);
         };
-        if !plan(client, drained).await?.is_empty() {
+        if client
+            .replicas()
+            .await?
+            .iter()
+            .any(|one| one.brokers.contains(&broker))
+        {
             return Err(Failure::new(
                 Exit::Partial,
                 anyhow!("broker {broker} has got new partitions meanwhile"),
@@ -126,6 +150,27 @@ impl MoveOptions {
         Ok(())
     }
 
+    /// Removes the limits that an interrupted command has left.
+    async fn lift_old_throttles(&self, client: &Client) -> Result<(), Failure> {
+        let topics = Vec::from_iter(
+            client
+                .topics(None)
+                .await?
+                .into_iter()
+                .map(|topic| topic.name),
+        );
+        for (topic, settings) in client.settings_of_topics(&topics).await? {
+            if settings
+                .iter()
+                .flatten()
+                .any(|setting| setting.name == CATCH_UP_RATE && setting.set)
+            {
+                self.throttle(client, &topic, false).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn throttle(
         &self,
         client: &Client,
@@ -160,7 +205,10 @@ async fn plan(client: &Client, drained: Option<i32>) -> Result<Vec<Move>, Failur
     if let Some(unknown) =
         drained.filter(|broker| !is_running(broker) && !used.any(|id| id == broker))
     {
-        tracing::warn!("broker {unknown} is not running");
+        return Err(
+            Failure::usage(format!("broker {unknown} neither runs nor has replicas"))
+                .try_this("check its id with `logferry cluster status`"),
+        );
     }
     let mut moves = Vec::new();
     for (now, to) in all

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, MirrorTopic, TopicMetadata};
 use clap::Args;
@@ -15,6 +16,7 @@ use crate::cli::out;
 use crate::config::{self, MirrorProcess};
 use crate::failure::{Failure, Outcome};
 use crate::mirrors::MirrorSettings;
+use crate::mirrors::election_group;
 use crate::text::counted;
 
 /// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
@@ -91,6 +93,9 @@ async fn of_source(
     taken: &mut UsedNames,
 ) -> Result<usize, Failure> {
     let source = ConnectedSource::reach(section, &target.cluster_id).await?;
+    if section.standby {
+        require_election(target, &election_group(&source.cluster_id, section)).await?;
+    }
     let (chosen, unmet) = source.chosen(section).await?;
     out::line(&format!(
         "source {} (cluster {}): {}",
@@ -130,6 +135,14 @@ async fn of_source(
         out::line(&format!("  {topic}, {partitions}: {what}"))?;
     }
     Ok(refused)
+}
+
+async fn require_election(target: &TargetCluster, group: &str) -> Result<(), Failure> {
+    match target.client.may_join_group(group).await {
+Ok(true) => Ok(()),
+Err(error) if error.code() != Some(ErrorCode::GroupAuthorizationFailed) => Err(error.into()),
+_ => Err(Failure::usage(format!("`standby` needs the target's group {group}, which this user may not join")).try_this("have an administrator run `logferry acls add --principal User:NAME --operation Read --group logferry-mirror --prefixed --execute`")),
+}
 }
 
 struct ConnectedSource {

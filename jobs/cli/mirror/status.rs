@@ -46,7 +46,12 @@ impl MirrorStatus {
 
     /// Prints a verdict for Nagios and its relatives.
     async fn judge(&self, limit: Period) -> Outcome {
-        let problems = match self.page("metrics").await {
+        // A process that has not reached its target has only empty metrics.
+        let metrics = async {
+            self.page("mirrors").await?;
+            self.page("metrics").await
+        };
+        let problems = match metrics.await {
             Ok(metrics) => problems(&metrics, limit),
             Err(failure) => vec![failure.line()],
         };
@@ -92,8 +97,8 @@ fn problems(metrics: &str, limit: Period) -> Vec<String> {
         });
         value?.parse::<f64>().ok().filter(|value| *value > most)
     };
-    let sources =
-        above("failing_sources", 0.0).map(|count| format!("unavailable sources: {count}"));
+    let sources = above("failing_sources", 0.0)
+        .map(|count| format!("mirrors without their source or their election: {count}"));
     let halted = ["stopped", "retrying", "paused"].map(|state| {
         above(&format!("partitions{{state=\"{state}\"}}"), 0.0)
             .map(|count| format!("{state} partitions: {count}"))

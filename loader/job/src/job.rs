@@ -173,7 +173,7 @@ pub(crate) fn select_topic(
     targets.retain(|target| target.is_of_topic(job, topic));
     match targets.is_empty() {
         true => Err(Failure::usage("the job has no dataset of that topic alone")
-            .try_this("check --topic; leave it out if the topics share a dataset")),
+            .try_this("check --topic, `source.topics` and `source.exclude`; leave it out only if the topics share a dataset")),
         false => Ok(()),
     }
 }

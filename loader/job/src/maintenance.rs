@@ -15,6 +15,7 @@ use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
 use loader_pipeline::maintenance::verify::{Problem, VerifyOptions, VerifyReport, verify_with};
 use loader_pipeline::now_ms;
+use loader_pipeline::run::targets::in_store;
 use loader_pipeline::run::targets::{Target, at_source};
 
 use crate::failure::{Failure, Outcome};
@@ -165,6 +166,29 @@ impl Job {
         })
     }
 
+    /// Names the datasets that only `source.exclude` keeps from an erasure, such as those of a retired datacentre.
+    async fn warn_of_excluded(&self) {
+        let mut all = self.clone();
+        if std::mem::take(&mut all.config.source.exclude).is_empty() {
+            return;
+        }
+        let (Ok(own), Ok(all)) = (
+            in_store(&self.session()).await,
+            in_store(&all.session()).await,
+        ) else {
+            return;
+        };
+        for other in all
+            .iter()
+            .filter(|other| own.iter().all(|own| own.location != other.location))
+        {
+            tracing::warn!(
+                "{} is not searched, because `source.exclude` has its topics",
+                other.location
+            );
+        }
+    }
+
     /// Removes rows from all datasets. It fails unless it has searched everything, and has found each field somewhere.
     pub fn erase(&self, erasure: Erasure) -> Operation<'_, Report<ErasureReport>> {
         Operation::new(move |results| async move {
@@ -178,6 +202,7 @@ impl Job {
                 Ok((report, outcome))
             };
             let datasets = self.datasets(None).await?;
+            self.warn_of_excluded().await;
             let mut worst = self.in_turn("erase from", datasets, results, erase).await;
             if let Some(field) = unknown.lock().first() {
                 worst.add(Err(Failure::usage(format!("no row has the field `{field}`")).try_this(

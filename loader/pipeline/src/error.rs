@@ -562,7 +562,7 @@ impl Error {
             Self::Inconsistent { .. } => "inspect the path; `logferry verify` lists all problems",
             Self::Range { .. } => {
                 "if the topic was ever compacted, set `source.allow_holes = true`; otherwise the log has \
-                 lost records"
+                 lost records; after `mirror resume --accept-gaps`, run once with --accept-gap"
             }
             Self::TooManyRejected { .. } => {
                 "to publish the good records and keep the others for `logferry retry`, add a `[quarantine]` table to the job; or correct the \

@@ -391,7 +391,6 @@ impl Target for Kafka {
         to.0.begin_at(offset).await
     }
 
-    /// Translates the offsets so that the group misses no record: they differ between source and target.
     fn is_fenced(&self) -> bool {
         self.topics()
             .values()
@@ -399,6 +398,7 @@ impl Target for Kafka {
             .any(|partition| partition.0.is_fenced())
     }
 
+    /// Translates the offsets so that the group misses no record: they differ between source and target.
     async fn advance_group(
         &self,
         group: &str,

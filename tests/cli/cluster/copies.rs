@@ -12,7 +12,8 @@ use crate::operator::http;
 #[test]
 fn a_copy_keeps_its_records_as_long_as_its_source_or_as_its_mirror_says() {
     let (source, site) = (Site::new(1), Site::new(1));
-    let _brokers = [&source, &site].map(|site| start(&site.file(1, "")));
+    let _brokers =
+        [&source, &site].map(|site| start(&site.file(1, "retention_check_interval = '1s'")));
     source.fill();
     source.ok("topics config views --set retention.ms=1800000");
     let mut mirror = site.mirror(&source);
@@ -37,13 +38,26 @@ fn a_copy_keeps_its_records_as_long_as_its_source_or_as_its_mirror_says() {
     site.wait_for(|| site.logs().contains("has replaced a copy's retention"));
 
     mirror.terminate(PATIENCE).unwrap();
-    let _mirror = site.named_mirror("mirror", &source, "retention = '30d'");
+    mirror = site.named_mirror("mirror", &source, "retention = '30d'");
     site.shows("mirror list --json", "2592000000");
     assert!(site.ok("check job.toml").contains("outlast"));
     assert_eq!(
         ends(&site.run("mirror resume views --accept-gaps"), 0, &[]),
         ""
     );
+
+    site.ok("load job.toml --create");
+    mirror.terminate(PATIENCE).unwrap();
+    source.produce();
+    source.ok("topics config views --set retention.ms=1");
+    source.has_records(0);
+    source.ok("topics config views --set retention.ms=1800000");
+    source.produce();
+    let _mirror = site.named_mirror("mirror", &source, "retention = '30d'");
+    site.has_records(2);
+    ends(&site.run("load job.toml"), 65, &["with --accept-gap"]);
+    site.ok("load job.toml --accept-gap");
+    assert!(site.ok("verify job.toml").contains("400 rows"));
 }
 
 /// Runs a command three hours from now.

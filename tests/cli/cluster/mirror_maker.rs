@@ -101,7 +101,11 @@ fn a_job_moves_from_the_copy_of_mirror_maker_to_ours() {
             mirror
         });
         ends(&site.run("load job.toml"), 66, &["--continue-at"]);
-        for (offset, cause) in [(1, "lost or doubled"), (1 << 30, "has caught up")] {
+        for (offset, cause) in [
+            (0, "lost or doubled"),
+            (1, "lost or doubled"),
+            (1 << 30, "has caught up"),
+        ] {
             write(
                 site.dir.path(),
                 "wrong.txt",

@@ -165,6 +165,7 @@ fn a_move_is_no_faster_than_its_rate() {
     site.ok("produce views --file events");
     let _second = start(&site.file(2, &cluster));
     site.status_shows("broker 2: ");
+    ends(&site.run("cluster drain 9 --execute"), 2, &["neither runs"]);
     let began = std::time::Instant::now();
     site.ok("cluster drain 1 --execute --rate 4MiB");
     assert!(began.elapsed().as_secs() >= 3, "{:?}", began.elapsed());

@@ -30,6 +30,7 @@ fn takes_over(site: &Site) {
     copies(2);
     let mut second = mirror("second", true);
     is("second", "standing by");
+    site.ok("mirror check second.toml");
     site.ok("mirror status second.toml --max-lag 1m");
     first.pause().unwrap();
     copies(3);
@@ -59,6 +60,12 @@ fn a_standby_takes_over_at_our_broker() {
         2,
         &["has no standby"],
     );
+    let waiting = site.mirror(&Site::new(1));
+    site.shows(
+        "mirror status mirror.toml --max-lag 1m",
+        "has not been reached",
+    );
+    drop(waiting);
     let _broker = start(&site.file(1, ""));
     takes_over(&site);
 }

@@ -152,7 +152,7 @@ impl Client {
     /// Returns true if the coordinator confirms that this user may consume in a group.
     ///
     /// # Errors
-    /// A timeout.
+    /// `GROUP_AUTHORIZATION_FAILED`; a timeout.
     pub async fn may_join_group(&self, group: &str) -> Result<bool> {
         const READ: i32 = 1 << 3;
         let request = |version| DescribeGroupsRequest {
@@ -160,9 +160,12 @@ impl Client {
             include_authorized_operations: version >= 3,
         };
         let read = |response: DescribeGroupsResponse| {
-            Ok(only(response.groups.first(), "described group")?.authorized_operations & READ != 0)
+            let found = only(response.groups.first(), "described group")?;
+            check::<DescribeGroupsRequest>(found.error_code, found.error_message.as_ref())?;
+            Ok(found.authorized_operations & READ != 0)
         };
-        self.on_coordinator(CoordinatorKey::Group(group), None, &ANY, request, read)
+        // From version 6 on, a group that does not exist yet is an error.
+        self.on_coordinator(CoordinatorKey::Group(group), None, &(0..=5), request, read)
             .await
     }
 

@@ -112,12 +112,7 @@ impl RegistrySettings {
         let fitting = self
             .origins
             .iter()
-            .filter(|(pattern, _)| match pattern.split_once('*') {
-                Some((start, end)) => topic
-                    .strip_prefix(start)
-                    .is_some_and(|rest| rest.ends_with(end)),
-                None => *pattern == topic,
-            });
+            .filter(|(pattern, _)| broker_client::selection::fits(pattern, topic));
         let best = fitting.max_by_key(|(pattern, _)| (*pattern == topic, pattern.len()));
         best.map(|(_, origin)| origin).ok_or_else(|| {
             Error::Config(format!(

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use broker_client::selection::Selection;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use loader_dataset::DatasetLocation;
@@ -181,9 +182,15 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
                 .any(|planned| planned.topic == key.topic && planned.partition == key.partition)
     });
     if let Some(key) = other.filter(|_| loaded) {
+        let (source, topic) = (&request.job.source, &key.topic);
+        let remedy = match Selection::new(&source.topics, &source.exclude)
+            .is_ok_and(|all| all.takes_name(topic))
+        {
+            true => "add exactly that name to `source.exclude`",
+            false => "load it too, or delete it from the job's brokers",
+        };
         tracing::warn!(
-            "completeness waits: the dataset has {}, which this load lacks; if it is retired, both delete it at the source and add it to `source.exclude`",
-            key.topic
+            "completeness waits: the dataset has {topic}, which this load lacks; if it is retired, {remedy}"
         );
     }
     loaded && other.is_none()

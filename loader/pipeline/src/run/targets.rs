@@ -81,7 +81,9 @@ pub fn at_source(session: &Session) -> BoxFuture<'_, Result<Targets, Error>> {
             );
         }
         let is_unmatched = |text: &&String| {
-            is_pattern(text) && !matched.iter().any(|topic| fits(text, topic.as_str()))
+            is_pattern(text)
+                && !job.source.exclude.contains(text)
+                && !matched.iter().any(|topic| fits(text, topic.as_str()))
         };
         let mut unmatched: Vec<_> = job
             .source

@@ -84,15 +84,10 @@ impl Load {
             source
                 .confirm_earlier_positions(client, job, (&driver.place, newest))
                 .await?;
-            if let Some(path) = &self.continue_at {
-                Box::pin(source.continue_replaced_topics(
-                    client,
-                    (job, newest),
-                    path,
-                    self.accept_gap,
-                ))
+        }
+        if let Some(path) = &self.continue_at {
+            Box::pin(source.continue_replaced_topics(client, (job, newest), path, self.accept_gap))
                 .await?;
-            }
         }
         check_one_registry(client, job, &source).await?;
         let mut plan = plan(&PlanRequest {

@@ -237,7 +237,9 @@ impl PartitionPlanner<'_> {
             planned.continue_from(previous);
         }
         planned.leader_epoch = self.log.leader_epoch;
-        planned.holes_allowed = self.topic.compacted || self.request.job.source.allow_holes;
+        planned.holes_allowed = self.topic.compacted || self.request.job.source.allow_holes
+// A mirror's copy has a hole where its operator has accepted a gap.
+|| (self.request.accept_gap && self.topic.origin.is_some());
         planned
     }
 }

@@ -60,16 +60,9 @@ impl SourceSnapshot {
 
     /// Returns the time, at most `now_ms`, up to which all logs have the records that producers wrote.
     pub(crate) fn complete_until_ms(&self, now_ms: i64) -> Option<i64> {
-        self.logs().try_fold(now_ms, |until, (.., log)| {
-            let Some(freshness) = log.freshness else {
-                return Some(until);
-            };
-            // Mirrors before 0.9.0 report nothing, so a record beyond the boundary must do.
-            let by_record = log
-                .complete_until
-                .filter(|offset| *offset < log.end)
-                .map(|_| now_ms);
-            Some(until.min(freshness.time_ms().or(by_record)?))
+        let mut copies = self.logs().filter_map(|(.., log)| log.freshness);
+        copies.try_fold(now_ms, |until, freshness| {
+            Some(until.min(freshness.time_ms()?))
         })
     }
 }

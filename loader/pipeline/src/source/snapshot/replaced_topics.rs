@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use broker_client::Client;
+use broker_client::protocol::TopicName;
 use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::PartitionState;
 
 use super::SourceSnapshot;
 use crate::error::{Error, refused};
@@ -16,11 +18,14 @@ impl SourceSnapshot {
     pub(crate) async fn continue_replaced_topics(
         &mut self,
         client: &Client,
-        (job, newest): (&JobConfig, &Manifest),
+        (job, newest): (&JobConfig, Option<&Manifest>),
         path: &Path,
         accept_gap: bool,
     ) -> Result<(), Error> {
-        let known = self.positions(&newest.partitions, job.source.continues_cluster.as_deref());
+        let known = self.positions(
+            newest.map_or(&[], |run| &run.partitions),
+            job.source.continues_cluster.as_deref(),
+        );
         for topic in &mut self.topics {
             let (name, id) = (&topic.topic, topic.topic_id);
             let replaced = Vec::from_iter(
@@ -28,9 +33,7 @@ impl SourceSnapshot {
                     .of_topic(name)
                     .filter(|state| state.is_of_other_topic(id)),
             );
-            if replaced.is_empty() {
-                continue;
-            }
+
             let loaded = Vec::from_iter(
                 replaced
                     .iter()
@@ -38,6 +41,15 @@ impl SourceSnapshot {
                     .map(|state| state.key.partition),
             );
             let offsets = file::offsets(path, name, &loaded, "then repeat the command").await?;
+            if !known.has_topic(name)
+                && !job.source.start.is_takeover()
+                && offsets.values().any(|offset| *offset > 0)
+            {
+                return Err(refused(
+                    format!("{name} is new to the dataset, so there is nothing to continue"),
+                    "check `output.dataset`; a new topic starts at given offsets with `source.start = \"offsets:FILE\"`",
+                ));
+            }
             for found in &mut topic.partitions {
                 let partition = found.partition;
                 let (Ok(log), Some(state)) = (
@@ -60,27 +72,44 @@ impl SourceSnapshot {
                         "wait until the copy has caught up, or correct the offset",
                     ));
                 }
-                if let Some(last) = state
-                    .last_record
-                    .filter(|_| !accept_gap && start > log.earliest)
-                    && client
-                        .fingerprint_as_if_at(name, partition, start - 1, last.offset)
-                        .await?
-                        .is_some_and(|before| before != last)
-                {
-                    return Err(refused(
-                        format!(
-                            "the record before offset {start} of {name}-{partition} is not the last one that was loaded, so records would be lost or doubled"
-                        ),
-                        format!(
-                            "correct the offset in {}, or add --accept-gap to use it anyway",
-                            path.display()
-                        ),
-                    ));
+                if !accept_gap {
+                    require_last_loaded_before(client, name, state, start).await?;
                 }
                 log.start_at = Some(start);
             }
         }
         Ok(())
     }
+}
+
+async fn require_last_loaded_before(
+    client: &Client,
+    topic: &TopicName,
+    state: &PartitionState,
+    start: i64,
+) -> Result<(), Error> {
+    let (partition, Some(last)) = (state.key.partition, state.last_record) else {
+        return Ok(());
+    };
+    if start > 0 {
+        match client
+            .fingerprint_as_if_at(topic, partition, start - 1, last.offset)
+            .await?
+        {
+            Some(before) if before == last => return Ok(()),
+            Some(_) => {}
+            None => {
+                tracing::warn!(
+                    "offset {start} of {topic}-{partition} cannot be checked, because the record before it is gone"
+                );
+                return Ok(());
+            }
+        }
+    }
+    Err(refused(
+        format!(
+            "offset {start} of {topic}-{partition} does not follow the last record that was loaded, so records would be lost or doubled"
+        ),
+        "correct the offset, or add --accept-gap to use it anyway",
+    ))
 }
