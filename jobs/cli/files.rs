@@ -93,7 +93,7 @@ impl Files {
                 let file = FileRow {
                     dataset: location,
                     run,
-                    path: place.store.uri(&place.file(run, &file.path)?),
+                    path: place.store.uri(&place.file(&live.manifest, file)?),
                     rows: file.rows,
                     bytes: file.bytes,
                 };

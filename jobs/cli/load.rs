@@ -92,10 +92,20 @@ impl LoadCommand {
         (options.accept_table, options.stop) = (self.accept_table, shutdown::on_signal()?);
         (options.topic, options.on_yarn) = (self.topic, self.on == EngineChoice::Yarn);
         if self.dry_run || self.plan_only {
+            let more = match loader_store::s3::is_bucket_uri(&config.output.dataset) {
+                true => {
+                    job.session()
+                        .locate(&config.output.dataset)
+                        .await?
+                        .task_arguments()
+                        .await?
+                }
+                false => String::new(),
+            };
             let print = |report: Report<(Plan, String)>| match &report.details {
                 (plan, uri) if self.plan_only => plan.tasks.iter().try_for_each(|task| {
                     out::verbatim(&format!(
-                        "--plan {} --task {}",
+                        "--plan {} --task {}{more}",
                         shell_quoted(uri),
                         task.task
                     ))

@@ -7,6 +7,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use loader_pipeline::job::EngineConfig;
 use loader_pipeline::run::load::{SingleTask, store_patience};
+use loader_store::S3Settings;
 use loader_store::StoreConfig;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio_util::sync::CancellationToken;
@@ -35,6 +36,9 @@ pub(super) struct Task {
     /// Number of the task.
     #[arg(long, requires = "plan")]
     task: Option<u32>,
+    /// Keys of `[s3]` for a plan in a bucket, as `load --plan-only` prints them.
+    #[arg(long, value_name = "KEY=VALUE&…")]
+    s3: Option<S3Settings>,
     /// Maximum number of attempts.
     #[arg(long, default_value_t = 1)]
     attempts: u32,
@@ -56,7 +60,8 @@ impl Task {
             patience,
             ..StoreConfig::default()
         };
-        let single = SingleTask::new(store, engine, progress::on_stderr(false));
+        let mut single = SingleTask::new(store, engine, progress::on_stderr(false));
+        single.s3 = self.s3;
         let mut heartbeat = tokio::task::JoinSet::new();
         if std::env::var_os("mapreduce_task_attempt_id").is_some() {
             heartbeat.spawn(report_to_mapreduce());
@@ -71,7 +76,14 @@ impl Task {
         }
         let mut lines = BufReader::new(tokio::io::stdin()).lines();
         while let Some(line) = lines.next_line().await? {
-            if let Some((plan, task)) = parse(&line)? {
+            let mut line = line.trim_end();
+            if let Some((task, settings)) = line
+                .strip_suffix('\'')
+                .and_then(|open| open.rsplit_once(" --s3 '"))
+            {
+                (line, single.s3) = (task, Some(settings.parse().map_err(Failure::usage)?));
+            }
+            if let Some((plan, task)) = parse(line)? {
                 single.run(&plan, task).await?;
             }
         }

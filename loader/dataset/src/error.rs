@@ -53,6 +53,12 @@ pub enum Error {
         /// The symptom.
         what: String,
     },
+    /// A run whose files have their final paths cannot be published, although no other run has its records.
+    #[error("the run's files cannot be published: {what}")]
+    Outdated {
+        /// The reason.
+        what: String,
+    },
     /// Another run moved a partition of this plan.
     #[error("fenced by run {number}")]
     Moved {

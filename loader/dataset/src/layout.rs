@@ -81,11 +81,44 @@ impl DatasetLocation {
         self.store.uri(self.layout.root())
     }
 
-    /// Locates a file that a run's manifest lists.
+    /// Returns true if the dataset lies in object storage.
+    #[must_use]
+    pub fn is_in_bucket(&self) -> bool {
+        self.store.as_bucket().is_some()
+    }
+
+    /// Returns the end of the command line of a task on another machine, which has no job file.
     #[doc(hidden)]
-    pub fn file(&self, run: RunNumber, listed: &str) -> Result<StorePath, crate::Error> {
-        let (path, problem) = (self.layout.run(run), "lists a file outside the run".into());
-        (path.try_join(listed)).map_err(|_| crate::Error::Inconsistent { path, problem })
+    pub async fn task_arguments(&self) -> Result<String, crate::Error> {
+        let Some(bucket) = self.store.as_bucket() else {
+            return Ok(String::new());
+        };
+        Ok(format!(
+            " --s3 '{}'",
+            bucket.settings(self.layout.root()).await?
+        ))
+    }
+
+    /// Returns the path that exists exactly while a run does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proof_of_run(&self, number: RunNumber) -> StorePath {
+        if self.is_in_bucket() {
+            self.layout.manifest(number)
+        } else {
+            self.layout.run(number)
+        }
+    }
+
+    /// The same for a staging directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn proof_of_staging(&self, staging: &StagingLayout) -> StorePath {
+        if self.is_in_bucket() {
+            staging.directory.join("alive")
+        } else {
+            staging.directory.clone()
+        }
     }
 }
 
@@ -184,6 +217,12 @@ impl Layout {
     #[must_use]
     pub fn removals(&self) -> StorePath {
         self.hidden().join("removals")
+    }
+
+    /// `<dataset>/.logferry/rejected`: the rejected records of a dataset in a bucket, by run
+    #[must_use]
+    pub fn rejected(&self) -> StorePath {
+        self.hidden().join("rejected")
     }
 
     /// `<dataset>/_iceberg`: the usual location of the dataset's table

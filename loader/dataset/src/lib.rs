@@ -38,6 +38,8 @@ pub mod plan;
 pub mod removals;
 #[cfg_attr(doc, doc(hidden))]
 pub mod report;
+#[cfg_attr(doc, doc(hidden))]
+pub mod run_files;
 mod serde_text;
 pub mod skip;
 

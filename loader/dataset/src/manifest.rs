@@ -289,9 +289,18 @@ pub struct PublishedFile {
     pub max_event_time_ms: Option<i64>,
     /// The offsets `[start, end)` spanned by its rows, one entry per partition.
     pub ranges: Vec<FileRange>,
+    /// The path of an erasure's replacement in a bucket, where it never overwrites the file at `path`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored_as: Option<String>,
 }
 
 impl PublishedFile {
+    /// The path that has this version of the file.
+    #[must_use]
+    pub fn stored_path(&self) -> &str {
+        self.stored_as.as_ref().unwrap_or(&self.path)
+    }
+
     /// Returns the entry of a file without rows.
     #[must_use]
     pub const fn new(path: String, kind: FileKind, task: u32) -> Self {
@@ -304,6 +313,7 @@ impl PublishedFile {
             task,
             min_event_time_ms: None,
             max_event_time_ms: None,
+            stored_as: None,
             ranges: Vec::new(),
         }
     }
@@ -461,6 +471,9 @@ pub struct TablePin {
     pub uuid: Uuid,
     /// The id of each field of the files, followed by the ids of those inside it.
     pub field_ids: Vec<i32>,
+    /// The path in the table's location below which the data files of runs lie, unless they lie in their runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<String>,
 }
 
 /// The origin of a run that holds runs of a plain dataset.

@@ -15,6 +15,7 @@ use loader_rows::untaken::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::envelope::{self, Document, Feature};
+use crate::layout::RunNumber;
 use crate::manifest::{
     AcceptedGap, BUILD, CompleteHour, LeftOut, Manifest, OriginalTopic, PartitionKey,
     PartitionState, QuarantineConfig, RunRef, TablePin,
@@ -102,6 +103,7 @@ impl Document for Plan {
 
     fn features() -> Vec<Feature<Self>> {
         vec![
+            ("data-in-location", Self::writes_in_place),
             ("quarantine", |plan| plan.quarantine.is_some()),
             ("bad-times", |plan| plan.keeps_bad_times),
             ("column-aliases", |plan| plan.schema.has_column_aliases()),
@@ -387,6 +389,18 @@ impl Plan {
         settings.key_format.clone_from(&self.key_format);
         settings.field_ids = self.table.as_ref().map(|table| table.field_ids.clone());
         settings
+    }
+
+    /// Returns true if tasks write data files at their final paths. These have the run's number, so the plan cannot rebase.
+    #[must_use]
+    pub fn writes_in_place(&self) -> bool {
+        self.table.as_ref().is_some_and(|pin| pin.data.is_some())
+    }
+
+    /// The number of the run, unless it rebases.
+    #[must_use]
+    pub fn number(&self) -> RunNumber {
+        self.base.map_or(RunNumber(1), |base| base.number.next())
     }
 
     /// Returns the format of one part of the records.

@@ -141,6 +141,29 @@ impl PrunedDays {
 }
 
 impl Removal {
+    /// Stores the record under exactly this number. Returns false if another has it.
+    pub async fn record_as(&self, location: &DatasetLocation, number: u64) -> Result<bool, Error> {
+        let file = PendingFile::write(
+            &*location.store,
+            &location.layout.removals(),
+            ".tmp",
+            &envelope::encode(self)?,
+        )
+        .await?;
+        match file
+            .put_if_absent(
+                &location
+                    .layout
+                    .removals()
+                    .join(&format!("{number:06}.json")),
+            )
+            .await
+        {
+            Err(StoreError::AlreadyExists { .. }) => Ok(false),
+            put => Ok(put.map(|()| true)?),
+        }
+    }
+
     /// Stores the record under the next number, and returns that.
     pub async fn record(&self, location: &DatasetLocation) -> Result<u64, Error> {
         let (store, directory) = (&*location.store, location.layout.removals());
@@ -176,6 +199,8 @@ pub struct Removals {
     /// The versions of each replaced file, newest last.
     versions: BTreeMap<RunNumber, BTreeMap<String, Vec<PublishedFile>>>,
     pruned: Vec<PrunedDays>,
+    /// The number of the newest record.
+    pub last: u64,
     /// The records that erase something, by their numbers.
     erasures: BTreeMap<u64, ErasureHeader>,
 }
@@ -217,6 +242,7 @@ impl Removals {
         while let Some((number, removal)) = read.next().await {
             let removal: Removal = removal?.unwrap_or_default();
             all.pruned.extend(removal.pruned);
+            all.last = number;
             if !removal.erased.is_empty() {
                 let Removal { at_ms, follows, .. } = removal;
                 all.erasures
@@ -291,6 +317,18 @@ impl Removals {
             .map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the version whose path is current: in a bucket, the record alone replaces a file.
+    #[must_use]
+    pub fn located<'a>(
+        &'a self,
+        run: RunNumber,
+        published: &'a PublishedFile,
+    ) -> &'a PublishedFile {
+        self.versions(run, &published.path)
+            .last()
+            .unwrap_or(published)
+    }
+
     /// Returns the version that has the stored file's length; `None` if no erasure has written one.
     pub async fn replacement(
         &self,
@@ -299,7 +337,10 @@ impl Removals {
         path: &str,
     ) -> Result<Option<&PublishedFile>, Error> {
         let versions = self.versions(run, path);
-        let (Ok(stored), [_, ..]) = (location.file(run, path), versions) else {
+        if location.is_in_bucket() {
+            return Ok(versions.last());
+        }
+        let (Ok(stored), [_, ..]) = (location.run_files(run, None).locate(path), versions) else {
             return Ok(None);
         };
         let length = location.store.stat(&stored).await?.map(|entry| entry.len);
@@ -341,7 +382,7 @@ impl Removals {
             .iter()
             .filter_map(|file| prefixes(&file.path).find(|prefix| !needed.contains(prefix)));
         for top in tops.collect::<BTreeSet<_>>() {
-            trash(location, &location.file(run.number, top)?).await?;
+            trash(location, &location.run_files(number, None).locate(top)?).await?;
         }
         Ok(())
     }
@@ -350,7 +391,7 @@ impl Removals {
     pub async fn intact<'a>(
         &'a self,
         location: &DatasetLocation,
-        run: RunNumber,
+        run: &Manifest,
         published: &'a PublishedFile,
     ) -> Result<Option<&'a PublishedFile>, Error> {
         match self.identify(location, run, published).await {
@@ -363,15 +404,15 @@ impl Removals {
     pub async fn identify<'a>(
         &'a self,
         location: &DatasetLocation,
-        run: RunNumber,
+        run: &Manifest,
         published: &'a PublishedFile,
     ) -> Result<Option<&'a PublishedFile>, Error> {
-        let Ok(path) = location.file(run, &published.path) else {
+        let Ok(path) = location.file(run, self.located(run.number, published)) else {
             return Ok(None);
         };
         let checksum = checksum_of(&*location.store, &path).await?;
         let mut versions = self
-            .versions(run, &published.path)
+            .versions(run.number, &published.path)
             .iter()
             .rev()
             .chain([published]);

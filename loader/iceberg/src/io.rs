@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use loader_store::ops::{make_all_directories, with_retries, write_unique};
+use loader_store::s3::is_bucket_uri;
 use loader_store::{Store, StorePath, Stores};
 use uuid::Uuid;
 
@@ -19,13 +20,15 @@ pub struct FileIo {
     others: Arc<Stores>,
 }
 
-/// Returns the path of a URI, without the scheme and the authority, which writers spell in many ways.
+/// Returns the path of a URI, without the scheme and the authority, which writers spell in many ways. A bucket is
+/// part of the path.
 #[must_use]
 pub fn path_of(uri: &str) -> String {
     let path = match uri
         .split_once(':')
         .filter(|(scheme, _)| !scheme.contains('/'))
     {
+        Some((_, rest)) if is_bucket_uri(uri) => rest,
         Some((_, rest)) => match rest.strip_prefix("//") {
             Some(rest) => rest.split_once('/').map_or("", |(_, path)| path),
             None => rest,
@@ -51,6 +54,14 @@ impl FileIo {
         if let Some(path) = at_home {
             return Ok((Arc::clone(&self.home), path));
         }
+        if is_bucket_uri(uri) != self.home.as_bucket().is_some() {
+            return Err(Error::unsupported(
+                format!(
+                    "the table has the path {uri}, but a table lies in a bucket exactly if its dataset does"
+                ),
+                "change `output.dataset`; or drop the table if it is new, and set `iceberg.location`",
+            ));
+        }
         // Files are compared by their paths, which a mount table changes.
         if uri.to_ascii_lowercase().starts_with("viewfs:") {
             return Err(Error::unsupported(
@@ -61,7 +72,7 @@ impl FileIo {
         self.others.open(uri).await.map_err(|error| match error {
             loader_store::Error::Location { .. } => Error::unsupported(
                 format!("cannot use the table's path: {error}"),
-                "logferry writes tables on HDFS and local disks; for a new table, set `iceberg.location`",
+                "logferry writes tables on HDFS, S3 and local disks; for a new table, set `iceberg.location`",
             ),
             other => other.into(),
         })

@@ -140,7 +140,11 @@ impl TableMetadata {
                 format!(
                     "the table of {origin} has format version {version}, and logferry writes only version 2"
                 ),
-                "use a table with the property 'format-version' = '2'",
+                if version < 2 {
+                    "set the table's property 'format-version' to '2'"
+                } else {
+                    "Iceberg cannot lower a version: if nothing was written since the upgrade, drop the table without purging it, and register its last metadata file of version 2; otherwise load into a new table"
+                },
             ));
         }
         let mut metadata: Self = serde_json::from_slice(json).map_err(invalid)?;

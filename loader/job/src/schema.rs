@@ -26,7 +26,7 @@ pub fn describe<'a>(
             &*session.job().of_dataset(&target.location),
             session.locate(&target.location).await?,
         );
-        if job.iceberg.is_some() && dialect.is_some() {
+        if job.table().is_some() && dialect.is_some() {
             return Err(Failure::usage(
                 "the job's loads create its Iceberg table themselves, so it needs no statements",
             )

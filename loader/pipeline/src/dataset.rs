@@ -68,7 +68,7 @@ impl OpenDataset {
 
     /// The age at which the job's table expires rows.
     pub fn keep(&self) -> Option<Period> {
-        self.session.job().iceberg.as_ref()?.keep
+        self.session.job().table()?.keep
     }
 
     /// Compares a plan with each kind of table, and changes nothing.

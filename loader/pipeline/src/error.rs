@@ -186,6 +186,12 @@ pub enum Error {
         /// The symptom.
         what: String,
     },
+    /// A run whose files have their final paths cannot be published, although no other run has its records.
+    #[error("the run's files cannot be published: {what}")]
+    Outdated {
+        /// The reason.
+        what: String,
+    },
     /// The response to the publishing rename was lost, and its outcome cannot be checked.
     #[error(
         "it is unknown whether run {number} was published: the response was lost and the store is unavailable"
@@ -287,6 +293,7 @@ impl From<loader_dataset::Error> for Error {
             Dataset::Damaged { path, damage } => Self::Damaged { path, damage },
             Dataset::Inconsistent { path, problem } => Self::Inconsistent { path, problem },
             Dataset::Fenced { what } => Self::Fenced { what },
+            Dataset::Outdated { what } => Self::Outdated { what },
             Dataset::Moved { number, moved } => Self::Moved { number, moved },
             Dataset::PublishUnknown { number, source } => Self::PublishUnknown { number, source },
             Dataset::Store(error) => Self::Store(error),
@@ -454,7 +461,7 @@ impl Error {
             | Self::TooMuchUntaken { .. }
             | Self::TooManyRejected { .. }
             | Self::TooManyGroups { .. } => Exit::Data,
-            Self::Fenced { .. } | Self::Moved { .. } => Exit::Fenced,
+            Self::Fenced { .. } | Self::Moved { .. } | Self::Outdated { .. } => Exit::Fenced,
             Self::Stopped => Exit::Stopped,
             Self::PublishUnknown { .. } | Self::Spill { .. } => Exit::Unavailable,
             Self::Source(error) => source_exit(error),
@@ -572,6 +579,7 @@ impl Error {
             Self::TooManyGroups { .. } => {
                 "raise `limits.max_groups`, group more coarsely, or narrow the time window in `grouping`"
             }
+            Self::Outdated { .. } => "run the command again; nothing was published",
             Self::Fenced { .. } | Self::Moved { .. } => {
                 "nothing is wrong: the next run continues where the other run ended"
             }
@@ -687,7 +695,9 @@ fn source_remedy(error: &broker_client::Error) -> Option<String> {
 fn store_exit(error: &loader_store::Error) -> Exit {
     if matches!(
         error,
-        loader_store::Error::Location { .. } | loader_store::Error::HadoopConfig { .. }
+        loader_store::Error::Location { .. }
+            | loader_store::Error::HadoopConfig { .. }
+            | loader_store::Error::BucketSettings { .. }
     ) || matches!(error, loader_store::Error::Kerberos { source, .. } if source.is_in_settings())
     {
         return Exit::Usage;

@@ -24,6 +24,7 @@ use bytesize::ByteSize;
 pub use loader_dataset::manifest::{FileFormat, QuarantineConfig};
 pub use loader_dataset::plan::Isolation;
 use loader_store::Login;
+use loader_store::S3Settings;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
@@ -101,6 +102,9 @@ pub struct JobConfig {
     /// The Iceberg table that the files belong to. Without it the dataset is plain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iceberg: Option<IcebergConfig>,
+    /// The settings for object storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Settings>,
     /// The commands that run after a load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hooks: Option<HooksConfig>,
@@ -435,6 +439,7 @@ impl JobConfig {
             yarn: None,
             hive: None,
             iceberg: None,
+            s3: None,
             hooks: None,
             metrics: None,
             audit: None,

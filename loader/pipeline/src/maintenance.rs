@@ -18,6 +18,7 @@ pub mod prune_days;
 pub mod retry;
 pub mod rewind;
 pub mod status;
+mod stray_rejects;
 #[cfg(test)]
 mod tests;
 pub mod verify;

@@ -335,6 +335,32 @@ pub enum Error {
         /// The problem.
         reason: String,
     },
+    /// A request to object storage has failed.
+    #[error("cannot {operation} s3:/{path}: {problem}")]
+    #[non_exhaustive]
+    Bucket {
+        /// The operation.
+        operation: Operation,
+        /// The bucket and the key.
+        path: StorePath,
+        /// The server's answer, or the reason that there is none.
+        problem: String,
+        /// The answer's HTTP status.
+        status: Option<u16>,
+        /// The advice for it.
+        remedy: &'static str,
+        /// True if waiting may help.
+        may_pass: bool,
+    },
+    /// The settings for a bucket, or its server, cannot be used.
+    #[error("cannot use s3:/{path}: {reason}")]
+    #[non_exhaustive]
+    BucketSettings {
+        /// The bucket, or a prefix in it.
+        path: StorePath,
+        /// The problem.
+        reason: String,
+    },
     /// Any other error.
     #[error("cannot {operation} {path}")]
     Io {
@@ -368,6 +394,7 @@ impl Error {
             | Self::Kerberos { .. }
             | Self::Authentication { .. }
             | Self::KeyServer { .. }
+            | Self::Bucket { .. }
             | Self::Io { .. } => ErrorKind::Unavailable,
             Self::NotFound { .. }
             | Self::AlreadyExists { .. }
@@ -379,6 +406,7 @@ impl Error {
             | Self::CrossVolume { .. }
             | Self::RenameUnsupported { .. }
             | Self::Location { .. }
+            | Self::BucketSettings { .. }
             | Self::HadoopConfig { .. } => ErrorKind::Caller,
         }
     }
@@ -396,13 +424,29 @@ impl Error {
                 | Self::FileLease { .. }
                 | Self::WriteFailed { .. }
                 | Self::ReadFailed { .. }
+                | Self::Bucket { may_pass: true, .. }
         ) || matches!(self, Self::Kerberos { source, .. } if source.may_pass())
+    }
+
+    /// Returns true if the user lacks a right.
+    #[must_use]
+    pub const fn is_denial(&self) -> bool {
+        matches!(
+            self,
+            Self::PermissionDenied { .. }
+                | Self::Bucket {
+                    status: Some(403),
+                    ..
+                }
+        )
     }
 
     /// Returns one line of advice for the operator, shown after `try:`.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
+            Self::Bucket { remedy, .. } => remedy,
+            Self::BucketSettings { .. } => "see `logferry docs object-storage`",
             Self::NotFound { .. } => "check the path; another run may have moved or pruned it",
             Self::AlreadyExists { .. } => {
                 "another run or user created it first; check its contents before removing anything"

@@ -25,7 +25,7 @@ use crate::{
 };
 mod access;
 mod clients;
-mod conf;
+pub(crate) mod conf;
 mod errors;
 mod modes;
 mod namenodes;

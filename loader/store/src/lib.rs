@@ -1,4 +1,5 @@
-//! Write-once storage with a rename that never overwrites: local directories and HDFS.
+//! Write-once storage with a rename that never overwrites: local directories and HDFS. Buckets have a conditional put
+//! instead, and no directories.
 //!
 //! ```text
 //!  open("hdfs://nn:8020/warehouse/views") ──► (Arc<dyn Store>, StorePath)
@@ -34,6 +35,8 @@ mod location;
 pub mod ops;
 mod path;
 mod retry;
+#[doc(hidden)]
+pub mod s3;
 mod stores;
 
 #[cfg(any(test, feature = "conformance"))]
@@ -49,6 +52,7 @@ pub use hdfs::{HdfsStore, Quota, Usage};
 pub use local::LocalStore;
 pub use path::{InvalidStorePath, StorePath};
 pub use retry::{Patience, Tries};
+pub use s3::S3Settings;
 pub use stores::Stores;
 
 /// The kind of an entry.
@@ -118,6 +122,12 @@ pub trait Store: Send + Sync + std::fmt::Debug {
     #[doc(hidden)]
     fn is_local(&self) -> bool {
         false
+    }
+
+    /// Returns the store if it is object storage. Internal to logferry.
+    #[doc(hidden)]
+    fn as_bucket(&self) -> Option<&s3::S3Store> {
+        None
     }
 
     /// Returns `path` as a URI for other programs: `hdfs://nn:8020/a/b`, `file:///a/b`. Nothing is escaped.
@@ -270,6 +280,12 @@ pub trait FileWriter: Send + std::fmt::Debug {
     /// [`Error::SafeMode`], [`Error::NotFound`] if the file was deleted.
     async fn write(&mut self, bytes: Bytes) -> Result<()>;
 
+    /// Gives the file another path, if it has none in the store before it is closed. Internal to logferry.
+    #[doc(hidden)]
+    fn retarget(&mut self, _path: &StorePath) -> bool {
+        false
+    }
+
     /// Makes everything written, and the file's name, durable, and returns its length.
     ///
     /// # Errors
@@ -318,6 +334,7 @@ impl Default for StoreConfig {
 /// | `hdfs://nameservice/a/b` | its namenodes, from hdfs-site.xml |
 /// | `hdfs:///a/b`, `hdfs:/a/b` | `fs.defaultFS` of core-site.xml |
 /// | `viewfs://table/a/b`, `viewfs:///a/b` | the target of the link in Hadoop's mount table |
+/// | `s3://bucket/a/b`, `s3a://bucket/a/b` | object storage, as `AWS_*` or Hadoop configure it |
 /// | `file:///a/b`, `/a/b`, `a/b` | the local file system; relative to the working directory |
 /// | `~/a/b` | the local file system, below the home directory |
 ///

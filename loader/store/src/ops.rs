@@ -84,6 +84,52 @@ pub async fn list_if_any(store: &dyn Store, directory: &StorePath) -> Result<Vec
     }
 }
 
+/// Makes a path exist: as a directory, which needs no DataNode, or as an empty key.
+pub async fn set_flag(store: &dyn Store, path: &StorePath) -> Result<()> {
+    match store.as_bucket() {
+        Some(_) => store.replace(path, Bytes::new()).await,
+        None => make_directory(store, path).await,
+    }
+}
+
+/// Lists the files at any depth below a directory that may not exist.
+pub async fn list_below(store: &dyn Store, directory: &StorePath) -> Result<Vec<crate::Entry>> {
+    if let Some(bucket) = store.as_bucket() {
+        return bucket.list_keys(directory, "", None).await;
+    }
+    let (mut files, mut open) = (Vec::new(), vec![directory.clone()]);
+    while !open.is_empty() {
+        let listed = concurrently(
+            open.iter()
+                .map(|at| Box::pin(list_if_any(store, at)) as _)
+                .collect(),
+        )
+        .await?;
+        let (directories, more): (Vec<_>, Vec<_>) = listed
+            .into_iter()
+            .flatten()
+            .partition(crate::Entry::is_directory);
+        files.extend(more);
+        open = directories.into_iter().map(|entry| entry.path).collect();
+    }
+    Ok(files)
+}
+
+/// Deletes files that lie below one directory.
+pub async fn delete_files(store: &dyn Store, files: &[StorePath]) -> Result<()> {
+    match store.as_bucket() {
+        Some(bucket) => bucket.delete_keys(files).await,
+        None => concurrently(
+            files
+                .iter()
+                .map(|file| Box::pin(delete(store, file)) as _)
+                .collect(),
+        )
+        .await
+        .map(drop),
+    }
+}
+
 /// Overwrites an advisory file.
 pub async fn overwrite(store: &dyn Store, path: &StorePath, bytes: Bytes) -> Result<()> {
     with_retries(store, || store.replace(path, bytes.clone())).await
@@ -114,14 +160,33 @@ pub async fn write_unique(
     .await
 }
 
-/// A complete file under a unique temporary name. Under its final name, readers see all of it or nothing.
+/// A complete file under a unique temporary name. Under its final name, readers see all of it or nothing. In a bucket,
+/// where a put is atomic, it waits in memory instead.
 #[derive(Debug)]
 pub struct PendingFile<'a> {
     pub store: &'a dyn Store,
     pub path: StorePath,
+    unsent: Option<Bytes>,
 }
 
 impl<'a> PendingFile<'a> {
+    /// Takes a file that has been written.
+    pub const fn at(store: &'a dyn Store, path: StorePath) -> Self {
+        Self {
+            store,
+            path,
+            unsent: None,
+        }
+    }
+
+    /// Deletes it, after it has not got its name.
+    pub async fn discard(&self) -> Result<()> {
+        match self.unsent {
+            Some(_) => Ok(()),
+            None => delete(self.store, &self.path).await,
+        }
+    }
+
     /// Writes it into `directory`, under a name that ends in `suffix`.
     pub async fn write(
         store: &'a dyn Store,
@@ -130,18 +195,33 @@ impl<'a> PendingFile<'a> {
         bytes: &Bytes,
     ) -> Result<Self> {
         let name = |uuid| format!("new-{uuid}{suffix}");
-        let path = write_unique(store, directory, &name, bytes).await?;
-        Ok(Self { store, path })
+        if store.as_bucket().is_some() {
+            return Ok(Self {
+                store,
+                path: directory.join(&name(Uuid::new_v4())),
+                unsent: Some(bytes.clone()),
+            });
+        }
+        Ok(Self::at(
+            store,
+            write_unique(store, directory, &name, bytes).await?,
+        ))
     }
 
     /// Gives it a name that must be free. Of several writers, all but one get [`Error::AlreadyExists`].
     pub async fn put_if_absent(&self, target: &StorePath) -> Result<()> {
-        rename_idempotent(self.store, &self.path, target).await
+        match &self.unsent {
+            Some(bytes) => with_retries(self.store, || self.store.put(target, bytes.clone())).await,
+            None => rename_idempotent(self.store, &self.path, target).await,
+        }
     }
 
     /// Puts it in the place of `target`, which may exist.
     pub async fn put_atomic(&self, target: &StorePath) -> Result<()> {
-        self.store.rename_overwriting(&self.path, target).await
+        match &self.unsent {
+            Some(bytes) => self.store.replace(target, bytes.clone()).await,
+            None => self.store.rename_overwriting(&self.path, target).await,
+        }
     }
 }
 

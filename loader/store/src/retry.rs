@@ -118,7 +118,10 @@ impl Patience {
         } else {
             let is_silence = matches!(
                 error,
-                Error::Unreachable { .. } | Error::Timeout { .. } | Error::Kerberos { .. }
+                Error::Unreachable { .. }
+                    | Error::Timeout { .. }
+                    | Error::Kerberos { .. }
+                    | Error::Bucket { .. }
             );
             !is_silence || self.seen.answer.load(Ordering::Relaxed)
         };

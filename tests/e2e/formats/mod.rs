@@ -47,7 +47,7 @@ fn job(broker: &OurBroker, records: &str) -> Job {
 
 impl Loaded {
     #[track_caller]
-    fn warns(&self, things: &[&str]) {
+    pub(crate) fn warns(&self, things: &[&str]) {
         for thing in things {
             assert_has(&self.stderr, thing);
         }

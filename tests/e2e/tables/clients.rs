@@ -32,6 +32,7 @@ pub(crate) fn program(name: &str, has_spark: bool) -> Command {
     command.envs([
         ("SPARK_LOCAL_IP", "127.0.0.1"),
         ("TZ", "UTC"),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
         ("NO_PROXY", "*"),
     ]);
     command

@@ -1,5 +1,6 @@
 //! Iceberg tables, their maintenance, and erasure. Each rule is in docs/internals/table-protocol.md.
 
+mod buckets;
 mod campaign;
 pub(crate) mod catalogs;
 pub(crate) mod clients;

@@ -1,4 +1,5 @@
 import java.net.InetSocketAddress;
+import java.util.HashMap;
 import java.util.Map;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.iceberg.CatalogUtil;
@@ -16,11 +17,16 @@ public final class RestCatalog {
     private RestCatalog() {}
 
     public static void main(String[] arguments) throws Exception {
-        Map<String, String> settings = Map.of(
+        Map<String, String> defaults = Map.of(
                 "uri", "jdbc:sqlite:" + arguments[1] + "/catalog.db",
                 "warehouse", "file://" + arguments[1] + "/warehouse",
                 "jdbc.schema-version", "V1",
                 "clients", "1");
+        Map<String, String> settings = new HashMap<>(defaults);
+        // Further arguments are the names and values of properties.
+        for (int at = 2; at < arguments.length; at += 2) {
+          settings.put(arguments[at], arguments[at + 1]);
+        }
         Catalog catalog =
                 CatalogUtil.loadCatalog("org.apache.iceberg.jdbc.JdbcCatalog", "test", settings, new Configuration());
         ((SupportsNamespaces) catalog).createNamespace(Namespace.of("db"));

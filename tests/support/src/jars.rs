@@ -157,6 +157,8 @@ pub const ICEBERG_REST: Jars = Jars {
     version: "1.12.0",
     artifacts: &[
         "org.apache.iceberg:iceberg-core:$",
+        "org.apache.iceberg:iceberg-aws:$",
+        "org.apache.iceberg:iceberg-aws-bundle:$",
         "org.apache.iceberg:iceberg-core:$:tests",
         "org.apache.iceberg:iceberg-api:$:tests",
         "org.eclipse.jetty.ee10:jetty-ee10-servlet:12.1.12",
@@ -173,7 +175,10 @@ pub const ICEBERG_REST: Jars = Jars {
 pub const ICEBERG_SPARK: Jars = Jars {
     name: "iceberg-spark",
     version: ICEBERG_REST.version,
-    artifacts: &["org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:$"],
+    artifacts: &[
+        "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:$",
+        "org.apache.iceberg:iceberg-aws-bundle:$",
+    ],
 };
 
 /// Kafka Connect with Iceberg's sink.
@@ -186,6 +191,8 @@ pub const ICEBERG_CONNECT: Jars = Jars {
         "org.apache.iceberg:iceberg-kafka-connect:$",
         "org.apache.iceberg:iceberg-parquet:$",
         "org.apache.iceberg:iceberg-orc:$",
+        "org.apache.iceberg:iceberg-aws:$",
+        "org.apache.iceberg:iceberg-aws-bundle:$",
         "org.slf4j:slf4j-simple:1.7.36",
         "org.apache.hadoop:hadoop-client-api:3.4.2",
         "org.apache.hadoop:hadoop-client-runtime:3.4.2",

@@ -28,6 +28,24 @@ impl RestCatalog {
     /// # Errors
     /// If the jars cannot be fetched, or it does not start within three minutes.
     pub fn start() -> Result<Self> {
+        Self::with_properties(&[])
+    }
+
+    /// Starts a catalog whose warehouse is `s3://lake/warehouse`.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn in_bucket(server: &crate::S3Server) -> Result<Self> {
+        Self::with_properties(
+            &[
+                server.iceberg_properties(),
+                vec![("warehouse", "s3://lake/warehouse".to_owned())],
+            ]
+            .concat(),
+        )
+    }
+
+    fn with_properties(properties: &[(&str, String)]) -> Result<Self> {
         let (scratch, jars) = (
             Scratch::new("logferry-catalog-")?,
             jars::ICEBERG_REST.fetch()?,
@@ -40,7 +58,9 @@ impl RestCatalog {
         );
         command
             .args(["RestCatalog", &port.to_string()])
-            .arg(scratch.path());
+            .arg(scratch.path())
+            .args(properties.iter().flat_map(|(name, value)| [*name, value]))
+            .env("AWS_EC2_METADATA_DISABLED", "true");
         let process = Process::start("catalog", &command, &scratch.path().join("catalog.log"))?;
         scratch.used_by(&process)?;
         process.wait_ready(START_TIMEOUT, |_| {

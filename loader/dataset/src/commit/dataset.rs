@@ -99,12 +99,7 @@ impl Dataset {
     /// # Errors
     /// Any store error. Also fails if the store's rename could overwrite or is not atomic.
     pub async fn make(self, location: &DatasetLocation) -> Result<Self, Error> {
-        let semantics = location.store.rename_semantics();
-        if !semantics.atomic_directory_rename || !semantics.never_overwrites {
-            return Err(Error::UnsupportedStore {
-                store: location.store.describe(),
-            });
-        }
+        super::run_log::require_exclusion(location).await?;
         let store = &location.store;
         make_directories(location).await?;
         failpoint!("dataset.directories");
@@ -115,7 +110,7 @@ impl Dataset {
         match file.put_if_absent(&location.layout.dataset()).await {
             Ok(()) => {}
             Err(loader_store::Error::AlreadyExists { .. }) => {
-                ops::delete(&**store, &file.path).await?;
+                file.discard().await?;
             }
             // During a long pause, another load created the dataset and removed the temporary file.
             Err(loader_store::Error::NotFound { .. }) => {}
@@ -144,7 +139,7 @@ pub fn is_same_grouping(one: &Grouping, other: &Grouping) -> bool {
 /// Any store error.
 pub async fn make_directories(location: &DatasetLocation) -> Result<(), Error> {
     for directory in [location.layout.all_staging(), location.layout.trash()] {
-        if location.store.stat(&directory).await?.is_none() {
+        if !location.is_in_bucket() && location.store.stat(&directory).await?.is_none() {
             ops::make_all_directories(&*location.store, &directory).await?;
         }
     }

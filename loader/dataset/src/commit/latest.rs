@@ -3,8 +3,12 @@
 //! Planning, `status` and `verify --newest` must not read every run: they cost one listing and one or two
 //! manifests. Tests count the calls, and the `many_runs` example builds a dataset to measure.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use loader_store::Entry;
 use loader_store::{EntryKind, StorePath, ops};
 
 use super::dataset::Dataset;
@@ -35,6 +39,10 @@ impl RunListing {
     /// Any store error.
     pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
         let mut listing = Self::default();
+        if location.is_in_bucket() {
+            listing.numbers = run_entries(location, None).await?.into_keys().collect();
+            return Ok(listing);
+        }
         let root = location.layout.root();
         for (name, kind) in location.store.list_names(root).await? {
             match RunNumber::from_directory(&name) {
@@ -50,6 +58,32 @@ impl RunListing {
         listing.numbers.sort_unstable();
         Ok(listing)
     }
+}
+
+/// Returns each run's directory, or its manifest in a bucket. There, it may leave out the runs before `from`.
+pub(super) async fn run_entries(
+    location: &DatasetLocation,
+    from: Option<RunNumber>,
+) -> Result<BTreeMap<RunNumber, Entry>, Error> {
+    /// Keys sort like their numbers only while those have six digits.
+    const SORTED: Range<u64> = 2..990_000;
+    let root = location.layout.root();
+    // Some servers skip all keys below the one after which a listing starts.
+    let after = from
+        .filter(|run| SORTED.contains(&run.0))
+        .map(|run| location.layout.run(RunNumber(run.0 - 1)));
+    let entries = match location.store.as_bucket() {
+        Some(bucket) => bucket.list_keys(root, "run=", after.as_ref()).await?,
+        None => ops::list_if_any(&*location.store, root).await?,
+    };
+    Ok(entries
+        .into_iter()
+        .filter_map(|entry| {
+            let number =
+                RunNumber::from_directory(entry.path.relative_to(root)?.split('/').next()?)?;
+            (entry.path == location.proof_of_run(number)).then_some((number, entry))
+        })
+        .collect())
 }
 
 /// Numbers of all published runs, ascending.
@@ -117,6 +151,13 @@ pub fn missing_run_error(
 /// # Errors
 /// See [`checked_run_numbers`].
 pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
+    if location.is_in_bucket() {
+        let last = read_last(location).await?;
+        let newest = run_entries(location, last).await?.into_keys().next_back();
+        if newest >= last {
+            return Ok(newest);
+        }
+    }
     Ok(checked_run_numbers(location).await?.last().copied())
 }
 
@@ -132,8 +173,8 @@ pub async fn is_still_newest(
         return Ok(latest_number(location).await?.is_none());
     };
     Ok(
-        !exists(location, &location.layout.run(number.next())).await?
-            && exists(location, &location.layout.run(number)).await?,
+        !exists(location, &location.proof_of_run(number.next())).await?
+            && exists(location, &location.proof_of_run(number)).await?,
     )
 }
 

@@ -167,15 +167,12 @@ pub struct CoveredRuns {
 impl CoveredRuns {
     /// Lists the runs up to `last`, and opens none.
     pub async fn list(location: &DatasetLocation, last: RunRef) -> Result<Self, Error> {
-        let entries = ops::list_if_any(&*location.store, location.layout.root()).await?;
-        let checksum = entries
-            .iter()
-            .filter(|entry| {
-                RunNumber::from_directory(entry.name()).is_some_and(|run| run <= last.number)
-            })
-            .map(|entry| {
+        let runs = super::latest::run_entries(location, None).await?;
+        let checksum = runs
+            .range(..=last.number)
+            .map(|(number, entry)| {
                 crc32c::crc32c_append(
-                    crc32c::crc32c(entry.name().as_bytes()),
+                    crc32c::crc32c(number.directory().as_bytes()),
                     &entry.modified_ms.to_le_bytes(),
                 )
             })

@@ -1,21 +1,58 @@
 //! The run log: the steps that finish a task, publish a run, fence a driver and discard data. Only this module knows that
-//! each of them is the rename of a directory. Single files appear through [`ops::PendingFile`].
+//! each of them is the rename of a directory, or in a bucket one of the `claims`.
+//! Single files appear through [`ops::PendingFile`].
 
 mod assemble;
 mod attempt;
+mod claims;
 mod publish;
 pub mod trash;
 
+use loader_store::{Entry, EntryKind};
 use loader_store::{Result, Store, StorePath, ops};
 use uuid::Uuid;
 
 pub use self::assemble::{Tree, assemble, list_files};
 pub use self::attempt::{Attempt, finished};
+pub use self::claims::require_exclusion;
 pub use self::publish::{publish, publish_as};
 use crate::DatasetLocation;
 
+/// Creates a staging directory, and returns its uuid.
+pub(super) async fn begin_staging(location: &DatasetLocation) -> Result<Uuid, crate::Error> {
+    if let Some(bucket) = location.store.as_bucket() {
+        require_exclusion(location).await?;
+        return Ok(claims::begin_staging(location, bucket).await?);
+    }
+    let run = Uuid::new_v4();
+    ops::make_directory(&*location.store, location.layout.staging(run).directory()).await?;
+    Ok(run)
+}
+
+/// Lists the directories in one that may not exist. In a bucket, each has the time of its oldest key.
+pub async fn list_directories(store: &dyn Store, parent: &StorePath) -> Result<Vec<Entry>> {
+    let Some(bucket) = store.as_bucket() else {
+        return ops::list_if_any(store, parent).await;
+    };
+    let keys = bucket.list_keys(parent, "", None).await?.into_iter();
+    let mut found = Vec::from_iter(keys.filter_map(|key| {
+        Some(Entry {
+            path: parent.join(key.path.relative_to(parent)?.split_once('/')?.0),
+            kind: EntryKind::Directory,
+            len: 0,
+            ..key
+        })
+    }));
+    found.sort_by(|one, next| (&one.path, one.modified_ms).cmp(&(&next.path, next.modified_ms)));
+    found.dedup_by(|next, one| next.path == one.path);
+    Ok(found)
+}
+
 /// Gives a dead run's staging directory a new uuid, which invalidates all paths of its old driver.
 pub(super) async fn take_over(location: &DatasetLocation, dead: &StorePath) -> Result<Uuid> {
+    if let Some(bucket) = location.store.as_bucket() {
+        return claims::take_over(location, bucket, dead).await;
+    }
     let run = Uuid::new_v4();
     let paths = location.layout.staging(run);
     ops::rename_idempotent(&*location.store, dead, paths.directory()).await?;

@@ -58,6 +58,8 @@ pub(super) struct RemovableRun<'a> {
     location: &'a DatasetLocation,
     directory: StorePath,
     entries: Vec<Entry>,
+    /// The directory of its rejected records, if that lies outside it.
+    rejected: Option<StorePath>,
 }
 
 impl<'a> RemovableRun<'a> {
@@ -71,6 +73,7 @@ impl<'a> RemovableRun<'a> {
             location,
             directory,
             entries,
+            rejected: location.run_files(number, None).rejected,
         })
     }
 
@@ -120,8 +123,8 @@ impl<'a> RemovableRun<'a> {
 
     /// Deletes everything but the run's documents and a table's files. The run must be marked.
     pub(super) async fn delete_data(&self) -> Result<(), Error> {
-        for entry in self.data() {
-            trash(self.location, &entry.path).await?;
+        for path in Vec::from_iter(self.data().map(|entry| &entry.path).chain(&self.rejected)) {
+            trash(self.location, path).await?;
             failpoint!("prune.moved");
         }
         Ok(())

@@ -16,6 +16,7 @@ use super::latest::{exists, latest_manifest};
 use super::lease::{self, ExpiredLease, Lease};
 use super::run_log::take_over;
 use super::run_log::trash::{delete_or_warn, empty_trash, trash, trash_or_warn};
+use super::run_log::{begin_staging, list_directories};
 use crate::error::Error;
 use crate::layout::{DONE, StagingLayout};
 use crate::manifest::{BUILD, Manifest};
@@ -81,11 +82,7 @@ impl Staging {
 
     /// Lists the other staging directories, whether their owners are alive or not.
     pub async fn others(&self) -> Result<Vec<StorePath>, Error> {
-        let all = self
-            .location
-            .store
-            .list(&self.location.layout.all_staging())
-            .await?;
+        let all = list_all(&self.location).await?;
         Ok(all
             .into_iter()
             .map(|entry| entry.path)
@@ -94,11 +91,13 @@ impl Staging {
     }
 
     async fn make(location: &DatasetLocation, lease_timeout: Duration) -> Result<Self, Error> {
-        let run = Uuid::new_v4();
+        let run = begin_staging(location).await?;
         let paths = location.layout.staging(run);
-        ops::make_directory(&*location.store, paths.directory()).await?;
         failpoint!("staging.made");
-        let made = location.store.stat(paths.directory()).await?;
+        let made = location
+            .store
+            .stat(&location.proof_of_staging(&paths))
+            .await?;
         let made_at_ms = made
             .map(|entry| entry.modified_ms)
             .ok_or_else(|| taken_over(&paths))?;
@@ -175,7 +174,7 @@ impl Staging {
 
     /// Lets tasks in other processes pass over expired offsets.
     pub async fn accept_expiry(&self) -> Result<(), Error> {
-        let made = ops::make_directory(&*self.location.store, &self.paths.accepts_expiry()).await;
+        let made = ops::set_flag(&*self.location.store, &self.paths.accepts_expiry()).await;
         made.map_err(|e| self.fenced_if_gone(e))
     }
 
@@ -312,7 +311,9 @@ impl Staging {
     async fn resumed(&self, plan: Plan, fingerprint: &str) -> Result<Option<ResumedRun>, Error> {
         let newest = latest_manifest(&self.location).await?;
         let ours = plan.fingerprint == fingerprint && plan.build == BUILD;
-        let stands = ours && plan.continues(newest.as_ref()).is_ok();
+        let has_number =
+            !plan.writes_in_place() || plan.base == newest.as_ref().map(Manifest::run_ref);
+        let stands = ours && has_number && plan.continues(newest.as_ref()).is_ok();
         Ok(stands.then_some(ResumedRun { plan, newest }))
     }
 
@@ -332,7 +333,9 @@ impl Staging {
             lease_timeout: self.lease_timeout,
             lease: None,
         };
-        if let Err(error) = claimed.clear_attempts().await {
+        if !self.location.is_in_bucket()
+            && let Err(error) = claimed.clear_attempts().await
+        {
             tracing::warn!(%error, "cannot delete unfinished attempts");
         }
         // Renew immediately: a directory without a lease looks abandoned.
@@ -384,7 +387,39 @@ impl Staging {
             tracing::info!(path = %dead.path, "removing a dead run");
             trash_or_warn(&self.location, &dead.path).await;
         }
-        self.clear_leftovers().await;
+        if !self.location.is_in_bucket() {
+            self.clear_leftovers().await;
+        }
+        Ok(())
+    }
+
+    /// Waits while another job executes a plan that cannot rebase, or a slow job would always lose to a fast one.
+    pub async fn wait_for_other_jobs(&self, job: &str) -> Result<(), Error> {
+        let store = &*self.location.store;
+        for other in self.others().await?.into_iter().map(StagingLayout::at) {
+            let StoredPlan::Valid(plan) = stored_plan(&self.location, &other).await else {
+                continue;
+            };
+            let (mut renewed, mut has_warned) = (None, false);
+            while plan.writes_in_place()
+                && plan.job != job
+                && let Some(lease) = store.stat(&other.lease()).await?
+            {
+                renewed.take_if(|(ms, _)| *ms != lease.modified_ms);
+                let (_, seen) =
+                    renewed.get_or_insert_with(|| (lease.modified_ms, tokio::time::Instant::now()));
+                if lease::timeout_of(store, &lease, self.lease_timeout)
+                    .await
+                    .is_none_or(|timeout| self.age(&lease) + seen.elapsed() >= timeout)
+                {
+                    break;
+                }
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::info!(job = plan.job, "waiting for the load of another job");
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
         Ok(())
     }
 
@@ -434,7 +469,7 @@ impl Staging {
     async fn dead(&self) -> Result<Vec<DeadRun>, Error> {
         let store = &*self.location.store;
         let mut dead = Vec::new();
-        for entry in store.list(&self.location.layout.all_staging()).await? {
+        for entry in list_all(&self.location).await? {
             if entry.path == *self.paths.directory() {
                 continue;
             }
@@ -507,13 +542,18 @@ impl Staging {
     /// # Errors
     /// Any store error.
     pub async fn exists(&self) -> Result<bool, Error> {
-        exists(&self.location, self.paths.directory()).await
+        exists(&self.location, &self.location.proof_of_staging(&self.paths)).await
     }
 
     /// A missing parent inside staging means that another driver has taken the directory.
     pub fn fenced_if_gone(&self, error: loader_store::Error) -> Error {
         fenced_if_gone(&self.paths, error)
     }
+}
+
+/// Lists the staging directories, whether their owners are alive or not.
+pub async fn list_all(location: &DatasetLocation) -> loader_store::Result<Vec<Entry>> {
+    list_directories(&*location.store, &location.layout.all_staging()).await
 }
 
 /// See [`Staging::fenced_if_gone`]; for tasks, which know only the paths.

@@ -113,7 +113,18 @@ impl FileOutput {
     }
 
     /// Ends the file, and makes it durable.
-    pub async fn close(mut self) -> Result<WrittenFile, Error> {
+    pub async fn close(self) -> Result<WrittenFile, Error> {
+        self.close_with(&mut |_, _| {}).await
+    }
+
+    /// Like [`Self::close`], but first calls `last` with the writer and the checksum.
+    ///
+    /// # Errors
+    /// Encoding or the store fails.
+    pub async fn close_with(
+        mut self,
+        last: &mut (dyn FnMut(&mut dyn FileWriter, &str) + Send),
+    ) -> Result<WrittenFile, Error> {
         let mut tail = Vec::new();
         let rows = match self.encoder {
             Encoder::Parquet(mut encoder, _, open) => {
@@ -131,6 +142,7 @@ impl FileOutput {
         };
         let checksum = envelope::format_checksum(crc32c::crc32c_append(self.crc, &tail));
         self.writer.write(tail.into()).await?;
+        last(&mut *self.writer, &checksum);
         Ok(WrittenFile {
             rows,
             bytes: self.writer.close().await?,

@@ -14,6 +14,7 @@ use crate::cached_file::CachedFile;
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::PublishedFile;
+use crate::removals::Removals;
 
 /// The rows that are decoded at once. Rejected records may be large.
 const BATCH_ROWS: usize = 64;
@@ -56,7 +57,14 @@ pub async fn fold_rejected<S: Send + 'static>(
         path,
         problem: format!("cannot be read: {}", chain(error)),
     };
-    let path = location.file(run, &file.path)?;
+    let removals = if location.is_in_bucket() {
+        Removals::read(location).await?
+    } else {
+        Removals::default()
+    };
+    let path = location
+        .run_files(run, None)
+        .locate(removals.located(run, file).stored_path())?;
     let store = Arc::clone(&location.store);
     // An erasure may have replaced the file.
     let length = store

@@ -11,6 +11,9 @@ impl Document for Manifest {
 
     fn features() -> Vec<Feature<Self>> {
         vec![
+            ("data-in-location", |run| {
+                run.table.as_ref().is_some_and(|pin| pin.data.is_some())
+            }),
             ("retry", |run| run.retry.is_some()),
             ("quarantine", |run| run.alert.is_some()),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),

@@ -61,7 +61,9 @@ impl PathEntry {
     }
 
     async fn find(&self, version: u64) -> Result<Option<StorePath>> {
-        for ending in ENDINGS {
+        // In a bucket, only logferry may write such a table.
+        let endings = self.store.as_bucket().map_or(ENDINGS.len(), |_| 1);
+        for ending in ENDINGS.iter().take(endings) {
             if let Some(entry) = self
                 .store
                 .stat(&self.path(&format!("v{version}{ending}")))
@@ -97,13 +99,16 @@ impl PathEntry {
     }
 
     async fn write_temporary(&self, bytes: Bytes) -> Result<PendingFile<'_>> {
+        if self.store.as_bucket().is_some() {
+            return Ok(PendingFile::write(&*self.store, &self.root, "", &bytes).await?);
+        }
         let directory = self.store.uri(&self.root.join("metadata"));
         let uri = self
             .io
             .write_new(&directory, &|uuid| format!("{OWN_PREFIX}{uuid}.tmp"), bytes)
             .await?;
         let (store, path) = (&*self.store, self.io.locate(&uri).await?.1);
-        Ok(PendingFile { store, path })
+        Ok(PendingFile::at(store, path))
     }
 
     /// Points the hint at `version` or a later one. Only some readers look beyond it, so errors are warnings.
@@ -112,9 +117,11 @@ impl PathEntry {
             loop {
                 let temporary = self.write_temporary(version.to_string().into()).await?;
                 // Hadoop's local file system would compare the hint with its checksum of the old one.
-                self.store
-                    .delete(&self.path(&format!(".{HINT}.crc")))
-                    .await?;
+                if self.store.as_bucket().is_none() {
+                    self.store
+                        .delete(&self.path(&format!(".{HINT}.crc")))
+                        .await?;
+                }
                 temporary.put_atomic(&self.path(HINT)).await?;
                 match self.newest_from(version + 1).await? {
                     Some((newer, _)) => version = newer,
@@ -155,7 +162,7 @@ impl PathEntry {
                 Err(error) => return Err(error.into()),
             },
         };
-        drop(self.store.delete(&temporary.path).await);
+        drop(temporary.discard().await);
         Ok(outcome)
     }
 }

@@ -1,5 +1,7 @@
 //! A table in a catalog that speaks Iceberg's REST protocol.
 
+mod vended;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
+use loader_store::s3::{self, RequestSigner, S3Store};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, RequestBuilder, StatusCode};
@@ -16,6 +19,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
+use self::vended::VendedKeys;
 use super::{CatalogEntry, CommitOutcome, Table};
 use crate::commit::{Commit, NewTable};
 use crate::metadata::{MAX_BYTES, TableMetadata};
@@ -32,6 +36,8 @@ const CHECK_ADDRESS: &str = "check `iceberg.catalog`, and that the catalog is ru
 pub enum Credentials {
     /// None is needed.
     None,
+    /// Signature Version 4.
+    Signed(RequestSigner),
     /// A bearer token.
     Token(String),
     /// An OAuth client, which fetches its tokens.
@@ -64,6 +70,8 @@ pub struct RestSettings {
     pub credentials: Credentials,
     /// The timeout of each request.
     pub timeout: Duration,
+    /// Asks the catalog for keys to the files of its tables.
+    pub wants_keys: bool,
 }
 
 /// A client for one command.
@@ -137,7 +145,7 @@ impl Response {
         ) {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, ..) => (
                 String::new(),
-                "check the token or the OAuth client of `[iceberg]`, and its rights on the table",
+                "check the token, the OAuth client or the signing of `[iceberg]`, and its rights on the table",
             ),
             (_, Some(message), _) => (format!(": {message}"), "see the catalog's log"),
             (_, None, [b'<', ..]) => (", with HTML instead of JSON".to_owned(), CHECK_ADDRESS),
@@ -150,6 +158,23 @@ impl Response {
             format!("{} answered {}{said}", self.url, self.status),
             remedy,
         )
+    }
+
+    /// Returns the error of a token endpoint, which has its own format.
+    fn oauth_failure(&self) -> Option<Error> {
+        let body: Value = serde_json::from_slice(&self.body).ok()?;
+        let text = |key| body.get(key).and_then(Value::as_str);
+        let reason = text("error_description")
+            .map(|text| format!(": {text:.300}"))
+            .unwrap_or_default();
+        Some(Error::catalog(
+            format!(
+                "{} gives no token: {:.100}{reason}",
+                self.url,
+                text("error")?
+            ),
+            "check `[iceberg.oauth]`; Polaris needs `scope = \"PRINCIPAL_ROLE:ALL\"`",
+        ))
     }
 
     fn parsed<T: DeserializeOwned>(&self) -> Result<T> {
@@ -184,11 +209,19 @@ impl RestCatalog {
             };
             Error::catalog(format!("cannot reach {url}: {cause}"), CHECK_ADDRESS)
         };
-        let mut response = request
+        let mut request = request
             .timeout(self.settings.timeout)
-            .send()
-            .await
+            .build()
             .map_err(failed)?;
+        if let Credentials::Signed(signer) = &self.settings.credentials {
+            signer.sign(&mut request).await.map_err(|error| {
+                Error::catalog(
+                    format!("cannot sign a request to {url}: {error}"),
+                    "check the keys; see `logferry docs object-storage`",
+                )
+            })?;
+        }
+        let mut response = self.client.execute(request).await.map_err(failed)?;
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
             if body.len() + chunk.len() > MAX_BYTES {
@@ -214,7 +247,7 @@ impl RestCatalog {
         let fetched = self.fetched.lock().clone();
         let (url, id, secret, scope) = match fetched.as_ref().unwrap_or(&self.settings.credentials)
         {
-            Credentials::None => return Ok(None),
+            Credentials::None | Credentials::Signed(_) => return Ok(None),
             Credentials::Token(token) => return Ok(Some(token.clone())),
             Credentials::Client {
                 token_url,
@@ -230,7 +263,10 @@ impl RestCatalog {
             .client
             .post(url)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let Issued { access_token } = self.send(url, request.body(form)).await?.parsed()?;
+        let response = self.send(url, request.body(form)).await?;
+        let Issued { access_token } = response
+            .parsed()
+            .map_err(|other| response.oauth_failure().unwrap_or(other))?;
         *self.fetched.lock() = Some(Credentials::Token(access_token.clone()));
         Ok(Some(access_token))
     }
@@ -247,6 +283,9 @@ impl RestCatalog {
                     .body(body.to_string()),
                 None => self.client.get(url),
             };
+            if self.settings.wants_keys {
+                request = request.header("x-iceberg-access-delegation", "vended-credentials");
+            }
             if let Some(token) = self.token().await? {
                 request = request.bearer_auth(token);
             }
@@ -342,31 +381,34 @@ pub struct RestEntry {
     catalog: Arc<RestCatalog>,
     namespace: Vec<String>,
     table: String,
+    /// The store that gets the keys which the catalog vends.
+    bucket: Option<S3Store>,
 }
 
 impl RestEntry {
     /// Takes a name of the form `namespace.table`, whose namespace may have several levels.
     #[must_use]
-    pub fn new(catalog: Arc<RestCatalog>, name: &str) -> Self {
+    pub fn new(catalog: Arc<RestCatalog>, name: &str, bucket: Option<&S3Store>) -> Self {
         let (namespace, table) = name.rsplit_once('.').unwrap_or(("default", name));
         let namespace = namespace.split('.').map(str::to_owned).collect();
         Self {
+            bucket: bucket.filter(|_| catalog.settings.wants_keys).cloned(),
             catalog,
             namespace,
             table: table.to_owned(),
         }
     }
 
-    async fn namespace_url(&self) -> Result<String> {
+    async fn namespace_url(&self, levels: &[String]) -> Result<String> {
         let Namespaces { url, separator } = self.catalog.namespaces().await?;
-        let levels: Vec<_> = self.namespace.iter().map(|level| escaped(level)).collect();
+        let levels: Vec<_> = levels.iter().map(|level| escaped(level)).collect();
         Ok(format!("{url}/{}", levels.join(separator)))
     }
 
     async fn table_url(&self) -> Result<String> {
         Ok(format!(
             "{}/tables/{}",
-            self.namespace_url().await?,
+            self.namespace_url(&self.namespace).await?,
             escaped(&self.table)
         ))
     }
@@ -393,17 +435,39 @@ impl CatalogEntry for RestEntry {
             metadata_location,
             metadata,
         } = response.parsed()?;
+        let metadata = TableMetadata::parse(metadata.get().as_bytes(), &response.url)?;
+        if let Some(bucket) = self
+            .bucket
+            .as_ref()
+            .filter(|_| s3::is_bucket_uri(&metadata.location))
+        {
+            let keys = VendedKeys::new(Arc::clone(&self.catalog), &response, &metadata.location)?;
+            bucket
+                .grant(s3::parse(&metadata.location)?, Arc::new(keys))
+                .await?;
+        }
         Ok(Some(Table {
-            metadata: TableMetadata::parse(metadata.get().as_bytes(), &response.url)?,
+            metadata,
             metadata_uri: metadata_location.unwrap_or_default(),
         }))
     }
 
     async fn create(&self, table: &NewTable) -> Result<CommitOutcome> {
-        let url = self.namespace_url().await?;
-        if self.catalog.get(&url).await?.is_missing() {
+        let url = self.namespace_url(&self.namespace).await?;
+        // Some catalogs create a namespace only inside an existing one.
+        let (mut levels, mut missing) = (&*self.namespace, Vec::new());
+        while let [parent @ .., _] = levels
+            && self
+                .catalog
+                .get(&self.namespace_url(levels).await?)
+                .await?
+                .is_missing()
+        {
+            missing.push(std::mem::replace(&mut levels, parent));
+        }
+        while let Some(levels) = missing.pop() {
             let namespaces = &self.catalog.namespaces().await?.url;
-            let body = json!({"namespace": self.namespace});
+            let body = json!({"namespace": levels});
             if let unknown @ CommitOutcome::Unknown(_) =
                 self.catalog.post(namespaces, &body, "namespace").await?
             {
@@ -416,6 +480,7 @@ impl CatalogEntry for RestEntry {
             .insert("format-version".to_owned(), "2".to_owned());
         let mut body = json!(table);
         if let Some(body) = body.as_object_mut() {
+            body.retain(|key, value| key != "location" || value != "");
             body.insert("name".to_owned(), self.table.as_str().into());
         }
         self.catalog

@@ -8,6 +8,7 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::job::placeholders::{TOPIC, placeholder};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
+use loader_store::s3::S3Store;
 use loader_store::{HdfsStore, Login, StorePath, Usage};
 
 use super::{CheckResult, Findings};
@@ -90,6 +91,13 @@ pub(super) async fn directories(
     for Target { location, .. } in targets {
         let checked = async {
             let place = session.locate(location).await?;
+            if let Some(bucket) = place.store.as_bucket() {
+                // The datasets of one job differ only in a name, so one stands for all.
+                if probed.insert(StorePath::root()) {
+                    findings.add("write", probe_bucket(bucket, &place).await);
+                }
+                return Ok(());
+            }
             let directory = nearest(&place).await?;
             if probed.insert(directory.clone()) {
                 let uri = place.store.uri(&directory);
@@ -121,6 +129,16 @@ pub(super) async fn directories(
             findings.add("write", Err(failure));
         }
     }
+}
+
+async fn probe_bucket(bucket: &S3Store, place: &DatasetLocation) -> Result<CheckResult, Failure> {
+    let text = format!("claimed, read, listed and deleted a key in {}", place.uri());
+    Ok(match bucket.probe(&place.layout.hidden()).await? {
+        true => CheckResult::Doubtful(format!(
+            "{text}; the bucket has versioning, so erased and expired rows stay until a lifecycle rule removes old versions"
+        )),
+        false => CheckResult::Fine(text),
+    })
 }
 
 /// Returns the dataset's trash, or the nearest directory above it that exists.

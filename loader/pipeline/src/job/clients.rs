@@ -4,6 +4,7 @@ use broker_client::{ClientConfig, IsolationLevel};
 use loader_dataset::plan::Isolation;
 use loader_hive::Metastore;
 use loader_store::{Login, StoreConfig};
+use loader_store::{Patience, Stores};
 
 use super::JobConfig;
 use crate::quantity::{Period, in_bytes};
@@ -16,6 +17,18 @@ pub fn store_config(job: &JobConfig) -> StoreConfig {
         login: job.hadoop.clone(),
         ..StoreConfig::default()
     }
+}
+
+/// Returns a job's stores.
+pub(crate) fn stores(job: &JobConfig, patience: Patience) -> Stores {
+    Stores::new(StoreConfig {
+        patience,
+        ..store_config(job)
+    })
+    .with_s3(
+        job.s3.clone().unwrap_or_default(),
+        job.engine.spill_dir.clone(),
+    )
 }
 
 /// Returns the settings of the client of a job's source.

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use broker_client::TlsConfig;
 use bytesize::ByteSize;
+use loader_store::s3::is_bucket_uri;
 use serde::{Deserialize, Serialize};
 
 use super::placeholders::{TOPIC, placeholder};
@@ -37,6 +39,18 @@ pub struct IcebergConfig {
     pub principal: Option<String>,
     /// The timeout of each call to the catalog. Default 1 min.
     pub timeout: Period,
+    /// The service for which requests to the catalog are signed with the keys of `[s3]`, such as `glue`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_name: Option<String>,
+    /// Its region. Default: that of `[s3]`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signing_region: Option<String>,
+    /// Reaches the table's files with keys from the catalog.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub vended_credentials: bool,
+    /// Keeps all data files of a new table inside its location, as in a bucket.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub data_in_location: bool,
     /// Table properties, which each load sets.
     pub properties: BTreeMap<String, String>,
     /// The age of the event time at which rows expire. Default: never.
@@ -79,6 +93,10 @@ impl Default for IcebergConfig {
             oauth: None,
             tls: None,
             principal: None,
+            signing_name: None,
+            signing_region: None,
+            vended_credentials: false,
+            data_in_location: false,
             timeout: Period::from_ms(60_000),
             properties: BTreeMap::new(),
             keep: None,
@@ -86,6 +104,17 @@ impl Default for IcebergConfig {
             file_bytes: ByteSize::mib(128),
             maintain_every: None,
         }
+    }
+}
+
+impl JobConfig {
+    /// Returns `[iceberg]`. In a bucket, a missing one counts as an empty one.
+    #[must_use]
+    pub fn table(&self) -> Option<&IcebergConfig> {
+        static DEFAULT: LazyLock<IcebergConfig> = LazyLock::new(IcebergConfig::default);
+        self.iceberg
+            .as_ref()
+            .or_else(|| is_bucket_uri(&self.output.dataset).then(|| &*DEFAULT))
     }
 }
 
@@ -105,6 +134,34 @@ impl IcebergConfig {
             table: self.table.clone(),
             ..Self::default()
         }
+    }
+
+    fn bucket_problems(&self, is_in_bucket: bool) -> Vec<String> {
+        let is_signed = self.signing_name.is_some();
+        broken([
+            (
+                self.location
+                    .as_deref()
+                    .is_some_and(|uri| is_bucket_uri(uri) != is_in_bucket),
+                "`iceberg.location` must lie in a bucket if `output.dataset` does, and only then",
+            ),
+            (
+                (is_signed || self.vended_credentials)
+                    && !(is_in_bucket && self.has_rest_catalog()),
+                "`iceberg.signing_name` and `vended_credentials` need a REST catalog and a dataset in a bucket",
+            ),
+            (
+                is_signed
+                    && (self.oauth.is_some()
+                        || self.token_file.is_some()
+                        || self.token_env.is_some()),
+                "`[iceberg]` may have `signing_name` or a token, but not both",
+            ),
+            (
+                self.signing_region.is_some() && !is_signed,
+                "`iceberg.signing_region` needs `signing_name`",
+            ),
+        ])
     }
 
     fn catalog_problems(&self, job: &JobConfig) -> Vec<String> {
@@ -195,10 +252,14 @@ fn broken<const N: usize>(rules: [(bool, &str); N]) -> Vec<String> {
 
 /// Returns the mistakes in `[iceberg]`, and its conflicts with other tables.
 pub(super) fn problems(job: &JobConfig) -> Vec<String> {
-    let Some(iceberg) = &job.iceberg else {
+    let Some(iceberg) = job.table() else {
         return Vec::new();
     };
     let has_time_key = job.grouping.keys.iter().any(|key| key.time.is_some());
+    let is_in_bucket = is_bucket_uri(&job.output.dataset);
+    if is_in_bucket && (job.hive.is_some() || !job.output.format.is_parquet()) {
+        return vec!["a dataset in a bucket is always an Iceberg table of Parquet files; remove `[hive]` and `output.format`, and name a Metastore in `iceberg.catalog`".to_owned()];
+    }
     let is_own = |key: &String| key == "format-version" || key.starts_with("logferry.");
     let rules = [
         (
@@ -237,5 +298,10 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
             "`iceberg.properties` must not set `format-version` or a key that begins with `logferry.`",
         ),
     ];
-    [iceberg.catalog_problems(job), broken(rules)].concat()
+    [
+        iceberg.catalog_problems(job),
+        iceberg.bucket_problems(is_in_bucket),
+        broken(rules),
+    ]
+    .concat()
 }

@@ -187,7 +187,7 @@ impl<'a> Conversion<'a> {
 
     async fn read_old(self) -> Result<OldDataset<'a>, Error> {
         let from = self.from.place.uri();
-        if self.to.session.job().iceberg.is_none() {
+        if self.to.session.job().table().is_none() {
             return Err(config(
                 "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
             ));
@@ -328,6 +328,7 @@ impl<'a> Conversion<'a> {
     ) -> Result<Manifest, Error> {
         let (job, mut manifest) = (self.to.session.job(), span.manifest(newest, staging.run()));
         let mut plan = Plan::new(&job.name, PlannedSource::default(), manifest.planned_at_ms);
+        plan.base = manifest.previous;
         plan.schema = manifest.schema.clone().widened_to(&old.newest.schema);
         (plan.grouping, plan.parquet, plan.limits.max_groups) =
             (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
@@ -404,7 +405,7 @@ impl<'a> Conversion<'a> {
             plan.parquet.row_group_bytes,
         );
         let context = FileContext {
-            store: Arc::clone(store),
+            place: self.to.place.clone(),
             staging: paths.clone(),
             plan: Arc::new(plan.clone()),
             memory,
@@ -425,7 +426,7 @@ impl<'a> Conversion<'a> {
                 .iter()
                 .filter(|file| run.retry.is_none() || file.task == task)
             {
-                let path = self.from.place.file(run.number, &file.path)?;
+                let path = self.from.place.file(run, file)?;
                 // A copy with a new checksum must not cover up damage.
                 if checksum_of(&*self.from.place.store, &path).await? != file.checksum {
                     return Err(Error::Inconsistent {

@@ -9,20 +9,26 @@ mod runs;
 mod search;
 mod table;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use arrow_schema::Fields;
 use futures::future::BoxFuture;
+use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
+use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
+use loader_dataset::commit::{rewind_cleanup, staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::ops;
 use serde::Serialize;
 
 use self::search::Search;
+use super::stray_rejects;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::Access;
@@ -185,7 +191,8 @@ impl Erasure {
         let columns = follower.open().await?.metadata().schema()?.to_arrow();
         let mut search = Search::new(self, dataset, &newest, columns.fields().clone()).await?;
         search.report.unfinished_loads = unfinished_loads;
-        if staging.is_some() {
+        if let Some(staging) = staging {
+            Box::pin(close_next_number(dataset, staging, &newest)).await?;
             // The next sweep then opens every run, also one to which a backup has returned deleted files.
             ops::delete(&*dataset.place.store, &dataset.place.layout.swept()).await?;
         }
@@ -193,6 +200,19 @@ impl Erasure {
         // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
         let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));
         Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
+        if let Some(bucket) = place.store.as_bucket() {
+            if staging.is_some() {
+                Box::pin(stray_rejects::delete(place, &BTreeMap::new())).await?;
+            }
+            if bucket
+                .is_versioned(&place.layout.manifest(newest.number))
+                .await?
+            {
+                tracing::warn!(
+                    "the bucket has versioning, so it keeps the bytes of deleted files until a lifecycle rule removes their old versions"
+                );
+            }
+        }
         let (mut report, erasures) = (search.into_report(&self.values), position.erasures.current);
         if !self.dry_run && self.after_rollback && erasures.in_doubt.is_some() {
             report.is_unconfirmed = !report.has_searched_all()
@@ -202,9 +222,33 @@ impl Erasure {
     }
 }
 
+/// Publishes an empty run if loads have written files in place for the next number. Only that lets the sweep take them.
+async fn close_next_number(
+    dataset: &OpenDataset,
+    staging: &Staging,
+    newest: &Manifest,
+) -> Result<(), Error> {
+    let (place, mut run) = (&dataset.place, newest.successor(staging.run()));
+    let places = place.run_files(run.number, newest.table.as_ref());
+    for directory in places.data.iter().chain(&places.rejected) {
+        if !ops::list_below(&*place.store, directory).await?.is_empty() {
+            rewind_cleanup::finish(place, newest).await?;
+            // Like the empty run of a retry, it does not count as a load. After a rewind to the start, it must not pin columns.
+            run.rewind = newest.rewind.clone().filter(|_| !newest.pins());
+            run.rewind
+                .iter_mut()
+                .for_each(|rewind| rewind.taken_back = vec![newest.run_ref()]);
+            (run.retry, run.planned_at_ms) = (newest.pins().then(Vec::new), crate::now_ms());
+            publish_as(place, staging, &CompletedTasks::default(), run).await?;
+            break;
+        }
+    }
+    Ok(())
+}
+
 async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error> {
     let mut loads = 0;
-    for other in ops::list_if_any(&*place.store, &place.layout.all_staging()).await? {
+    for other in staging::list_all(place).await? {
         let plan = StagingLayout::at(other.path).plan();
         loads += usize::from(place.store.stat(&plan).await?.is_some());
     }
@@ -233,7 +277,7 @@ async fn exclude_others(
     let mut has_warned = false;
     loop {
         let staging = Staging::without_plan(place, lease_timeout).await?;
-        ops::make_directory(&*place.store, &staging.paths().directory().join(MARKER)).await?;
+        ops::set_flag(&*place.store, &staging.paths().directory().join(MARKER)).await?;
         if !is_erasing_beside(place, &staging).await? {
             failpoint!("erase.alone");
             return Ok(staging);

@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
+use loader_dataset::commit::run_log::require_exclusion;
 use loader_dataset::history::summary::SummaryUpdate;
 use serde::Serialize;
 
@@ -65,7 +66,7 @@ impl Maintenance {
     /// Returns true if `iceberg.maintain_every` asks a load to maintain the dataset now.
     #[doc(hidden)]
     pub async fn is_due(OpenDataset { session, place, .. }: &OpenDataset) -> bool {
-        let config = session.job().iceberg.as_ref();
+        let config = session.job().table();
         let Some(every) = config.and_then(|config| config.maintain_every) else {
             return false;
         };
@@ -100,6 +101,7 @@ impl Maintenance {
             ..MaintenanceReport::default()
         };
         if !self.dry_run {
+            require_exclusion(place).await?;
             follower.catch_up().await?;
         }
         let mut rows = expiry::ExpireRows::new(follower, newest, self);
@@ -120,7 +122,12 @@ impl Maintenance {
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             let summary = SummaryUpdate::read(place).await;
-            report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
+            match Box::pin(sweep::sweep(follower, rows.before_ms)).await {
+                Err(Error::Store(error)) if error.is_denial() && place.is_in_bucket() => {
+                    tracing::warn!(%error, "unused files stay, also those with erased rows, unless the catalog cleans them up");
+                }
+                swept => report.deleted_files = swept?,
+            }
             match summary {
                 Ok(Some(summary)) => summary.store(place).await?,
                 Ok(None) => {}

@@ -14,7 +14,6 @@ use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
     Alert, CompleteHour, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
 };
-use loader_store::ops::list_if_any;
 use serde::Serialize;
 
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
@@ -349,7 +348,7 @@ fn partitions(
 
 async fn staging(place: &DatasetLocation) -> Result<Vec<StagingStatus>, Error> {
     let mut all = Vec::new();
-    for entry in list_if_any(&*place.store, &place.layout.all_staging()).await? {
+    for entry in loader_dataset::commit::staging::list_all(place).await? {
         let lease = place
             .store
             .stat(&StagingLayout::at(entry.path.clone()).lease())

@@ -155,6 +155,9 @@ pub fn verify_with<'a>(
     options: VerifyOptions,
 ) -> BoxFuture<'a, Result<VerifyReport, Error>> {
     Box::pin(async move {
+        if place.is_in_bucket() {
+            drop(Box::pin(context.fetch_keys(place)).await);
+        }
         let mut audit = Verifier {
             place,
             options,

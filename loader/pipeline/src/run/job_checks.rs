@@ -113,7 +113,7 @@ pub(crate) fn contradictions(
 
 /// Returns the problem of a job whose files would be of another kind than the newest run's.
 fn other_kind_of_files(newest: &Manifest, job: &JobConfig) -> Option<&'static str> {
-    match (&newest.table, &job.iceberg) {
+    match (&newest.table, job.table()) {
         (Some(_), None) => Some("the dataset's files belong to an Iceberg table, but the job has no `[iceberg]`"),
         _ if !newest.pins() => None,
         (None, Some(_)) => Some(

@@ -44,6 +44,9 @@ use crate::run::targets::Target;
 use crate::run::task::TaskContext;
 use crate::scan::progress::{Progress, Quiet};
 
+/// The times that a load begins again because its files were for a number that another run has taken.
+const MAX_NEW_STARTS: usize = 5;
+
 /// One load of one dataset.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -145,7 +148,7 @@ impl Load {
     pub fn run<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<Outcome, Error>> {
         Box::pin(async move {
             let loaded = self.publish(session).await;
-            if self.job.iceberg.is_some() {
+            if self.job.table().is_some() {
                 self.update_tables(session, &loaded).await?;
             }
             loaded
@@ -204,8 +207,16 @@ impl Load {
                 .await
                 .map_err(|error| self.or_stopped(error))?;
             let run = async {
-                let (driver, staging) = self.begin(session, place.clone()).await?;
-                Box::pin(self.drive(driver, staging)).await
+                let mut retries = 0..MAX_NEW_STARTS;
+                loop {
+                    let (driver, staging) = self.begin(session, place.clone()).await?;
+                    match Box::pin(self.drive(driver, staging)).await {
+                        Err(error @ Error::Outdated { .. }) if retries.next().is_some() => {
+                            tracing::warn!("{error}; loading again");
+                        }
+                        outcome => return outcome,
+                    }
+                }
             };
             match run.await {
                 Err(Error::NoRecords { .. }) => Ok(Outcome::Nothing(Vec::new())),
@@ -382,7 +393,12 @@ impl Load {
         staging.clean_up(&self.job.name).await?;
         let (plan, newest) = match taken {
             Some(dead) => Box::pin(self.resumed_plan(driver, staging, dead)).await?,
-            None => self.stored_plan(driver, staging).await?,
+            None => {
+                if self.job.table().is_some() {
+                    Box::pin(staging.wait_for_other_jobs(&self.job.name)).await?;
+                }
+                self.stored_plan(driver, staging).await?
+            }
         };
         if let Some(manifest) = &newest {
             // A kill right after the rename may have left these undone.

@@ -117,6 +117,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         engine: crate::job::EngineConfig::default(),
         hadoop: loader_store::Login::default(),
         yarn: None,
+        s3: None,
         hive: None,
         iceberg: job.iceberg.as_ref().map(IcebergConfig::identity),
         hooks: None,

@@ -9,7 +9,7 @@ use loader_dataset::commit::staging::taken_over;
 use loader_dataset::layout::Layout;
 use loader_dataset::plan::Task;
 use loader_hive::Metastore;
-use loader_store::{Patience, StoreConfig, Stores};
+use loader_store::{Patience, Stores};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +18,7 @@ use crate::followers::hive::HiveContext;
 use crate::followers::iceberg::IcebergContext;
 use crate::followers::{DatasetHead, Follower, TableUpdates};
 use crate::job::JobConfig;
-use crate::job::clients::{client_config, metastore, store_config};
+use crate::job::clients::{client_config, metastore};
 use crate::job::placeholders::placeholder;
 use crate::quantity::in_bytes;
 use crate::run::engine::Engine;
@@ -60,10 +60,7 @@ impl Session {
             threads(job),
             job.output.parquet.row_group_bytes,
         );
-        let stores = Arc::new(Stores::new(StoreConfig {
-            patience,
-            ..store_config(job)
-        }));
+        let stores = Arc::new(crate::job::clients::stores(job, patience));
         let shared = SessionResources {
             iceberg: IcebergContext::new(Some(job), Arc::clone(&stores)),
             stores,
@@ -176,7 +173,7 @@ impl Session {
 
     /// Returns the tables to update: those that the job configures, and an Iceberg table that the dataset belongs to.
     pub(crate) fn followers(&self, at: DatasetHead<'_>) -> Vec<Box<dyn Follower + '_>> {
-        let has_table = self.job().iceberg.is_some() || at.pin().is_some();
+        let has_table = self.job().table().is_some() || at.pin().is_some();
         let hive = self.job().hive.as_ref().map(|_| Box::new(self.hive()) as _);
         let iceberg = has_table.then(|| Box::new(self.iceberg()) as _);
         hive.into_iter().chain(iceberg).collect()

@@ -97,7 +97,7 @@ async fn write_files(
             .with_guessed(&plan.guessed_columns)
             .with_max_pending(2 * memory.pending_bytes);
     let files = FileContext {
-        store: Arc::clone(&context.place.store),
+        place: context.place.clone(),
         staging: context.staging.clone(),
         plan: Arc::clone(plan),
         memory: memory.clone(),

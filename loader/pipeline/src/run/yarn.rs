@@ -16,9 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use loader_dataset::DatasetLocation;
 use loader_dataset::commit::run_log::trash::delete_or_warn;
 use loader_dataset::commit::staging::fenced_if_gone;
 use loader_dataset::plan::Task;
+use loader_store::Store;
 use loader_store::{StorePath, ops};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
@@ -42,7 +44,10 @@ pub(crate) fn check(job: &JobConfig) -> Result<(), Error> {
         Err(refused(format!("cannot load on YARN: {problem}"), remedy))
     };
     let dataset = job.output.dataset.to_ascii_lowercase();
-    if !dataset.starts_with("hdfs:") && !dataset.starts_with("viewfs:") {
+    if !dataset.starts_with("hdfs:")
+        && !dataset.starts_with("viewfs:")
+        && !loader_store::s3::is_bucket_uri(&dataset)
+    {
         return refuse(
             "containers cannot reach a local dataset",
             "put `output.dataset` on HDFS, or leave out --on",
@@ -77,14 +82,14 @@ pub(crate) async fn run(
         return Ok(());
     }
     let tasks = round_robin(tasks);
-    let scratch = context.place.layout.yarn(&context.staging);
+    let (hadoop, scratch) = scratch_directory(job, context).await?;
     let mut interrupted = std::pin::pin!(interrupted);
     let result = async {
         tokio::select! {
-            prepared = prepare(context, &scratch, &tasks) => prepared?,
+            prepared = prepare(context, (&*hadoop.store, &scratch), &tasks) => prepared?,
             error = &mut interrupted => return Err(error),
         }
-        let mut application = Application::submit(job, engine, &context.place.store.uri(&scratch))?;
+        let mut application = Application::submit(job, engine, &hadoop.store.uri(&scratch))?;
         let mut watch = TaskMonitor {
             context,
             open: tasks.into_iter().map(|task| (task.task, task)).collect(),
@@ -96,13 +101,42 @@ pub(crate) async fn run(
         };
         // MapReduce leaves its own files, with the copies of `yarn.files`, if its master was killed.
         if let Some(files) = application.end().await {
-            delete_or_warn(&context.place, &files).await;
+            delete_or_warn(&hadoop, &files).await;
         }
         result
     }
     .await;
-    delete_or_warn(&context.place, &scratch).await;
+    delete_or_warn(&hadoop, &scratch).await;
     result
+}
+
+/// Returns the place of the job's input. Hadoop may have no client for a bucket, so that is then its default file system.
+async fn scratch_directory(
+    job: &JobConfig,
+    context: &TaskContext,
+) -> Result<(DatasetLocation, StorePath), Error> {
+    let (place, own) = (&context.place, context.place.layout.yarn(&context.staging));
+    if !place.is_in_bucket() {
+        return Ok((place.clone(), own));
+    }
+    let (stores, path) = (
+        crate::job::clients::stores(job, place.store.patience()),
+        format!("/tmp/logferry-{}", own.name()),
+    );
+    let (store, directory) = match stores.open(&format!("hdfs://{path}")).await {
+        Err(error) => stores
+            .open(&format!("viewfs://{path}"))
+            .await
+            .map_err(|_| error)?,
+        opened => opened?,
+    };
+    Ok((
+        DatasetLocation {
+            store,
+            ..place.clone()
+        },
+        directory,
+    ))
 }
 
 fn is_past(deadline: Option<Instant>) -> bool {
@@ -110,16 +144,24 @@ fn is_past(deadline: Option<Instant>) -> bool {
 }
 
 /// Stores the job's input: one line per task, and this very build, because another one might write other bytes.
-async fn prepare(context: &TaskContext, scratch: &StorePath, tasks: &[Task]) -> Result<(), Error> {
-    let store = &*context.place.store;
-    ops::make_directory(store, &context.staging.failures())
+async fn prepare(
+    context: &TaskContext,
+    (store, scratch): (&dyn Store, &StorePath),
+    tasks: &[Task],
+) -> Result<(), Error> {
+    ops::make_directory(&*context.place.store, &context.staging.failures())
         .await
         .map_err(|e| fenced_if_gone(&context.staging, e))?;
-    ops::make_directory(store, scratch).await?;
-    let plan = store.uri(&context.staging.plan()).replace('\'', r"'\''");
+    ops::make_all_directories(store, scratch).await?;
+    let more = context.place.task_arguments().await?;
+    let plan = context
+        .place
+        .store
+        .uri(&context.staging.plan())
+        .replace('\'', r"'\''");
     let lines: String = tasks
         .iter()
-        .map(|task| format!("--plan '{plan}' --task {}\n", task.task))
+        .map(|task| format!("--plan '{plan}' --task {}{more}\n", task.task))
         .collect();
     ops::overwrite(store, &scratch.join(submit::TASKS), lines.into()).await?;
 

@@ -169,7 +169,7 @@ impl<'a> InferenceInput<'a> {
 
     /// Lets the inferred columns of an Iceberg table round nanoseconds, which the rest column then keeps.
     fn fit_times_to_table(&self, found: &mut RowFormat) {
-        if self.job.iceberg.is_none() || self.job.declares_columns() {
+        if self.job.table().is_none() || self.job.declares_columns() {
             return;
         }
         let rounding = found.schema.limit_to_microseconds();

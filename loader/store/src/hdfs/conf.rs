@@ -129,6 +129,15 @@ impl HadoopConf {
         })
     }
 
+    pub(crate) fn s3_properties(&self) -> std::collections::BTreeMap<String, String> {
+        let own = self
+            .properties
+            .iter()
+            .filter(|(key, _)| key.starts_with("fs.s3a."));
+        own.map(|(key, value)| (key.clone(), value.clone()))
+            .collect()
+    }
+
     /// The properties, or `None` without a configuration directory.
     pub(super) fn site(&self) -> Option<&Site> {
         self.dir.as_ref().map(|_| &self.properties)

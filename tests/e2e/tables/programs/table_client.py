@@ -19,12 +19,17 @@ from thrift.Thrift import TApplicationException
 
 
 def catalog_at(address: str) -> Catalog:
-    return load_catalog("test", uri=address)
+    return load_catalog("test", uri=address.partition("#")[0], **file_properties(address))
+
+
+def file_properties(address: str) -> dict[str, str]:
+    """Returns the properties for a bucket, which follow a `#` as JSON."""
+    return dict(json.loads(address.partition("#")[2] or "[]"))
 
 
 def open_table(address: str, name: str) -> Table:
-    if not address:
-        return StaticTable.from_metadata(name)
+    if not address.partition("#")[0]:
+        return StaticTable.from_metadata(name, file_properties(address))
     catalog = catalog_at(address)
     try:
         return catalog.load_table(name)

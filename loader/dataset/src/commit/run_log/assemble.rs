@@ -17,6 +17,8 @@ use crate::commit::staging::Staging;
 use crate::error::Error;
 use crate::layout::{MANIFEST, SUCCESS};
 use crate::manifest::Manifest;
+use crate::manifest::PublishedFile;
+use crate::run_files::RunFiles;
 use crate::{DatasetLocation, envelope, failpoint};
 
 /// Moves everything into `out-N` for `manifest`'s number and writes the manifest.
@@ -34,6 +36,7 @@ pub async fn assemble(
         location,
         staging,
         out: staging.paths().out(manifest.number),
+        places: location.run_files(manifest.number, manifest.table.as_ref()),
     };
     assembly.take_out_directory().await?;
     failpoint!("assemble.out_made");
@@ -49,9 +52,14 @@ struct RunAssembler<'a> {
     location: &'a DatasetLocation,
     staging: &'a Staging,
     out: StorePath,
+    places: RunFiles,
 }
 
 impl RunAssembler<'_> {
+    fn holds(&self, file: &PublishedFile) -> bool {
+        self.places.outside(&file.path).is_none()
+    }
+
     /// Creates `out-N`, or renames an `out-…` that was started for another run number.
     async fn take_out_directory(&self) -> Result<(), Error> {
         let store = &self.location.store;
@@ -76,16 +84,23 @@ impl RunAssembler<'_> {
         self.make_directories(completed).await?;
         let mut moves = Vec::new();
         for (task, report) in &completed.reports {
-            moves.extend(report.files.iter().map(|(name, file)| {
-                async {
-                    let from = self.staging.paths().done(*task).join(name);
-                    // The waiting moves stay small.
-                    Box::pin(self.move_file(&from, &self.out.join(&file.path), file.bytes)).await?;
-                    failpoint!("assemble.file_moved");
-                    Ok(())
-                }
-                .boxed()
-            }));
+            moves.extend(
+                report
+                    .files
+                    .iter()
+                    .filter(|(_, file)| self.holds(file))
+                    .map(|(name, file)| {
+                        async {
+                            let from = self.staging.paths().done(*task).join(name);
+                            // The waiting moves stay small.
+                            Box::pin(self.move_file(&from, &self.out.join(&file.path), file.bytes))
+                                .await?;
+                            failpoint!("assemble.file_moved");
+                            Ok(())
+                        }
+                        .boxed()
+                    }),
+            );
         }
         ops::concurrently(moves).await.map(drop)
     }
@@ -97,7 +112,8 @@ impl RunAssembler<'_> {
             let files = completed
                 .reports
                 .values()
-                .flat_map(|report| report.files.values());
+                .flat_map(|report| report.files.values())
+                .filter(|file| self.holds(file));
             let directories: BTreeSet<_> = files
                 .filter_map(|file| file.path.get(..file.path.match_indices('/').nth(level)?.0))
                 .collect();
@@ -172,6 +188,7 @@ impl RunAssembler<'_> {
         let mut expected: BTreeMap<String, Option<u64>> = manifest
             .files
             .iter()
+            .filter(|file| self.holds(file))
             .map(|file| (file.path.clone(), Some(file.bytes)))
             .collect();
         expected.insert(MANIFEST.to_owned(), None);
@@ -214,6 +231,14 @@ pub struct Tree {
 /// Any store error.
 pub async fn list_files(location: &DatasetLocation, directory: &StorePath) -> Result<Tree, Error> {
     let mut tree = Tree::default();
+    if location.is_in_bucket() {
+        let keys = ops::list_below(&*location.store, directory).await?;
+        tree.files.extend(
+            keys.iter()
+                .filter_map(|key| Some((key.path.relative_to(directory)?.to_owned(), key.len))),
+        );
+        return Ok(tree);
+    }
     let mut open = vec![(directory.clone(), String::new())];
     while !open.is_empty() {
         let level = std::mem::take(&mut open);

@@ -1,4 +1,5 @@
-//! The attempts of a task. The first that renames its directory to `done` is the task's result.
+//! The attempts of a task. The first that renames its directory to `done` is the task's result. In a bucket, it
+//! is the first that claims `done` with its report.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,16 @@ impl<'a> Attempt<'a> {
     /// Stores the report, and makes this the task's result unless another attempt was first.
     pub async fn finish(self, report: &AttemptReport) -> Result<(), Error> {
         let (bytes, target) = (envelope::encode(report)?, self.directory.join(REPORT));
+        if self.store.as_bucket().is_some() {
+            failpoint!("task.reported");
+            let done = self.staging.done(report.task);
+            match ops::with_retries(self.store, || self.store.put(&done, bytes.clone())).await {
+                Err(StoreError::AlreadyExists { .. }) => {}
+                claimed => claimed?,
+            }
+            failpoint!("task.done");
+            return Ok(());
+        }
         let reported = async {
             let file = PendingFile::write(self.store, &self.directory, REPORT, &bytes).await?;
             failpoint!("task.report_beside");
@@ -90,7 +101,14 @@ pub async fn finished(
     let paths = Vec::from_iter(
         plan.tasks
             .iter()
-            .map(|task| staging.paths().done(task.task).join(REPORT)),
+            .map(|task| staging.paths().done(task.task))
+            .map(|done| {
+                if location.is_in_bucket() {
+                    done
+                } else {
+                    done.join(REPORT)
+                }
+            }),
     );
     let reads = paths
         .iter()

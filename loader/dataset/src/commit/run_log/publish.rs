@@ -1,4 +1,4 @@
-//! Publishes a run with `rename(out-N, run=N)`. Nothing else makes a run visible.
+//! Publishes a run with `rename(out-N, run=N)`, or in a bucket with a claim. Nothing else makes a run visible.
 //!
 //! ```text
 //! rename ──► Ok ───────────────────────────────────────────────► published
@@ -71,7 +71,59 @@ pub async fn publish_as(
     completed: &CompletedTasks,
     manifest: Manifest,
 ) -> Result<Option<Manifest>, Error> {
-    assemble(location, staging, completed, &manifest).await?;
+    require_placed_files(location, &manifest).await?;
+    let is_published = match location.is_in_bucket() {
+        true => super::claims::publish(location, &manifest).await?,
+        false => rename_into_place(location, staging, completed, &manifest).await?,
+    };
+    if is_published {
+        failpoint!("publish.after");
+        write_last(location, manifest.number).await;
+        failpoint!("publish.last_written");
+        mark_published(location, &manifest).await;
+    }
+    Ok(is_published.then_some(manifest))
+}
+
+/// Checks that the files outside the run still exist. A sweep, or another engine's removal of orphans, may have taken them.
+async fn require_placed_files(
+    location: &DatasetLocation,
+    manifest: &Manifest,
+) -> Result<(), Error> {
+    let places = location.run_files(manifest.number, manifest.table.as_ref());
+    let files = Vec::from_iter(
+        manifest
+            .files
+            .iter()
+            .filter_map(|file| Some((places.outside(&file.path)?, file.bytes))),
+    );
+    let found = ops::concurrently(
+        files
+            .iter()
+            .map(|(path, _)| location.store.stat(path))
+            .collect(),
+    )
+    .await?;
+    match files
+        .iter()
+        .zip(found)
+        .find(|((_, bytes), found)| found.as_ref().is_none_or(|found| found.len != *bytes))
+    {
+        Some(((path, _), _)) => Err(Error::Outdated {
+            what: format!("{} was deleted", location.store.uri(path)),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Returns false if another run has the number.
+async fn rename_into_place(
+    location: &DatasetLocation,
+    staging: &Staging,
+    completed: &CompletedTasks,
+    manifest: &Manifest,
+) -> Result<bool, Error> {
+    assemble(location, staging, completed, manifest).await?;
     let publisher = Publisher {
         location,
         staging,
@@ -79,15 +131,9 @@ pub async fn publish_as(
     };
     for round in 0..MAX_RENAMES {
         match publisher.rename(manifest.number).await? {
-            RenameOutcome::Taken => return Ok(None),
+            RenameOutcome::Taken => return Ok(false),
             RenameOutcome::Again => tokio::time::sleep(RETRY_BACKOFF * round.min(20)).await,
-            RenameOutcome::Published => {
-                failpoint!("publish.after");
-                write_last(location, manifest.number).await;
-                failpoint!("publish.last_written");
-                mark_published(location, &manifest).await;
-                return Ok(Some(manifest));
-            }
+            RenameOutcome::Published => return Ok(true),
         }
     }
     Err(Error::Fenced {
@@ -104,6 +150,14 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
     let Some(other) = base.filter(|base| plan.base != Some(base.run_ref())) else {
         return Ok(());
     };
+    if plan.writes_in_place() {
+        return Err(Error::Outdated {
+            what: format!(
+                "another command has published {}",
+                plan.number().directory()
+            ),
+        });
+    }
     let is_dropped = |change: &SchemaChange| matches!(change, SchemaChange::Dropped { .. });
     let keeps_columns = check_change_ignoring_case(&other.schema, &plan.schema)
         .is_ok_and(|changes| !changes.iter().any(is_dropped));

@@ -1,4 +1,5 @@
 //! Deletion from a dataset. A path is first renamed into the trash, which fences its users, and then deleted.
+//! A bucket has no trash.
 
 use loader_store::StorePath;
 use uuid::Uuid;
@@ -15,6 +16,9 @@ pub(crate) async fn trash_or_warn(location: &DatasetLocation, directory: &StoreP
 /// Renames a file or directory into the trash, then deletes it. A failed delete is only logged, because the
 /// next run retries. A missing path is not an error.
 pub async fn trash(location: &DatasetLocation, path: &StorePath) -> loader_store::Result<()> {
+    if location.is_in_bucket() {
+        return location.store.delete(path).await.map(drop);
+    }
     let target = location.layout.trash().join(&Uuid::new_v4().to_string());
     match location.store.rename_no_overwrite(path, &target).await {
         Err(loader_store::Error::NotFound { .. }) => return Ok(()),
@@ -34,6 +38,9 @@ pub async fn delete_or_warn(location: &DatasetLocation, path: &StorePath) {
 
 /// Empties the trash. Its contents are already fenced, so no run can still need them.
 pub(crate) async fn empty_trash(location: &DatasetLocation) {
+    if location.is_in_bucket() {
+        return;
+    }
     let entries = match location.store.list(&location.layout.trash()).await {
         Ok(entries) => entries,
         Err(error) => {

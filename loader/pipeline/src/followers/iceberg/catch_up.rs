@@ -14,6 +14,7 @@ use loader_dataset::{Error as DatasetError, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_iceberg::{io::path_of, metadata::TableMetadata};
 
 use super::follower::{TableChange, TableFollower, TableState};
 use super::partitions::PartitionLayout;
@@ -174,7 +175,7 @@ impl TableChange for CatchUp {
             };
             let files: Vec<_> = run
                 .data_files()
-                .map(|file| describe(follower, &run, &layout, file))
+                .map(|file| describe(follower, table, &run, &layout, file))
                 .collect();
             let described = futures::stream::iter(files).buffered(OPEN_FILES);
             change.added = described
@@ -193,6 +194,7 @@ impl TableChange for CatchUp {
 /// Reads a file's footer, which also proves that it exists.
 async fn describe(
     follower: &TableFollower,
+    table: &TableMetadata,
     run: &Manifest,
     layout: &PartitionLayout,
     file: &PublishedFile,
@@ -205,8 +207,12 @@ async fn describe(
             &format!("the path {} does not fit its grouping", file.path),
         )
     };
-    let path = place.file(run.number, &file.path).map_err(|_| invalid())?;
-    let uri = place.store.uri(&path);
+    let path = place.file(run, file).map_err(|_| invalid())?;
+    // Some readers demand the location's own spelling, such as `s3a://`.
+    let inside = path
+        .as_str()
+        .strip_prefix(&format!("{}/", path_of(&table.location)));
+    let uri = inside.map_or_else(|| place.store.uri(&path), |inside| table.uri(inside));
     let stored = StoredFile::new(Arc::clone(&place.store), path, file.bytes);
     let opened = match ParquetFile::open(stored).await {
         Err(DatasetError::Store(loader_store::Error::NotFound { .. })) => {

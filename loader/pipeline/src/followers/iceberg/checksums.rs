@@ -73,12 +73,13 @@ impl ChecksumCheck {
         Ok(match self.runs.entry(number.0) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let directory = place.layout.run(number);
-                let files = read_manifest(place, number).await?.files;
+                let run = read_manifest(place, number).await?;
                 new.insert(
-                    files
-                        .into_iter()
-                        .map(|file| (format!("{directory}/{}", file.path), file.checksum))
+                    run.files
+                        .iter()
+                        .filter_map(|file| {
+                            Some((place.file(&run, file).ok()?.into(), file.checksum.clone()))
+                        })
                         .collect(),
                 )
             }

@@ -12,6 +12,7 @@ use loader_iceberg::catalog::CommitOutcome;
 use loader_iceberg::commit::{Commit, NewTable};
 use loader_iceberg::evolution::{FittedColumns, fit};
 use loader_iceberg::schema::{Field, Schema};
+use loader_store::Operation;
 
 use super::context::IcebergContext;
 use super::follower::{TableChange, TableFollower, TableState};
@@ -40,6 +41,14 @@ pub(super) async fn pin(
         return Ok(pin);
     };
     let follower = context.follower_of(at, planning.dataset).await?;
+    let is_in_place =
+        at.place.is_in_bucket() || follower.config.data_in_location || pin.data.is_some();
+    if is_in_place && at.pin().is_some_and(|pin| pin.data.is_none()) {
+        return Err(refused(
+            "`iceberg.data_in_location` applies only to a new table, and this one has its files in its runs",
+            "remove the key, or copy the table with `logferry convert`",
+        ));
+    }
     let prepared = async {
         match at.pin() {
             Some(_) => drop(follower.catch_up().await?),
@@ -48,7 +57,11 @@ pub(super) async fn pin(
         }
         if planning.has_work {
             change.may_replace = change.earlier.is_empty() && is_alone(at, staging).await?;
-            pin.uuid = follower.apply(&mut change).await?.metadata().table_uuid;
+            let state = follower.apply(&mut change).await?;
+            pin.uuid = state.metadata().table_uuid;
+            if is_in_place {
+                pin.data = Some(data_path(&follower, &state).await?);
+            }
             pin.field_ids = change.field_ids;
             pin.catalog.clone_from(&follower.config.catalog);
             pin.name.clone_from(&follower.config.table);
@@ -68,8 +81,28 @@ pub(super) async fn pin(
     Ok(pin)
 }
 
+/// Returns the path in the dataset's store below which tasks write data files.
+async fn data_path(follower: &TableFollower, state: &TableState) -> Result<String, Error> {
+    let uri = follower.data_directory(state);
+    let (_, path) = follower.io.locate(&uri).await?;
+    match follower.shares_file_system(&uri).await? {
+        true => Ok(path.into()),
+        false => Err(refused(
+            format!(
+                "`iceberg.data_in_location` needs the dataset on the file system of {}",
+                state.metadata().location
+            ),
+            "change `output.dataset`",
+        )),
+    }
+}
+
 /// Returns true if no other load has been given ids that no run pins yet.
 async fn is_alone(at: DatasetHead<'_>, staging: &StagingLayout) -> Result<bool, Error> {
+    // In a bucket, a load can go on after its staging area was removed.
+    if at.place.is_in_bucket() {
+        return Ok(false);
+    }
     let all = at.place.store.list(&at.place.layout.all_staging()).await?;
     Ok(all.iter().all(|entry| entry.path == *staging.directory())
         && latest_number(at.place).await? == at.newest.map(|run| run.number))
@@ -90,8 +123,22 @@ pub(super) async fn check(
     let Some(state) = state else {
         return Ok(format!("the first load creates {}", follower.name()));
     };
+    if let Some(bucket) = at.place.store.as_bucket() {
+        let (_, directory) = follower.io.locate(&follower.data_directory(&state)).await?;
+        match bucket.probe(&directory).await {
+            Err(
+                error @ loader_store::Error::Bucket {
+                    operation: Operation::List | Operation::Delete,
+                    ..
+                },
+            ) if error.is_denial() => {
+                tracing::warn!(%error, "`maintain` cannot delete the table's unused files");
+            }
+            probed => drop(probed?),
+        }
+    }
     let mut change = FitColumns::new(plan, at.newest)?;
-    change.may_replace = change.earlier.is_empty();
+    change.may_replace = change.earlier.is_empty() && !at.place.is_in_bucket();
     let columns = match change.fit(&follower, &state)?.table == *state.metadata().schema()? {
         true => "has the job's columns",
         false => "gets new columns with the next load",
@@ -175,19 +222,31 @@ impl<'a> FitColumns<'a> {
             Position::before_first_run(paths.root().to_string()).property(follower.dataset),
         ]);
         properties.extend(follower.config.properties.clone());
-        let table = NewTable::new(
-            table_store.uri(&path),
-            fitted.table,
-            &layout.fields,
-            properties,
-            now_ms(),
-        );
-        match follower.entry.create(&table).await? {
-            CommitOutcome::Unknown(error) if follower.open_if_any().await?.is_none() => {
-                Err(error.into())
+        // A REST catalog chooses the place in a bucket, unless it demands one.
+        let may_choose = follower.place.is_in_bucket()
+            && follower.config.has_rest_catalog()
+            && follower.config.location.is_none();
+        let mut created = Ok(());
+        for location in may_choose
+            .then(String::new)
+            .into_iter()
+            .chain([table_store.uri(&path)])
+        {
+            let table = NewTable::new(
+                location,
+                fitted.table.clone(),
+                &layout.fields,
+                properties.clone(),
+                now_ms(),
+            );
+            match follower.entry.create(&table).await? {
+                CommitOutcome::Unknown(error) if follower.open_if_any().await?.is_none() => {
+                    created = Err(error.into());
+                }
+                _ => return Ok(()),
             }
-            _ => Ok(()),
         }
+        created
     }
 
     fn fit(&self, follower: &TableFollower, state: &TableState) -> Result<FittedColumns, Error> {

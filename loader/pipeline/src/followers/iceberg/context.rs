@@ -6,6 +6,7 @@ use broker_client::SecretSource;
 use broker_registry::client::http_client;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::commit::latest::latest_if_any;
 use loader_hive::Metastore;
 use loader_iceberg::catalog::{
     CatalogEntry, Credentials, HiveEntry, PathEntry, RestCatalog, RestEntry, RestSettings,
@@ -62,6 +63,23 @@ impl IcebergContext {
         self.follower_of(at, dataset).await.map(Some)
     }
 
+    /// Opens the table if its files need the catalog's keys.
+    pub(crate) async fn fetch_keys(&self, place: &DatasetLocation) -> Result<(), Error> {
+        if self
+            .settings(place)
+            .is_some_and(|config| config.vended_credentials)
+        {
+            let newest = latest_if_any(place).await?;
+            if let Some(follower) = self
+                .follower(DatasetHead::new(place, newest.as_ref(), Access::Read))
+                .await?
+            {
+                follower.open().await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the follower of a dataset whose table may not exist yet.
     pub(super) async fn follower_of(
         &self,
@@ -72,7 +90,7 @@ impl IcebergContext {
         let (config, catalog) = if let Some(config) = self.settings(place) {
             let catalog = self
                 .catalog
-                .get_or_try_init(|| self.connect(&config))
+                .get_or_try_init(|| self.connect(&config, place))
                 .await?
                 .clone();
             (config, catalog)
@@ -82,7 +100,7 @@ impl IcebergContext {
                 let last = LastCommit::read(place, pin).await?;
                 (config.catalog, config.table) = (last.catalog, last.table);
             }
-            let catalog = self.connect(&config).await?;
+            let catalog = self.connect(&config, place).await?;
             (config, catalog)
         };
         if pin.is_none() {
@@ -97,7 +115,9 @@ impl IcebergContext {
                 place.layout.iceberg(),
                 access == Access::Read,
             )),
-            Catalog::Rest(catalog) => Box::new(RestEntry::new(catalog, name)),
+            Catalog::Rest(catalog) => {
+                Box::new(RestEntry::new(catalog, name, place.store.as_bucket()))
+            }
             Catalog::Hive(metastore) => {
                 let parsed = name
                     .parse()
@@ -131,7 +151,7 @@ impl IcebergContext {
     /// Returns the job's `[iceberg]` with the dataset's topic in place of the placeholder.
     fn settings(&self, place: &DatasetLocation) -> Option<IcebergConfig> {
         let job = self.job.as_ref()?;
-        let mut config = job.iceberg.clone()?;
+        let mut config = job.table()?.clone();
         if let Some((placeholder, topic)) = placeholder(job).zip(name_in(job, &place.uri())) {
             config.table = config
                 .table
@@ -143,7 +163,11 @@ impl IcebergContext {
         Some(config)
     }
 
-    async fn connect(&self, iceberg: &IcebergConfig) -> Result<Catalog, Error> {
+    async fn connect(
+        &self,
+        iceberg: &IcebergConfig,
+        place: &DatasetLocation,
+    ) -> Result<Catalog, Error> {
         let Some(address) = &iceberg.catalog else {
             return Ok(Catalog::None);
         };
@@ -169,7 +193,15 @@ impl IcebergContext {
         let settings = RestSettings {
             url: address.clone(),
             warehouse: iceberg.warehouse.clone(),
-            credentials: credentials(iceberg).await?,
+            credentials: match place.store.as_bucket().zip(iceberg.signing_name.clone()) {
+                Some((bucket, service)) => Credentials::Signed(
+                    bucket
+                        .signer(place.layout.root(), service, iceberg.signing_region.clone())
+                        .await?,
+                ),
+                None => credentials(iceberg).await?,
+            },
+            wants_keys: iceberg.vended_credentials,
             timeout: iceberg.timeout.as_duration(),
         };
         Ok(Catalog::Rest(Arc::new(RestCatalog::new(

@@ -42,7 +42,7 @@ pub(crate) struct TableFollower {
     pub(crate) place: DatasetLocation,
     pub(super) dataset: Uuid,
     /// The table that the dataset's runs belong to; `None` before the first.
-    pub(super) pinned: Option<TablePin>,
+    pub(crate) pinned: Option<TablePin>,
     /// False for a copy of the dataset on another file system.
     pub(super) is_original: OnceCell<bool>,
     pub(super) access: Access,
@@ -114,7 +114,7 @@ impl TableFollower {
         self.entry.name()
     }
 
-    /// The directory below which rewritten files lie.
+    /// The directory below which rewritten files lie, and the files of runs that write in place.
     pub(crate) fn data_directory(&self, state: &TableState) -> String {
         state
             .metadata()
@@ -124,9 +124,12 @@ impl TableFollower {
     /// Returns the run that has written a file of the table.
     pub(crate) fn run_of(&self, uri: &str) -> Option<RunNumber> {
         let path = path_of(uri);
-        let inner = path
-            .strip_prefix(self.place.layout.root().as_str())?
-            .strip_prefix('/')?;
+        let inner = match path.split_once(&format!("/data/{OWN_PREFIX}{}/", self.dataset)) {
+            Some((_, inner)) => inner,
+            None => path
+                .strip_prefix(self.place.layout.root().as_str())?
+                .strip_prefix('/')?,
+        };
         RunNumber::from_directory(inner.split('/').next()?)
     }
 
@@ -134,10 +137,14 @@ impl TableFollower {
         Ok(self.lister.list(state.metadata()).await?)
     }
 
-    /// Returns true if the dataset has the directory of this run.
+    /// Returns true if the dataset has this run.
     pub(super) async fn has_run(&self, run: RunNumber) -> Result<bool, Error> {
-        let directory = self.place.layout.run(run);
-        Ok(self.place.store.stat(&directory).await?.is_some())
+        Ok(self
+            .place
+            .store
+            .stat(&self.place.proof_of_run(run))
+            .await?
+            .is_some())
     }
 
     /// Reads the manifest of a run, unless the run is lost.

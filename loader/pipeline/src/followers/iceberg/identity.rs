@@ -128,8 +128,11 @@ impl TableFollower {
     }
 
     /// Returns true if `uri` names the dataset's file system, in any spelling.
-    async fn shares_file_system(&self, uri: &str) -> Result<bool, Error> {
+    pub(super) async fn shares_file_system(&self, uri: &str) -> Result<bool, Error> {
         let DatasetLocation { store, layout } = &self.place;
+        if self.place.is_in_bucket() {
+            return Ok(loader_store::s3::is_bucket_uri(uri));
+        }
         if scheme_of(uri) != scheme_of(&store.describe()) {
             return Ok(false);
         }

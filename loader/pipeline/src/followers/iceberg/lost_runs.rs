@@ -9,7 +9,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 use super::follower::{TableChange, TableFollower, TableState};
 use crate::error::Error;
 
-/// Removes the files in the directories of these runs from a table.
+/// Removes the missing files of these runs from a table.
 pub(crate) struct LostFileRemoval(pub(crate) BTreeSet<RunNumber>);
 
 impl TableChange for LostFileRemoval {
@@ -24,9 +24,13 @@ impl TableChange for LostFileRemoval {
                 .is_some_and(|run| self.0.contains(&run))
         };
         let (files, mut change) = (follower.list(state).await?, SnapshotChange::default());
-        change
-            .removed
-            .extend(files.data.into_values().filter(|live| is_lost(&live.uri)));
+        for live in files.data.into_values().filter(|live| is_lost(&live.uri)) {
+            // A file outside its run can outlive the manifest.
+            let (store, path) = follower.io.locate(&live.uri).await?;
+            if store.stat(&path).await?.is_none() {
+                change.removed.push(live);
+            }
+        }
         if change.removed.is_empty() {
             return Ok(None);
         }

@@ -90,9 +90,9 @@ fn data_files<'a>(
     follower: &TableFollower,
     run: &'a Manifest,
 ) -> impl Iterator<Item = (&'a PublishedFile, String)> + use<'a> {
-    let directory = follower.place.layout.run(run.number);
+    let places = follower.place.run_files(run.number, run.table.as_ref());
     let files = run.data_files();
-    files.map(move |file| (file, format!("{directory}/{}", file.path)))
+    files.filter_map(move |file| Some((file, places.locate(&file.path).ok()?.into())))
 }
 
 fn shared_loss(run: RunNumber, uri: &str) -> Error {

@@ -158,26 +158,25 @@ impl<'a> Rewriter<'a> {
         input: &LiveFile,
         rows: u64,
     ) -> Result<(i32, DataFile), Error> {
-        let written = output.close().await?;
         let (store, part) = self
             .follower
             .io
             .locate(self.unsent.last().map_or("", String::as_str))
             .await?;
-        let bytes = written.bytes;
-        let uri = format!(
-            "{}/{}",
-            self.directory,
-            checksums::file_name(&written.checksum)
-        );
-        let (_, path) = self.follower.io.locate(&uri).await?;
+        let ((_, mut path), mut has_name) =
+            (self.follower.io.locate(&self.directory).await?, false);
+        let bytes = output
+            .close_with(&mut |writer, checksum| {
+                path = path.join(&checksums::file_name(checksum));
+                has_name = writer.retarget(&path);
+            })
+            .await?
+            .bytes;
+        let uri = format!("{}/{}", self.directory, path.name());
         self.unsent.push(uri.clone());
-        PendingFile {
-            store: &*store,
-            path: part,
+        if !has_name {
+            PendingFile::at(&*store, part).put_if_absent(&path).await?;
         }
-        .put_if_absent(&path)
-        .await?;
         failpoint!("rewrite.written");
         let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
         let file = DataFile::of_parquet(uri, bytes, input.partition.clone(), opened.footer());

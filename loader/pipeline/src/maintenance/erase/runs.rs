@@ -1,7 +1,8 @@
 //! Erases rows and rejected records from the files that runs own.
 //!
 //! A replacement is written into the erasure's staging directory, recorded, and renamed over the old file. An erasure that
-//! has lost its directory can therefore replace nothing.
+//! has lost its directory can therefore replace nothing. In a bucket, a replacement has a new key with the number of the
+//! next record, and claiming that number commits it.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{rewind_cleanup, run_removal};
 use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
 use loader_dataset::history::RunState;
+use loader_dataset::layout::REJECTED;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
 use loader_dataset::removals::{Removal, Removals};
@@ -26,6 +28,7 @@ use super::search::{Search, SearchedFiles};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::encode::parquet::Compatibility;
 use crate::error::Error;
+use crate::error::Exit;
 use crate::followers::iceberg::rows::without;
 
 /// The replacements, and their bytes, after which they are recorded and renamed.
@@ -125,14 +128,15 @@ impl RunEraser<'_> {
         searched: &SearchedFiles,
     ) -> Result<(), Error> {
         let place = &self.dataset.place;
-        let path = place.file(run.number, &published.path)?;
+
         // Damage can hide a value, and a new checksum must not cover it up.
         let mut bytes = self.intact_length(run, published).await?;
-        if bytes.is_none() {
+        if bytes.is_none() && (self.written.is_empty() || !place.is_in_bucket()) {
             // An erasure beside a dry run may have replaced the file.
             self.removals = Removals::read(place).await?;
             bytes = self.intact_length(run, published).await?;
         }
+        let path = place.file(run, self.removals.located(run.number, published))?;
         let Some(bytes) = bytes else {
             if !is_removed(place, run, published).await? {
                 self.search
@@ -171,13 +175,24 @@ impl RunEraser<'_> {
         let Some(staging) = self.staging else {
             return Ok(());
         };
-        let temporary = staging
-            .paths()
-            .directory()
-            .join(&format!("{}.part", Uuid::new_v4()));
-        let replacement = self
+        let stored_as = place.is_in_bucket().then(|| {
+            format!(
+                "{REJECTED}/{}-{}.parquet",
+                self.removals.last + 1,
+                Uuid::new_v4()
+            )
+        });
+        let temporary = match &stored_as {
+            Some(listed) => place.run_files(run.number, None).locate(listed)?,
+            None => staging
+                .paths()
+                .directory()
+                .join(&format!("{}.part", Uuid::new_v4())),
+        };
+        let mut replacement = self
             .copy_without((run, published), file, &matches.positions, &temporary)
             .await?;
+        replacement.stored_as = stored_as;
         self.removal.replaced.push((run.number, replacement));
         self.removal.erased.extend(matches.erased());
         self.written.push(temporary);
@@ -192,7 +207,7 @@ impl RunEraser<'_> {
     ) -> Result<Option<u64>, Error> {
         let version = self
             .removals
-            .intact(&self.dataset.place, run.number, published)
+            .intact(&self.dataset.place, run, published)
             .await?;
         Ok(version.map(|version| version.bytes))
     }
@@ -241,6 +256,18 @@ impl RunEraser<'_> {
             return Ok(());
         }
         removal.at_ms = self.search.started_ms;
+        if place.is_in_bucket() {
+            if !removal.record_as(place, self.removals.last + 1).await? {
+                return Err(Error::Table {
+                    exit: Exit::Fenced,
+                    problem: "another command has removed rejected records meanwhile".to_owned(),
+                    remedy: "run the command again".to_owned(),
+                });
+            }
+            failpoint!("erase.recorded");
+            (self.removals, self.written) = (Removals::read(place).await?, Vec::new());
+            return Ok(());
+        }
         removal.record(place).await?;
         failpoint!("erase.recorded");
         let store = &*place.store;
@@ -250,7 +277,7 @@ impl RunEraser<'_> {
             .zip(std::mem::take(&mut self.written))
         {
             let target = place.layout.run(*number).join(&file.path);
-            if let Err(error) = (PendingFile { store, path }).put_atomic(&target).await
+            if let Err(error) = PendingFile::at(store, path).put_atomic(&target).await
                 && !is_removed(place, &read_manifest(place, *number).await?, file).await?
             {
                 return Err(error.into());

@@ -10,6 +10,7 @@ mod runs;
 
 use std::collections::{BTreeSet, HashMap};
 
+use loader_dataset::commit::run_log::list_directories;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
@@ -121,10 +122,14 @@ impl Candidates {
         let (store, rewritten) = follower.io.locate(&follower.data_directory(state)).await?;
         let uris =
             |entries: Vec<Entry>| entries.iter().map(|entry| store.uri(&entry.path)).collect();
-        for writer in list_if_any(&*store, &rewritten).await? {
+        for writer in list_directories(&*store, &rewritten).await? {
             if let Ok(id) = writer.name().parse()
                 && let staging = place.layout.staging(id)
-                && place.store.stat(staging.directory()).await?.is_none()
+                && place
+                    .store
+                    .stat(&place.proof_of_staging(&staging))
+                    .await?
+                    .is_none()
             {
                 self.groups.push((
                     Some(store.uri(&writer.path)),

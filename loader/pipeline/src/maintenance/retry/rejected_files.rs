@@ -70,7 +70,7 @@ impl RejectedFiles {
             {
                 let (entry, version) = (
                     run.to_supersede(file),
-                    snapshot.removals.intact(place, run.number, file).await?,
+                    snapshot.removals.intact(place, run, file).await?,
                 );
                 let records = version.unwrap_or(file).rows;
                 *by_origin.entry(entry.origin.run.uuid).or_default() += records;
@@ -87,7 +87,7 @@ impl RejectedFiles {
                     Some(version) => {
                         let stored = StoredFile::new(
                             Arc::clone(&place.store),
-                            place.file(run.number, &file.path)?,
+                            place.file(run, version)?,
                             version.bytes,
                         );
                         found.files.push(RejectedFile {

@@ -98,7 +98,7 @@ impl<'a> RetryTask<'a> {
         let (plan, memory, transform) = (self.plan, &self.memory, self.transform(file)?);
         let files = output.map(|(staging, task, directory)| {
             let context = FileContext {
-                store: Arc::clone(&self.dataset.place.store),
+                place: self.dataset.place.clone(),
                 staging: staging.paths().clone(),
                 plan: Arc::new(plan.clone()),
                 memory: memory.clone(),

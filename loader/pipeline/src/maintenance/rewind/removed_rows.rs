@@ -98,8 +98,5 @@ async fn is_intact(
     };
     Ok(!removals.is_file_pruned(&run, published)
         && !is_removed(place, run.number).await?
-        && removals
-            .intact(place, run.number, published)
-            .await?
-            .is_some())
+        && removals.intact(place, &run, published).await?.is_some())
 }

@@ -11,6 +11,7 @@ use loader_dataset::layout::{DOCUMENTS, MANIFEST, PRUNED, REWOUND, RunNumber, SU
 use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_dataset::removals::{ErasedRows, Removals};
 use loader_store::StorePath;
+use loader_store::ops;
 
 use super::files::{ColumnNames, check_file};
 use super::offsets::{OffsetChecker, OffsetSets};
@@ -58,6 +59,29 @@ impl RunState {
 }
 
 impl Verifier<'_> {
+    /// Lists a run, and adds those of its files that lie elsewhere. Other files there belong to other attempts.
+    async fn tree_of(&self, run: &Manifest) -> Result<Tree, DatasetError> {
+        let (place, mut outside) = (self.place, BTreeMap::new());
+        let (mut tree, places) = (
+            self.tree(&place.layout.run(run.number)).await?,
+            place.run_files(run.number, run.table.as_ref()),
+        );
+        for directory in places.data.iter().chain(&places.rejected) {
+            outside.extend(
+                ops::list_below(&*place.store, directory)
+                    .await?
+                    .into_iter()
+                    .map(|file| (file.path, file.len)),
+            );
+        }
+        for file in &run.files {
+            let path = places.outside(self.removals.files.located(run.number, file).stored_path());
+            tree.files
+                .extend(path.and_then(|path| Some((file.path.clone(), *outside.get(&path)?))));
+        }
+        Ok(tree)
+    }
+
     /// Lists a run recursively. A concurrent prune may remove directories during the listing.
     async fn tree(&self, directory: &StorePath) -> Result<Tree, DatasetError> {
         for _ in 1..MAX_LIST_ATTEMPTS {
@@ -103,7 +127,7 @@ impl Verifier<'_> {
     /// Checks the files of a run, or that a pruned or rewound run has none.
     pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<RunState, Error> {
         let directory = self.place.layout.run(manifest.number);
-        let (mut tree, mut attempts) = (self.tree(&directory).await?, 1..MAX_CHECKS);
+        let (mut tree, mut attempts) = (self.tree_of(manifest).await?, 1..MAX_CHECKS);
         while RunState::of(&tree) == RunState::Whole {
             let problems = self.report.problems.len();
             let counts = (
@@ -115,7 +139,7 @@ impl Verifier<'_> {
             if self.report.problems.len() == problems {
                 return Ok(RunState::Whole);
             }
-            let checked = std::mem::replace(&mut tree, self.tree(&directory).await?);
+            let checked = std::mem::replace(&mut tree, self.tree_of(manifest).await?);
             let has_changed = self.read_removals().await? || checked != tree;
             if !has_changed || (attempts.next().is_none() && RunState::of(&tree) == RunState::Whole)
             {
@@ -162,6 +186,7 @@ impl Verifier<'_> {
     fn check_documents(&mut self, directory: &StorePath, tree: &Tree) {
         match tree.files.get(SUCCESS) {
             Some(0) => {}
+            None if self.place.is_in_bucket() => {}
             Some(bytes) => self.add(
                 &directory.join(SUCCESS),
                 format!("has {bytes} bytes, but must be empty"),
@@ -182,7 +207,10 @@ impl Verifier<'_> {
         let mut present = Vec::new();
         for file in &manifest.files {
             // The manifest check reports paths that lead outside the run.
-            let Ok(path) = directory.try_join(&file.path) else {
+            let Ok(path) = self
+                .place
+                .file(manifest, self.removals.files.located(manifest.number, file))
+            else {
                 self.report.files += 1;
                 continue;
             };
@@ -208,7 +236,7 @@ impl Verifier<'_> {
             let mut current = fitting.next().cloned();
             if fitting.next().is_some() && !self.options.without_data {
                 current = removals
-                    .identify(self.place, manifest.number, file)
+                    .identify(self.place, manifest, file)
                     .await?
                     .cloned()
                     .or(current);

@@ -278,7 +278,7 @@ impl TableRows {
         while number > last {
             let run = read_manifest(place, number).await?;
             for file in run.data_files() {
-                if let Ok(path) = place.layout.run(number).try_join(&file.path)
+                if let Ok(path) = place.file(&run, file)
                     && place.store.stat(&path).await?.is_none()
                 {
                     self.problems.push(format!(

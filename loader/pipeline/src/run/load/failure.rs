@@ -25,6 +25,8 @@ impl LoadFailure {
     pub(crate) async fn record(place: &DatasetLocation, at_ms: i64, error: &Error) {
         if matches!(error.exit(), Exit::Fenced | Exit::Stopped)
             || matches!(error, Error::Store(_) | Error::PublishUnknown { .. })
+            || (place.is_in_bucket()
+                && !matches!(place.store.stat(&place.layout.dataset()).await, Ok(Some(_))))
         {
             return;
         }

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::staging::{read_plan, taken_over};
 use loader_dataset::layout::{Layout, StagingLayout};
+use loader_store::{S3Settings, Stores};
 use loader_store::{StoreConfig, StorePath};
 
 use super::confirm_topics;
@@ -25,6 +26,8 @@ use crate::source::connection::{planned_client_config, restored};
 pub struct SingleTask {
     /// The settings of the store.
     pub store: StoreConfig,
+    /// The settings for a plan in a bucket.
+    pub s3: Option<S3Settings>,
     /// The memory and the number of attempts. The other keys have no effect.
     pub engine: EngineConfig,
     /// The receiver of progress reports.
@@ -41,6 +44,7 @@ impl SingleTask {
     ) -> Self {
         Self {
             store,
+            s3: None,
             engine,
             progress,
         }
@@ -56,7 +60,11 @@ impl SingleTask {
         task: u32,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let (store, path) = loader_store::open(plan_location, &self.store).await?;
+            let stores = Stores::new(self.store.clone()).with_s3(
+                self.s3.clone().unwrap_or_default(),
+                self.engine.spill_dir.clone(),
+            );
+            let (store, path) = stores.open(plan_location).await?;
             let Some(directory) = path.parent().filter(|_| path.name() == "plan.json") else {
                 return Err(config(format!(
                     "{plan_location} is not the plan.json of a staging directory"

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
+use loader_dataset::DatasetLocation;
 use loader_dataset::envelope::format_checksum;
 use loader_dataset::layout::{REJECTED, StagingLayout, TABLE};
 use loader_dataset::manifest::{FileKind, FileRange, PublishedFile};
@@ -46,7 +47,7 @@ pub(crate) struct WrittenFiles {
 /// The run that files are written for.
 #[derive(Debug)]
 pub(crate) struct FileContext {
-    pub(crate) store: Arc<dyn Store>,
+    pub(crate) place: DatasetLocation,
     pub(crate) staging: StagingLayout,
     pub(crate) plan: Arc<Plan>,
     pub(crate) memory: TaskMemory,
@@ -84,7 +85,7 @@ impl TaskFiles {
             schema: Arc::clone(schema),
             buffer: RowBuffer::new(&context.memory),
             target: SinkDirectory {
-                store: Arc::clone(&context.store),
+                store: Arc::clone(&context.place.store),
                 staging: context.staging.clone(),
             },
             open: BTreeMap::new(),
@@ -189,10 +190,33 @@ impl TaskFiles {
         let encoder = Encoder::new(&self.context.plan, kind, &schema)?;
         let name = format!("{}.{}", self.name, encoder.extension());
         let is_for_table = kind == FileKind::Data && self.context.plan.table.is_some();
-        let parts = [if is_for_table { TABLE } else { "" }, directory, &name];
-        let path = joined(parts.iter().filter(|part| !part.is_empty()), "/");
+        let parts = [if is_for_table { TABLE } else { "" }, directory];
+        let (parent, plan) = (
+            joined(parts.iter().filter(|part| !part.is_empty()), "/"),
+            &self.context.plan,
+        );
+        let (sink, path) = match self
+            .context
+            .place
+            .run_files(plan.number(), plan.table.as_ref())
+            .outside(&parent)
+        {
+            // Rejected records are named after the removal record that has written them, which is none yet.
+            Some(outside) => (
+                FileSink::in_place(outside, if is_for_table { "" } else { "0-" }),
+                parent + "/",
+            ),
+            None => (
+                FileSink::new(self.directory.clone(), self.open.len()),
+                if parent.is_empty() {
+                    name
+                } else {
+                    format!("{parent}/{name}")
+                },
+            ),
+        };
         Ok(OpenFile {
-            sink: FileSink::new(self.directory.clone(), self.open.len()),
+            sink,
             path,
             kind,
             encoder,
@@ -251,6 +275,9 @@ async fn note_closed(
     };
     let (closed, mut published) =
         closed.unwrap_or_else(|source| Err(internal("closing a file panicked", source)))?;
+    if published.path.ends_with('/') {
+        published.path += &closed.name;
+    }
     published.bytes = closed.bytes;
     published.checksum = format_checksum(closed.crc);
     files.insert(closed.name, published);
@@ -258,6 +285,7 @@ async fn note_closed(
 }
 
 struct OpenFile {
+    /// Its path in the manifest; only the directory if the sink chooses the name.
     path: String,
     kind: FileKind,
     schema: SchemaRef,

@@ -18,6 +18,7 @@ use loader_dataset::layout::StagingLayout;
 use loader_store::{FileWriter, Operation, Store, StorePath};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use crate::error::{Error, internal};
 use crate::run::memory::UploadChunk;
@@ -60,6 +61,8 @@ struct AttemptFile {
     number: usize,
     /// The number of failed writes.
     failed: u32,
+    /// Set if the directory is the final one: the start of the name, and what makes it unique.
+    unique: Option<(&'static str, Uuid)>,
 }
 
 struct Upload {
@@ -75,11 +78,19 @@ impl FileSink {
                 directory,
                 number,
                 failed: 0,
+                unique: None,
             },
             crc: 0,
             bytes: 0,
             upload: None,
         }
+    }
+
+    /// Returns a sink that writes a Parquet file at its final path, under a unique name that begins with `prefix`.
+    pub(super) fn in_place(directory: StorePath, prefix: &'static str) -> Self {
+        let mut sink = Self::new(directory, 0);
+        sink.file.unique = Some((prefix, Uuid::new_v4()));
+        sink
     }
 
     /// Submits bytes. An error of the background writer surfaces here or in [`ClosingFile::finish`].
@@ -163,6 +174,9 @@ impl ClosingFile {
 
 impl AttemptFile {
     fn name(&self) -> String {
+        if let Some((prefix, uuid)) = self.unique {
+            return format!("{prefix}{uuid}.parquet");
+        }
         match self.failed {
             0 => format!("{:05}.part", self.number),
             failed => format!("{:05}-{failed}.part", self.number),
@@ -180,6 +194,9 @@ impl AttemptFile {
         first: &[UploadChunk],
         is_whole: bool,
     ) -> loader_store::Result<Box<dyn FileWriter>> {
+        if self.unique.is_some() {
+            store.mkdirs(&self.directory).await?;
+        }
         let path = self.path();
         let mut writer = match is_whole {
             true => {
@@ -201,6 +218,7 @@ impl AttemptFile {
             tracing::debug!(%error, path = %self.path(), "cannot delete an abandoned file");
         }
         self.failed += 1;
+        self.unique = self.unique.map(|(prefix, _)| (prefix, Uuid::new_v4()));
     }
 
     /// Writes the whole file, closes it and returns its length.

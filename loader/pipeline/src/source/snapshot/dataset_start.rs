@@ -8,11 +8,9 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_number, read_manifest};
 use loader_dataset::commit::rewind_cleanup::is_rewound;
 use loader_dataset::layout::{Layout, RunNumber};
-use loader_store::Stores;
 
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
-use crate::job::clients::store_config;
 use crate::job::placeholders::{ORIGINAL, TOPIC};
 use crate::source::known_positions::KnownPositions;
 
@@ -37,7 +35,7 @@ pub(super) async fn offsets(
         path.replace(TOPIC, topic.name.as_str())
             .replace(ORIGINAL, original.as_str())
     });
-    let stores = Stores::new(store_config(job));
+    let stores = crate::job::clients::stores(job, loader_store::Patience::default());
     let open = async |location: &str| {
         let (store, root) = stores.open(location).await?;
         let place = DatasetLocation {

@@ -26,7 +26,6 @@ use self::wal::LastCommit;
 use super::{NEW_TOPIC, StartOffsets};
 use crate::error::{Error, chain, refused};
 use crate::job::JobConfig;
-use crate::job::clients::store_config;
 
 const MAX_CONCURRENT_LISTINGS: usize = 16;
 
@@ -68,7 +67,7 @@ pub(super) async fn offsets(
     topic: &TopicName,
     partitions: &[i32],
 ) -> Result<StartOffsets, Error> {
-    let stores = Stores::new(store_config(job));
+    let stores = crate::job::clients::stores(job, loader_store::Patience::default());
     let (store, root) = stores.open(location).await?;
     if store.stat(&root).await?.is_none() {
         return Err(refused(

@@ -10,21 +10,24 @@ use loader_dataset::commit::markers::{CoveredRuns, read_cache, write_cache};
 use loader_dataset::envelope::Document;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
 use loader_dataset::manifest::RunRef;
+use loader_dataset::manifest::TablePin;
 use loader_dataset::removals::{PrunedDays, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::io::path_of;
+use loader_store::ops::delete_files;
 use loader_store::ops::list_if_any;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableFollower, TableState};
+use crate::maintenance::stray_rejects;
 use crate::now_ms;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SweptRuns {
     covered: CoveredRuns,
-    /// The number of reachable files in each run that has any.
+    /// The number of reachable files in each run that has any. In a bucket: the number of files of rejected records.
     files: BTreeMap<u64, u64>,
     /// The runs that have rejected records.
     with_rejected: BTreeSet<RunNumber>,
@@ -58,8 +61,22 @@ pub(super) async fn sweep(
     for run in reachable.values().filter_map(|uri| follower.run_of(uri)) {
         *counts.entry(run.0).or_default() += 1;
     }
-    let mut deleted = 0;
-    for run in (1..=number.0).map(RunNumber) {
+    let mut deleted = sweep_location(follower, number, reachable).await?;
+    if place.is_in_bucket() {
+        counts = stray_rejects::delete(
+            place,
+            &last
+                .as_ref()
+                .map(|last| last.files.clone())
+                .unwrap_or_default(),
+        )
+        .await?;
+        with_rejected = counts.keys().copied().map(RunNumber).collect();
+    }
+    for run in (1..=number.0)
+        .map(RunNumber)
+        .filter(|_| !place.is_in_bucket())
+    {
         let files = counts.get(&run.0);
         if last
             .as_ref()
@@ -84,6 +101,42 @@ pub(super) async fn sweep(
     };
     write_cache(place, &place.layout.swept(), &swept).await;
     Ok(deleted)
+}
+
+/// Sweeps the files that runs up to `through` have written in place, including those of loads that did not get the number.
+async fn sweep_location(
+    follower: &TableFollower,
+    through: RunNumber,
+    reachable: &HashMap<String, String>,
+) -> Result<usize, Error> {
+    let (place, Some(directory)) = (
+        &follower.place,
+        follower.pinned.as_ref().and_then(TablePin::data_path),
+    ) else {
+        return Ok(0);
+    };
+    let (runs, mut unreachable, mut emptied) = (
+        stray_rejects::files_by_run(place, &directory).await?,
+        Vec::new(),
+        Vec::new(),
+    );
+    for (run, files) in runs.range(..=through) {
+        let before = unreachable.len();
+        unreachable.extend(
+            files
+                .iter()
+                .filter(|file| !reachable.contains_key(file.as_str()))
+                .cloned(),
+        );
+        emptied.extend(
+            (unreachable.len() - before == files.len() && !place.is_in_bucket())
+                .then(|| directory.join(&run.directory())),
+        );
+    }
+    delete_files(&*place.store, &unreachable).await?;
+    failpoint!("sweep.deleted");
+    delete_files(&*place.store, &emptied).await?;
+    Ok(unreachable.len())
 }
 
 /// Also deletes the run's directory of data files, unless a snapshot reaches anything in it.
@@ -127,11 +180,12 @@ async fn expire_rejected(
 ) -> Result<(), Error> {
     let (mut old, newest) = (Vec::new(), latest_manifest(place).await?);
     while let Some(&number) = runs.first() {
-        if place
-            .store
-            .stat(&place.layout.run(number).join(REJECTED))
-            .await?
-            .is_some()
+        if place.is_in_bucket()
+            || place
+                .store
+                .stat(&place.layout.run(number).join(REJECTED))
+                .await?
+                .is_some()
         {
             let run = read_manifest(place, number).await?;
             if run.planned_at_ms >= before_ms {

@@ -1,0 +1,95 @@
+//! The run log of a bucket, where the claim of a key takes the place of each rename. docs/internals/bucket-protocol.md
+//! has the rules.
+
+use futures::FutureExt;
+use loader_store::s3::S3Store;
+use loader_store::{Error as StoreError, ErrorKind, Store, StorePath, ops};
+use uuid::Uuid;
+
+use crate::layout::{DONE, StagingLayout};
+use crate::manifest::Manifest;
+use crate::{DatasetLocation, Error, envelope, failpoint};
+
+/// Fails unless the store's commits exclude each other.
+pub async fn require_exclusion(location: &DatasetLocation) -> Result<(), Error> {
+    let semantics = location.store.rename_semantics();
+    match location.store.as_bucket() {
+        Some(bucket) => Ok(bucket
+            .require_claims(&location.layout.hidden().join("claimed"))
+            .await?),
+        None if semantics.atomic_directory_rename && semantics.never_overwrites => Ok(()),
+        None => Err(Error::UnsupportedStore {
+            store: location.store.describe(),
+        }),
+    }
+}
+
+/// Begins a staging area. Each attempt has a new uuid, so that no late request revives one that was removed.
+pub(super) async fn begin_staging(
+    location: &DatasetLocation,
+    bucket: &S3Store,
+) -> loader_store::Result<Uuid> {
+    let begin = || async {
+        let run = Uuid::new_v4();
+        bucket
+            .put_once(&location.proof_of_staging(&location.layout.staging(run)))
+            .await
+            .map(|()| run)
+    };
+    match begin().await {
+        Err(error) if error.may_pass() => ops::with_retries(bucket, begin).await,
+        begun => begun,
+    }
+}
+
+/// Moves a dead run's plan and reports to a new staging area. That fences nobody: it only keeps late reports away from
+/// the new driver, which extends the plan.
+pub(super) async fn take_over(
+    location: &DatasetLocation,
+    bucket: &S3Store,
+    dead: &StorePath,
+) -> loader_store::Result<Uuid> {
+    let old = StagingLayout::at(dead.clone());
+    let (plan, run) = (
+        bucket.read(&old.plan()).await?,
+        begin_staging(location, bucket).await?,
+    );
+    let (new, reports) = (
+        location.layout.staging(run),
+        bucket.list_keys(&old.tasks(), "", None).await?,
+    );
+    let copies = reports
+        .iter()
+        .filter(|key| key.name() == DONE)
+        .filter_map(|key| {
+            let target = new.directory().join(key.path.relative_to(dead)?);
+            Some(async move { bucket.put(&target, bucket.read(&key.path).await?).await }.boxed())
+        });
+    ops::concurrently(copies.collect()).await?;
+    // A driver that was only slow may have planned again, and then the reports belong to another plan.
+    if bucket.read(&old.plan()).await? == plan {
+        bucket.put(&new.plan(), plan).await?;
+    }
+    bucket.delete(dead).await.map(|_| run)
+}
+
+/// Claims the manifest's number. Returns false if another run has it.
+pub(super) async fn publish(
+    location: &DatasetLocation,
+    manifest: &Manifest,
+) -> Result<bool, Error> {
+    let (store, number, bytes) = (
+        &*location.store,
+        manifest.number,
+        envelope::encode(manifest)?,
+    );
+    let key = location.layout.manifest(number);
+    failpoint!("publish.before");
+    match ops::with_retries(store, || store.put(&key, bytes.clone())).await {
+        Err(StoreError::AlreadyExists { .. }) => Ok(false),
+        Err(source) if source.kind() == ErrorKind::Ambiguous => {
+            Err(Error::PublishUnknown { number, source })
+        }
+        claimed => Ok(claimed.map(|()| true)?),
+    }
+}
