@@ -171,10 +171,16 @@ fn wrong_in_registry(config: &BrokerProcess) -> impl Iterator<Item = ValidationE
 /// Returns a mistake if the file's mirrors cannot run inside this broker.
 fn needs_own_process(config: &BrokerProcess) -> Option<ValidationError> {
     if config.broker.cluster.is_some() && !config.mirror.is_empty() {
-        return Some(ValidationError { key: "broker.cluster".to_owned(), what: "a member cannot run [[mirror]]; run `logferry mirror` beside the cluster, with the cluster as its [target]".to_owned() });
+        return Some(ValidationError {
+            key: "broker.cluster".to_owned(),
+            what: "a member cannot run [[mirror]]; run `logferry mirror` beside the cluster, with the cluster as its [target]".to_owned(),
+        });
     }
     let index = config.mirror.iter().position(|mirror| mirror.standby)?;
-    Some(ValidationError { key: format!("mirror.{index}.standby"), what: "a mirror inside its target has no standby; remove the key, or run `logferry mirror` on two machines".to_owned() })
+    Some(ValidationError {
+        key: format!("mirror.{index}.standby"),
+        what: "a mirror inside its target has no standby; remove the key, or run `logferry mirror` on two machines".to_owned(),
+    })
 }
 
 /// Reads `2G` and `1G` as the maximum where they exceed it by one byte: the protocol counts in 31 bits.

@@ -45,7 +45,7 @@ impl Bench {
         }
         job.source.lag_group = None;
         // The temporary dataset gets a table of its own, outside the job's catalog.
-        job.iceberg = job.iceberg.map(|_| IcebergConfig::default());
+        job.iceberg = job.table().map(|_| IcebergConfig::default());
         let stop = shutdown::on_signal()?;
         let session = Session::new(&job, store_patience(&job.engine, &stop));
         let targets = at_source(&session).await?;

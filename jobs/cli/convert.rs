@@ -11,14 +11,14 @@ use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Copy a plain dataset into a new one with an Iceberg table, positions included.
+/// Copy a plain dataset or a table into a new Iceberg table, positions included.
 ///
 /// The old dataset is only read. Run the command again to take the runs that it has gained meanwhile.
 #[derive(Debug, Args)]
 pub(super) struct Convert {
     /// Job file of the new dataset, with `[iceberg]`.
     job: PathBuf,
-    /// Location of the plain dataset, with the job's placeholder if it has one.
+    /// Location of the old dataset, with the job's placeholder if it has one.
     #[arg(long, value_name = "LOCATION")]
     from: String,
     /// Print the result as JSON, and no progress.

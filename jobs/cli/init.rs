@@ -38,7 +38,7 @@ maintain_every = "1d"
 pub(super) struct Init {
     /// Topic.
     topic: TopicName,
-    /// Directory of the dataset, local or on HDFS [default: warehouse/TOPIC in this directory].
+    /// Directory of the dataset, local, on HDFS or at `s3://` [default: warehouse/TOPIC in this directory].
     #[arg(long, value_name = "LOCATION")]
     dataset: Option<String>,
     /// The file to write, which must not exist; - is standard output [default: TOPIC.toml].
@@ -188,7 +188,7 @@ fn job_text(
             + command
             + &registry_tables(job),
         dataset = quoted(&job.output.dataset),
-        iceberg = if job.iceberg.is_some() { ICEBERG } else { "" },
+        iceberg = if job.table().is_some() { ICEBERG } else { "" },
         schema = schema_text(job, schema),
         format = format_keys(&job.records),
         time_column = policies.time_column,

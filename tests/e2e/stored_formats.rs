@@ -318,3 +318,12 @@ fn plans_and_attempts_of_0_8_are_read_without_loss() {
         reopen::<AttemptReport>(&format!("attempt-{version}"));
     }
 }
+
+#[test]
+fn a_manifest_with_the_rules_of_a_tables_owner_opens() {
+    let stored = fs::read("tests/samples/owner-rules-manifest.json").unwrap();
+    let run: loader_dataset::manifest::Manifest = decode(&stored).unwrap();
+    let rules = run.table.unwrap().owner;
+    assert_eq!(rules.uuid_ids, [3]);
+    assert_eq!(rules.partitioning.unwrap()[1].transform, "bucket[4]");
+}

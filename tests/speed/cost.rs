@@ -58,7 +58,12 @@ sys.exit(status != 0)";
     python
         .args(["-c", MEASURE])
         .arg(command.get_program())
-        .args(command.get_args());
+        .args(command.get_args())
+        .envs(
+            command
+                .get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
     if let Some(directory) = command.get_current_dir() {
         python.current_dir(directory);
     }

@@ -18,6 +18,9 @@ pub(crate) struct Options {
     /// Records in each round beside the sink.
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
+    /// Keeps both tables in a bucket of `MinIO`.
+    #[arg(long)]
+    bucket: bool,
     /// Days of hourly loads.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u64).range(2..))]
     days: u64,
@@ -31,7 +34,7 @@ enum Measurement {
 
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     if options.only != Some(Measurement::Year) {
-        sink::run(options.records, rounds)?;
+        sink::run(options.records, options.bucket, rounds)?;
     }
     if options.only != Some(Measurement::Sink) {
         year::run(options.days, rounds)?;

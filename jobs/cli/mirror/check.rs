@@ -139,10 +139,13 @@ async fn of_source(
 
 async fn require_election(target: &TargetCluster, group: &str) -> Result<(), Failure> {
     match target.client.may_join_group(group).await {
-Ok(true) => Ok(()),
-Err(error) if error.code() != Some(ErrorCode::GroupAuthorizationFailed) => Err(error.into()),
-_ => Err(Failure::usage(format!("`standby` needs the target's group {group}, which this user may not join")).try_this("have an administrator run `logferry acls add --principal User:NAME --operation Read --group logferry-mirror --prefixed --execute`")),
-}
+        Ok(true) => Ok(()),
+        Err(error) if error.code() != Some(ErrorCode::GroupAuthorizationFailed) => Err(error.into()),
+        _ => Err(Failure::usage(format!(
+            "`standby` needs the target's group {group}, which this user may not join"
+        ))
+        .try_this("have an administrator run `logferry acls add --principal User:NAME --operation Read --group logferry-mirror --prefixed --execute`")),
+    }
 }
 
 struct ConnectedSource {

@@ -14,7 +14,7 @@ use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::record::RecordFingerprint;
 use loader_rows::columns::TableSchema;
 use loader_rows::encode::parquet::Compatibility;
-use loader_rows::partitioner::Grouping;
+use loader_rows::partitioner::{Grouping, OwnerRules};
 use loader_rows::rejected::rejected_schema;
 use loader_rows::untaken::{Kind, Untaken};
 use serde::{Deserialize, Serialize};
@@ -474,6 +474,9 @@ pub struct TablePin {
     /// The path in the table's location below which the data files of runs lie, unless they lie in their runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
+    /// The rules of its owner that the files follow.
+    #[serde(default, skip_serializing_if = "OwnerRules::is_empty")]
+    pub owner: OwnerRules,
 }
 
 /// The origin of a run that holds runs of a plain dataset.
@@ -696,7 +699,9 @@ impl Manifest {
     pub fn file_schema(&self, kind: FileKind) -> SchemaRef {
         match (kind, &self.table) {
             (FileKind::Rejected, _) => rejected_schema(),
-            (FileKind::Data, Some(table)) => self.schema.table_arrow(&table.field_ids),
+            (FileKind::Data, Some(table)) => {
+                table.owner.file_schema(&self.schema, &table.field_ids)
+            }
             (FileKind::Data, None) => self.schema.to_arrow(),
         }
     }

@@ -104,6 +104,9 @@ impl Document for Plan {
     fn features() -> Vec<Feature<Self>> {
         vec![
             ("data-in-location", Self::writes_in_place),
+            ("owner-rules", |plan| {
+                plan.table.as_ref().is_some_and(|pin| !pin.owner.is_empty())
+            }),
             ("quarantine", |plan| plan.quarantine.is_some()),
             ("bad-times", |plan| plan.keeps_bad_times),
             ("column-aliases", |plan| plan.schema.has_column_aliases()),
@@ -387,6 +390,11 @@ impl Plan {
         (settings.policy, settings.keeps_bad_times) = (self.policy, self.keeps_bad_times);
         settings.clusters.clone_from(&self.clusters);
         settings.key_format.clone_from(&self.key_format);
+        settings.owner = self
+            .table
+            .as_ref()
+            .map(|table| table.owner.clone())
+            .unwrap_or_default();
         settings.field_ids = self.table.as_ref().map(|table| table.field_ids.clone());
         settings
     }

@@ -1,8 +1,7 @@
 //! Gives a writer's columns their ids in a table, and adds to the table what it lacks.
 //!
 //! A column keeps the id that it had in the writer's last file, whatever others have done to the table since: a renamed
-//! column goes on under its new name, and a dropped one stays dropped. Only a column that is new to the writer is found
-//! by its name.
+//! column goes on under its new name, and a dropped one stays dropped until the table has its name again.
 
 use crate::schema::{Field, Schema, Type};
 
@@ -85,6 +84,15 @@ fn number(field: &mut Field, last_id: &mut i32) {
     }
 }
 
+fn forget_ids(field: &mut Field) {
+    field.id = 0;
+    field
+        .field_type
+        .children_mut()
+        .iter_mut()
+        .for_each(forget_ids);
+}
+
 fn make_optional(field: &mut Field) {
     field.required = false;
     let keys = usize::from(matches!(field.field_type, Type::Map(_)));
@@ -96,6 +104,7 @@ fn make_optional(field: &mut Field) {
         .for_each(make_optional);
 }
 
+#[derive(Clone)]
 struct Fitter {
     last_column_id: i32,
     last_unused_id: i32,
@@ -112,6 +121,13 @@ impl Fitter {
         let inherited: Vec<i32> = wanted.iter().map(|field| field.id).collect();
         for field in &mut *wanted {
             let path = format!("{prefix}{}", field.name);
+            let namesake = position_by_name(table, &field.name).and_then(|at| table.get(at));
+            if field.id != 0
+                && table.iter().all(|stored| stored.id != field.id)
+                && let Some(namesake) = namesake.filter(|stored| !inherited.contains(&stored.id))
+            {
+                self.follow_namesake(&path, field, namesake);
+            }
             let position = match field.id {
                 0 => position_by_name(table, &field.name),
                 id => table.iter().position(|stored| stored.id == id),
@@ -149,6 +165,16 @@ impl Fitter {
         }
     }
 
+    /// Lets a dropped column fill the one that has its name now, if it fits.
+    fn follow_namesake(&self, path: &str, dropped: &mut Field, namesake: &Field) {
+        let mut trial = dropped.clone();
+        forget_ids(&mut trial);
+        match self.clone().field(path, &mut trial, &mut namesake.clone()) {
+            Ok(()) => forget_ids(dropped),
+            Err(problem) => tracing::warn!("a column that was added again stays null: {problem}"),
+        }
+    }
+
     fn new_column(&mut self, field: &mut Field) -> Field {
         number(field, &mut self.last_column_id);
         let mut column = field.clone();
@@ -171,6 +197,8 @@ impl Fitter {
                 pairs
                     .try_for_each(|(field, stored)| self.field(&format!("{path}[]"), field, stored))
             }
+            // The writer converts the text of a whole column.
+            (Type::String, Type::Uuid) if !path.contains(['.', '[']) => Ok(()),
             (wanted, table) if wanted == table || wanted.promotes_to(table) => Ok(()),
             (wanted, table) if table.promotes_to(wanted) => {
                 *table = wanted.clone();

@@ -218,7 +218,10 @@ impl TableMetadata {
     }
 
     /// The types of a spec's values. Its columns may have been dropped.
-    pub(crate) fn partition_types(&self, spec: &PartitionSpec) -> Result<Vec<Type>> {
+    ///
+    /// # Errors
+    /// No schema has one of those columns.
+    pub fn partition_types(&self, spec: &PartitionSpec) -> Result<Vec<Type>> {
         let schemas: Vec<_> = [self.schema()?]
             .into_iter()
             .chain(self.schemas.iter().rev())

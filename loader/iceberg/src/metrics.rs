@@ -23,13 +23,14 @@ enum Bound<'a> {
 }
 
 impl DataFile {
-    /// Describes a Parquet file whose fields have ids.
+    /// Describes a Parquet file whose fields have ids. Those at `time_paths` get metrics wherever they stand.
     #[must_use]
     pub fn of_parquet(
         uri: String,
         bytes: u64,
         partition: Vec<Datum>,
         footer: &ParquetMetaData,
+        time_paths: &[String],
     ) -> Self {
         let (mut metrics, groups) = (Metrics::default(), footer.row_groups());
         for (at, column) in footer
@@ -41,6 +42,7 @@ impl DataFile {
         {
             let info = column.self_type().get_basic_info();
             let is_wanted = at < MAX_COLUMNS
+                || time_paths.contains(&column.path().string())
                 || matches!(column.path().parts(), [name] if name.starts_with('_'));
             if is_wanted
                 && info.has_id()

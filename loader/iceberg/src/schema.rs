@@ -165,6 +165,7 @@ impl Field {
             DataType::Timestamp(Microsecond, Some(_)) => Type::Timestamptz,
             DataType::Utf8 => Type::String,
             DataType::Binary => Type::Binary,
+            DataType::FixedSizeBinary(16) => Type::Uuid,
             DataType::Struct(fields) => {
                 let fields = fields.iter().map(|child| inner(child));
                 Type::Struct(fields.collect::<Result<_, _>>()?)
@@ -219,7 +220,10 @@ impl Field {
             }
         };
         let id = (PARQUET_FIELD_ID_META_KEY.to_owned(), self.id.to_string());
-        ArrowField::new(&self.name, data_type, !self.required).with_metadata(HashMap::from([id]))
+        let uuid = (self.field_type == Type::Uuid)
+            .then(|| ("ARROW:extension:name".to_owned(), "arrow.uuid".to_owned()));
+        ArrowField::new(&self.name, data_type, !self.required)
+            .with_metadata(HashMap::from_iter([id].into_iter().chain(uuid)))
     }
 }
 
@@ -245,7 +249,8 @@ impl Type {
     }
 
     /// Returns true if readers take values of this type for a column of the other, wider one.
-    pub(crate) fn promotes_to(&self, wider: &Self) -> bool {
+    #[must_use]
+    pub fn promotes_to(&self, wider: &Self) -> bool {
         match (self, wider) {
             (Self::Int, Self::Long) | (Self::Float, Self::Double) => true,
             (Self::Decimal(digits, scale), Self::Decimal(more, same)) => {

@@ -21,11 +21,18 @@ use broker_client::selection::{Selection, is_pattern};
 use broker_client::{SaslConfig, TlsConfig};
 use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
+use loader_store::{Login, S3Settings};
+use serde::{Deserialize, Serialize};
+
+use crate::columns::TableSchema;
+use crate::columns::iceberg::RESERVED;
+use crate::encode::avro::AvroSettings;
+use crate::encode::parquet::ParquetSettings;
+use crate::partitioner::Grouping;
+use crate::quantity::Period;
+use crate::untaken::Kind;
 pub use loader_dataset::manifest::{FileFormat, QuarantineConfig};
 pub use loader_dataset::plan::Isolation;
-use loader_store::Login;
-use loader_store::S3Settings;
-use serde::{Deserialize, Serialize};
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
@@ -36,13 +43,6 @@ pub use self::records::{
 };
 pub use self::services::{HiveConfig, HooksConfig, MetricsConfig, YarnConfig};
 pub(crate) use self::time_grain::TimeGrain;
-use crate::columns::TableSchema;
-use crate::columns::iceberg::RESERVED;
-use crate::encode::avro::AvroSettings;
-use crate::encode::parquet::ParquetSettings;
-use crate::partitioner::Grouping;
-use crate::quantity::Period;
-use crate::untaken::Kind;
 
 /// Each task occupies one of the runtime's 512 blocking threads, and local stores need some too.
 const MAX_THREADS: usize = 256;
@@ -448,7 +448,7 @@ impl JobConfig {
 
     /// The names that readers show as columns by themselves: the keys in the path of a data file, and a table's own.
     pub(crate) fn path_keys(&self) -> impl Iterator<Item = &str> {
-        let reserved = self.iceberg.iter().flat_map(|_| RESERVED);
+        let reserved = self.table().into_iter().flat_map(|_| RESERVED);
         self.grouping.key_names().chain(["run"]).chain(reserved)
     }
 

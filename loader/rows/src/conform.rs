@@ -10,11 +10,12 @@ use arrow_array::types::{
     TimestampMillisecondType, UInt8Type, UInt16Type, UInt32Type,
 };
 use arrow_array::{
-    Array, ArrayRef, Int64Array, ListArray, MapArray, RecordBatch, RecordBatchOptions, StructArray,
-    make_array, new_null_array,
+    Array, ArrayRef, FixedSizeBinaryArray, Int64Array, ListArray, MapArray, RecordBatch,
+    RecordBatchOptions, StringArray, StructArray, make_array, new_null_array,
 };
 use arrow_schema::{ArrowError, DataType, Field, Fields, SchemaRef, TimeUnit};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
+use uuid::Uuid;
 
 /// The way in which a wanted field is found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,6 +142,24 @@ pub(crate) fn conform_array(
                 *is_sorted,
             )?)
         }
+        (DataType::Utf8, DataType::FixedSizeBinary(16)) => {
+            let ids: Result<Vec<_>, _> = values
+                .as_string::<i32>()
+                .iter()
+                .map(|text| text.map(Uuid::try_parse).transpose())
+                .collect();
+            let ids = ids.map_err(|error| ArrowError::CastError(error.to_string()))?;
+            Arc::new(FixedSizeBinaryArray::try_from_sparse_iter_with_size(
+                ids.into_iter(),
+                16,
+            )?)
+        }
+        (DataType::FixedSizeBinary(16), DataType::Utf8) => Arc::new(StringArray::from_iter(
+            values
+                .as_fixed_size_binary()
+                .iter()
+                .map(|bytes| Some(Uuid::from_slice(bytes?).ok()?.to_string())),
+        )),
         _ => converted(values, wanted)?,
     })
 }

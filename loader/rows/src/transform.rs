@@ -19,6 +19,7 @@ mod prefetch;
 mod reader;
 mod regrouping;
 mod rejects;
+mod settings;
 mod table_rows;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,27 +31,27 @@ use arrow_buffer::ScalarBuffer;
 use arrow_schema::{Schema, SchemaRef};
 use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
-use serde::{Deserialize, Serialize};
-
 use column_stats::{ColumnStats, DecodedRows, record_name};
 use coordinates::clusters;
+use reader::RecordReader;
+use serde::{Deserialize, Serialize};
+
+use crate::columns::ColumnType;
+use crate::conform::{Matching, conform};
+use crate::decode::builder::{ColumnBuilder, take_with_room};
+use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, WriterSchema};
+use crate::headers::HeadersBuilder;
+use crate::partitioner::{Assignment, OwnerPartitioner, Partitioner};
+use crate::privacy::MaskKey;
+use crate::untaken::Untaken;
 pub use coordinates::coordinates;
 pub use error::TransformError;
 pub use groups::{GroupRows, PartitionSpan};
 pub use ordered::OrderedRows;
 pub use policy::{BadRecordPolicy, PolicyProblem, RecordPolicy, TombstonePolicy};
-use reader::RecordReader;
 #[doc(hidden)]
 pub use regrouping::Regrouping;
-
-use crate::columns::{ColumnType, TableSchema};
-use crate::conform::{Matching, conform};
-use crate::decode::builder::{ColumnBuilder, take_with_room};
-use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, WriterSchema};
-use crate::headers::HeadersBuilder;
-use crate::partitioner::{Assignment, Grouping, Partitioner};
-use crate::privacy::MaskKey;
-use crate::untaken::Untaken;
+pub use settings::TransformSettings;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::TransformSpec;
@@ -63,54 +64,6 @@ const MAX_PAYLOAD_BYTES: usize = 1 << 30;
 
 /// Rows between two exact counts of the bytes decoded.
 const COUNT_EVERY: usize = 256;
-
-/// The specification of a transform, pinned in the plan.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TransformSettings {
-    /// The columns.
-    pub schema: TableSchema,
-    /// The directories.
-    pub grouping: Grouping,
-    /// The policy for tombstones and bad records.
-    pub policy: RecordPolicy,
-    /// The plan time in milliseconds since 1970. The event time window is relative to it.
-    pub plan_time_ms: i64,
-    /// The value of the column `_cluster`, by topic.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub clusters: BTreeMap<String, String>,
-    /// The format of the keys, if they are decoded.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_format: Option<ValueFormat>,
-    /// Set if the rows are for an Iceberg table: the ids of their fields.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub field_ids: Option<Vec<i32>>,
-    /// True if an event time outside the window falls through to the next source, and does not make its record bad.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keeps_bad_times: bool,
-    /// Asks for [`OrderedRows::values`], unless the schema has privacy rules.
-    #[serde(skip)]
-    pub keeps_values: bool,
-}
-
-impl TransformSettings {
-    /// Returns the settings for these columns and directories, with the default policy.
-    #[must_use]
-    pub fn new(schema: TableSchema, grouping: Grouping, plan_time_ms: i64) -> Self {
-        Self {
-            schema,
-            grouping,
-            policy: RecordPolicy::default(),
-            plan_time_ms,
-            clusters: BTreeMap::new(),
-            key_format: None,
-            field_ids: None,
-            keeps_bad_times: false,
-            keeps_values: false,
-        }
-    }
-}
 
 /// Counts of one partition's records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,6 +159,7 @@ pub struct RecordTransform {
     needed: Option<SchemaId>,
     needs_memory: bool,
     partitioner: Partitioner,
+    owner: OwnerPartitioner,
     max_pending_bytes: usize,
     sources: usize,
     topic: Arc<str>,
@@ -302,8 +256,14 @@ impl RecordTransform {
         Ok(Self {
             schema: spec.field_ids.as_ref().map_or_else(
                 || spec.schema.to_arrow(),
-                |ids| spec.schema.table_arrow(ids),
+                |ids| spec.owner.file_schema(&spec.schema, ids),
             ),
+            owner: OwnerPartitioner::new(
+                &spec.owner,
+                &spec.schema,
+                spec.field_ids.as_deref().unwrap_or_default(),
+            )
+            .map_err(arrow_schema::ArrowError::SchemaError)?,
             decoded_schema: Arc::new(Schema::new(spec.schema.decoded_fields())),
             file_positions: spec.schema.file_positions(),
             reader: RecordReader::new(&spec, format, partitioner.zone.clone())?,
@@ -681,17 +641,6 @@ impl RecordTransform {
         if self.spec.field_ids.is_some() {
             table_rows::reject_overflows(&self.spec.schema, &columns, &timestamps, &mut assignment);
         }
-        self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
-        self.count_rows(&assignment, &pieces, &mut counts);
-        if self.partitioner.by_time {
-            self.audit.note_times(&DecodedRows {
-                partitioner: &self.partitioner,
-                columns: &columns,
-                assignment: &assignment,
-                pieces: &pieces,
-                offsets: &offsets,
-            });
-        }
         if self.spec.schema.coordinates {
             let runs = pieces.iter().map(PushedBatch::run).collect::<Vec<_>>();
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
@@ -704,6 +653,18 @@ impl RecordTransform {
         }
         if self.spec.schema.cluster {
             columns.push(clusters(&pieces, &self.spec.clusters));
+        }
+        self.owner.reassign(&columns, &mut assignment);
+        self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
+        self.count_rows(&assignment, &pieces, &mut counts);
+        if self.partitioner.by_time {
+            self.audit.note_times(&DecodedRows {
+                partitioner: &self.partitioner,
+                columns: &columns,
+                assignment: &assignment,
+                pieces: &pieces,
+                offsets: &offsets,
+            });
         }
         let batch = RecordBatch::try_new_with_options(
             Arc::clone(&self.decoded_schema),

@@ -495,7 +495,7 @@ impl Error {
                  engine.store_patience must be longer"
             }
             Self::Location { .. } => {
-                "use hdfs://namenode:port/path, hdfs:///path, viewfs://table/path, file:///path or a local path"
+                "use hdfs://namenode:port/path, hdfs:///path, viewfs://table/path, s3://bucket/path, file:///path or a local path"
             }
             Self::ReadFailed { .. } => {
                 "bring the datanodes back (hdfs dfsadmin -report, hdfs fsck PATH -files -blocks -locations), then \

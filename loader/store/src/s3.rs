@@ -55,7 +55,7 @@ pub fn parse(uri: &str) -> Result<StorePath> {
     if bucket.contains(['@', ':']) {
         return Err(refuse(
             "s3://…",
-            "a location has only a bucket and a path; keys and the endpoint belong into `[s3]`",
+            "a location has only a bucket and a path; keys and the endpoint belong in `[s3]`",
         ));
     }
     if !bucket.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -331,7 +331,11 @@ impl S3Store {
             }
         }
         drop(self.delete_keys(std::slice::from_ref(path)).await);
-        Err(Error::BucketSettings { path: path.parent().unwrap_or_else(StorePath::root), reason: "the server ignores If-None-Match, so one load could overwrite the run of another; use a server with conditional puts".to_owned() })
+        let reason = "the server ignores If-None-Match, so one load could overwrite the run of another; use a server with conditional puts";
+        Err(Error::BucketSettings {
+            path: path.parent().unwrap_or_else(StorePath::root),
+            reason: reason.to_owned(),
+        })
     }
 
     /// Tries claims and all rights below a prefix, and returns true if the bucket has versioning.

@@ -3,11 +3,13 @@
 mod access;
 mod faults;
 
+use std::path::Path;
+
 use serde_json::json;
 use test_support::{HttpProxy, HttpRequest, RestCatalog, S3Kind, S3Server};
 
 use super::{Fixture, KEEP_ONE_SNAPSHOT, SHORT_LEASE, TABLE};
-use crate::harness::{Job, asleep_at, assert_success, wake};
+use crate::harness::{Job, asleep_at, assert_success, events, files_below, spawn, wake};
 
 /// Files in which a search finds each value, and bad records that are kept.
 pub(super) const SEARCHABLE: &str = "[output.parquet]\ncompression = 'none'\n[records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
@@ -49,6 +51,20 @@ pub(super) fn keys_holding(server: &S3Server, value: &str) -> Vec<String> {
         String::from_utf8_lossy(&server.request("GET", key, &[]).unwrap()).contains(value)
     });
     keys
+}
+
+/// Copies all objects into a directory.
+pub(super) fn download(server: &S3Server, directory: &Path) {
+    for key in server.keys().unwrap() {
+        let file = directory.join(key.replace("%3D", "="));
+        server
+            .request(
+                "GET",
+                &key,
+                &["--create-dirs", "-o", file.to_str().unwrap()],
+            )
+            .unwrap();
+    }
 }
 
 fn data_keys(server: &S3Server) -> Vec<String> {
@@ -190,6 +206,119 @@ fn a_lost_manifest_stops_loads_until_it_is_given_up() {
     fixture.run("prune", &["--missing", "--execute"]).expect(0);
     fixture.load_runs(1);
     assert_eq!(fixture.numbers(), Vec::from_iter(0..fixture.records));
+}
+
+#[test]
+fn a_forgotten_scheme_a_bucket_in_the_endpoint_and_an_empty_secret_are_named() {
+    let mut fixture = Fixture::new(
+        "[s3]\nendpoint = 'http://127.0.0.1:1/lake'\naccess_key_id = 'a'\nsecret_access_key_file = '/dev/null'\n",
+    );
+    let job = fixture.add();
+    job.load().expect(0).warns(&["begins with s3://"]);
+    job.edit(&job.dataset, "s3://lake/views");
+    job.load().expect(2).says(&["without the bucket"]);
+    job.edit(":1/lake", ":1");
+    job.load().expect(2).says(&["is empty"]);
+}
+
+#[test]
+fn the_stored_sample_opens() {
+    let (server, sample) = (minio(), Path::new("tests/samples/bucket-1"));
+    for file in files_below(sample) {
+        let key = file
+            .strip_prefix(sample)
+            .unwrap()
+            .to_str()
+            .unwrap()
+            .replace('=', "%3D");
+        server
+            .request("PUT", &key, &["-T", file.to_str().unwrap()])
+            .unwrap();
+    }
+    let mut fixture = Fixture::new(TABLE).in_bucket(&server, "views");
+    fixture.records = 30;
+    fixture.prove("as stored");
+    assert_eq!(
+        fixture.run("files", &["--rejected"]).expect(0).json["rows"],
+        1
+    );
+    fixture
+        .run("erase", &["--field", "n", "--value", "0", "--execute"])
+        .expect(0);
+    assert_eq!(fixture.stored_numbers(), Vec::from_iter(1..30));
+}
+
+#[test]
+fn a_table_moves_from_hdfs_while_a_producer_writes() {
+    let server = minio();
+    let mut new = Fixture::new(TABLE).in_bucket(&server, "views");
+    let old = Job::on_hdfs(&new.broker.address, "t", TABLE);
+    new.job.set(
+        "HADOOP_CONF_DIR",
+        test_support::hdfs().conf_dir().to_str().unwrap(),
+    );
+    new.add();
+    let mut records = new.records;
+    std::thread::scope(|scope| {
+        let moving = scope.spawn(|| {
+            for _ in 0..2 {
+                old.load().expect(0);
+                old.load().expect(0);
+                old.prints("maintain", &KEEP_ONE_SNAPSHOT);
+                old.load().expect(0);
+                let converted = new.run("convert", &["--from", &old.dataset]).expect(0);
+                assert!(!converted.stderr.contains("compare both"), "{converted:?}");
+            }
+            new.job.load().expect(0);
+        });
+        while !moving.is_finished() && records < 9_000 {
+            new.broker.add(&events(records, records + 3, 900));
+            records += 3;
+        }
+    });
+    new.records = records;
+    new.job.load().expect(0);
+    new.prove("moved");
+}
+
+#[test]
+fn two_jobs_share_a_dataset_and_retry_brings_rejects_in() {
+    let server = minio();
+    let mut one = Fixture::new(SEARCHABLE).in_bucket(&server, "views");
+    let other = Fixture::new(SEARCHABLE).in_bucket(&server, "views");
+    other.job.edit(&other.broker.address, &one.broker.address);
+    other.job.edit("[source]", "name = 'other'\n[source]");
+    other.job.edit("[\"t\"]", "['u']");
+    one.broker.create_topic("u", 1, &[]);
+    one.load_runs(1);
+    for _ in 0..3 {
+        one.broker.produce("u", 0, &events(0, 6, 9));
+        let loading = spawn(other.job.load_command(&[]));
+        one.load_runs(1);
+        assert_success(&loading.wait_with_output().unwrap());
+    }
+    one.broker.add(&[json!({"name": "no number"})]);
+    assert_eq!(one.job.load().expect(0).rows(), 0);
+    one.job.edit("type='int64', nullable=false", "type='int64'");
+    one.job.prints("retry", &[]);
+    assert_eq!(one.job.verify()["table"]["rows"], 7 * 6 + 1);
+}
+
+#[test]
+fn two_thousand_open_groups_stay_within_the_memory() {
+    let server = minio();
+    let more = "[grouping]\nkeys = [{name='k', column='name'}]\n[engine]\nmemory = '256MiB'\n[limits]\nmax_groups = 2000\n";
+    let fixture = Fixture::new(more).in_bucket(&server, "views");
+    fixture.broker.add(&Vec::from_iter(
+        (0..20_000).map(|n| json!({"n": n, "name": (n % 2_000).to_string()})),
+    ));
+    let load = asleep_at(fixture.job.load_command(&[]), "table.marked");
+    let peak = test_support::probe::usage(load.id())
+        .unwrap()
+        .peak_rss_bytes;
+    assert_eq!(wake(load).expect(0).rows(), 20_000);
+    assert_eq!(data_keys(&server).len(), 2_000);
+    assert!(peak < 256 << 20, "{peak} bytes");
 }
 
 fn run_remote_tasks(job: &Job, server: &S3Server) {

@@ -4,14 +4,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
-use test_support::{RestCatalog, jars, probe, wait_until};
+use serde_json::{Value, from_value, json};
+use test_support::{HttpRequest, RestCatalog, S3Kind, S3Server, jars, probe, wait_until};
 
+use super::buckets::download;
 use super::clients::{LineClient, program};
-use super::{COMMIT_STEPS, ERASE_STEPS, Fixture, LOAD_STEPS, MAINTAIN_STEPS, SHORT_LEASE, TABLE};
+use super::{
+    COMMIT_STEPS, ERASE_STEPS, Fixture, KEEP_ONE_SNAPSHOT, LOAD_STEPS, MAINTAIN_STEPS, SHORT_LEASE,
+    TABLE,
+};
 use crate::harness::{Job, Loaded, pause, seeds, spawn, wait};
 use crate::rng::Rng;
 
@@ -22,7 +27,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 struct Campaign<'a> {
     fixture: Fixture,
-    spark: &'a mut LineClient,
+    /// Without it, pyiceberg reads, and no other program writes.
+    spark: Option<&'a mut LineClient>,
     /// The table's name in Spark's catalog.
     name: String,
     random: Rng,
@@ -80,12 +86,12 @@ impl Campaign<'_> {
         let running = spawn(command);
         let name = &self.name;
         // Spark's own commit may lose against the command.
-        match self.random.below(4) {
-            0 => {
-                let compacted = self.spark.sql(&format!("call c.system.rewrite_data_files('{name}', options => map('min-input-files', '2'))"));
+        match (self.random.below(4), &mut self.spark) {
+            (0, Some(spark)) => {
+                let compacted = spark.sql(&format!("call c.system.rewrite_data_files('{name}', options => map('min-input-files', '2'))"));
                 self.compactions += u64::from(compacted.is_ok_and(|rows| rows[0][0] != 0));
             }
-            1 => drop(self.spark.sql(&format!(
+            (1, Some(spark)) => drop(spark.sql(&format!(
                 "call c.system.expire_snapshots('{name}', timestamp '2100-01-01', {KEPT_SNAPSHOTS})"
             ))),
             _ => {}
@@ -118,34 +124,42 @@ impl Campaign<'_> {
         assert!(is_expected, "{ended:?}");
     }
 
-    fn check_snapshots(&mut self) {
-        let name = &self.name;
+    /// Returns the `id`, the `parent`, the `ends` and the `offsets` of each new snapshot.
+    fn new_snapshots(&mut self) -> Vec<Value> {
+        let (name, Some(spark)) = (&self.name, &mut self.spark) else {
+            let question = [json!("snapshots")]
+                .into_iter()
+                .chain(self.ends.keys().map(|id| json!(id)));
+            return from_value(self.fixture.ask(&question.collect())).unwrap();
+        };
         let listed = format!(
             "select snapshot_id, parent_id, summary['logferry.offsets'] from c.{name}.snapshots"
         );
-        for snapshot in self.spark.sql(&listed).unwrap().as_array().unwrap() {
-            let id = snapshot[0].as_i64().unwrap();
-            if self.ends.contains_key(&id) {
-                continue;
-            }
-            let own = snapshot[2].as_str().map(|ends| {
+        let mut listed: Vec<(i64, Value, Value)> = from_value(spark.sql(&listed).unwrap()).unwrap();
+        listed.retain(|(id, ..)| !self.ends.contains_key(id));
+        let read = |(id, parent, ends)| {
+            let offsets = format!(
+                "select collect_list(if(n = _offset, n, -1)) from c.{name} version as of {id}"
+            );
+            json!({"id": id, "parent": parent, "ends": ends, "offsets": spark.sql(&offsets).unwrap()[0][0]})
+        };
+        listed.into_iter().map(read).collect()
+    }
+
+    fn check_snapshots(&mut self) {
+        for snapshot in self.new_snapshots() {
+            let id = snapshot["id"].as_i64().unwrap();
+            let own = snapshot["ends"].as_str().map(|ends| {
                 serde_json::from_str::<Value>(ends).unwrap()["t-0"]
                     .as_u64()
                     .unwrap()
             });
-            let end = own.unwrap_or_else(|| self.ends[&snapshot[1].as_i64().unwrap()]);
-            let rows = self
-                .spark
-                .sql(&format!(
-                    "select _offset, n from c.{name} version as of {id}"
-                ))
-                .unwrap();
+            let end = own.unwrap_or_else(|| self.ends[&snapshot["parent"].as_i64().unwrap()]);
             let mut offsets = BTreeSet::new();
-            for row in rows.as_array().unwrap() {
-                let offset = row[0].as_u64().unwrap();
+            for offset in from_value::<Vec<u64>>(snapshot["offsets"].clone()).unwrap() {
                 assert!(
-                    offset < end && row[1] == offset && offsets.insert(offset),
-                    "snapshot {id} has {row} twice or too early"
+                    offset < end && offsets.insert(offset),
+                    "snapshot {id} has {offset} twice or too early"
                 );
             }
             let missing: Vec<_> = (0..end)
@@ -155,26 +169,51 @@ impl Campaign<'_> {
             self.ends.insert(id, end);
         }
     }
+
+    /// Expires all snapshots but one, and searches the table's objects for the erased records.
+    fn search_bucket(&self, server: &S3Server) {
+        self.fixture
+            .job
+            .edit(&format!("keep' = '{KEPT_SNAPSHOTS}'"), "keep' = '1'");
+        self.fixture
+            .broker
+            .add(&[json!({"n": -1, "name": "stays"})]);
+        self.fixture.job.load().expect(0);
+        self.fixture.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+        let copy = tempfile::tempdir().unwrap();
+        download(server, copy.path());
+        let own = self.fixture.job.dataset.rsplit('/').next().unwrap();
+        let holding = |value: &str| {
+            let mut files: Vec<String> =
+                from_value(self.fixture.ask(&json!(["holding", copy.path(), value]))).unwrap();
+            files.retain(|file| file.contains(&format!("/{own}/")));
+            files
+        };
+        assert_ne!(holding("'stays'"), [""; 0]);
+        for number in &self.erased {
+            assert_eq!(holding(&format!("'event {number}'")), [""; 0], "{number}");
+        }
+    }
 }
 
 /// `fixture` takes a word for a table, and returns the table with its name in Spark.
 #[expect(clippy::print_stdout, reason = "a long test prints its results")]
-fn run(catalog: &[String], fixture: impl Fn(&str) -> (Fixture, String)) {
-    let mut spark = LineClient::spark(catalog);
+fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> (Fixture, String)) {
+    let mut spark = (!catalog.is_empty()).then(|| LineClient::spark(catalog));
     for seed in seeds(0..1) {
         let (mut fixture, name) = fixture(&format!("seed{seed}"));
-        fixture.load_runs(1);
         let retention = format!(
             "'history.expire.max-snapshot-age-ms' = '1', 'history.expire.min-snapshots-to-keep' = '{KEPT_SNAPSHOTS}'"
         );
-        spark
-            .sql(&format!(
-                "alter table c.{name} set tblproperties ({retention})"
-            ))
-            .unwrap();
+        fixture.job.edit(
+            "[iceberg]",
+            &format!("[iceberg]\nproperties = {{ {retention} }}"),
+        );
+        let _proxy = bucket.map(|server| fixture.behind(server, unreliable_network(seed)));
+        fixture.load_runs(1);
         let mut campaign = Campaign {
             fixture,
-            spark: &mut spark,
+            spark: spark.as_mut(),
             name,
             random: Rng(seed),
             sleepers: Vec::new(),
@@ -190,7 +229,7 @@ fn run(catalog: &[String], fixture: impl Fn(&str) -> (Fixture, String)) {
             campaign.finish(sleeper);
             campaign.check_snapshots();
         }
-        pause(Duration::from_millis(350));
+        pause(Duration::from_millis(1_100));
         let (fixture, erased) = (
             &campaign.fixture,
             campaign
@@ -219,22 +258,100 @@ fn run(catalog: &[String], fixture: impl Fn(&str) -> (Fixture, String)) {
         );
         campaign.check_snapshots();
         let Campaign {
-            ends,
+            ref ends,
             faults,
             compactions,
-            name,
+            ref name,
             ..
         } = campaign;
-        assert_eq!(
-            spark.sql(&format!("select count(*) from c.{name}")),
-            Ok(json!([[left]]))
-        );
+        if let Some(spark) = &mut campaign.spark {
+            assert_eq!(
+                spark.sql(&format!("select count(*) from c.{name}")),
+                Ok(json!([[left]]))
+            );
+        }
+        bucket.inspect(|server| campaign.search_bucket(server));
         println!(
             "{}, seed {seed}: {} exact snapshots beside {faults} kills and pauses, and {compactions} compactions by Spark",
-            catalog[0],
+            catalog.first().map_or("by path", String::as_str),
             ends.len()
         );
     }
+}
+
+/// Loses some responses, delays some, and delivers some requests only after their senders have given up.
+fn unreliable_network(seed: u64) -> impl Fn(HttpRequest, &str) -> Vec<u8> {
+    let (random, delay) = (Mutex::new(Rng(seed)), Duration::from_millis(400));
+    move |request, server| {
+        let (fault, server) = (
+            random
+                .lock()
+                .unwrap()
+                .below(if request.line().starts_with("PUT") {
+                    40
+                } else {
+                    400
+                }),
+            server.to_owned(),
+        );
+        if fault == 0 {
+            std::thread::spawn(move || {
+                pause(delay);
+                request.forward(&server)
+            });
+            return Vec::new();
+        }
+        let mut response = request.forward(&server);
+        match fault {
+            1 | 2 => response.clear(),
+            3 => pause(delay),
+            _ => {}
+        }
+        response
+    }
+}
+
+fn run_in_bucket(kind: S3Kind, has_catalog: bool) {
+    let server = S3Server::start(kind).unwrap();
+    let catalog = has_catalog.then(|| RestCatalog::in_bucket(&server).unwrap());
+    let settings = catalog.iter().flat_map(|catalog| {
+        [("type", "rest".to_owned()), ("uri", catalog.url())]
+            .into_iter()
+            .chain(server.iceberg_properties())
+    });
+    let settings = Vec::from_iter(settings.map(|(key, value)| format!("{key}={value}")));
+    run(&settings, Some(&server), |table| {
+        let (fixture, name) = match &catalog {
+            Some(catalog) => in_catalog(&catalog.url(), "db")(table),
+            None => (Fixture::new(&[SHORT_LEASE, TABLE].concat()), String::new()),
+        };
+        fixture.job.edit("300ms", "1s");
+        (fixture.in_bucket(&server, table), name)
+    });
+}
+
+#[test]
+#[ignore = "tests/long bucket_campaign"]
+fn long_bucket_campaign_by_path_on_minio() {
+    run_in_bucket(S3Kind::Minio, false);
+}
+
+#[test]
+#[ignore = "tests/long bucket_campaign"]
+fn long_bucket_campaign_in_rest_catalog_on_minio() {
+    run_in_bucket(S3Kind::Minio, true);
+}
+
+#[test]
+#[ignore = "tests/long bucket_campaign"]
+fn long_bucket_campaign_by_path_on_seaweedfs() {
+    run_in_bucket(S3Kind::SeaweedFs, false);
+}
+
+#[test]
+#[ignore = "tests/long bucket_campaign"]
+fn long_bucket_campaign_in_rest_catalog_on_seaweedfs() {
+    run_in_bucket(S3Kind::SeaweedFs, true);
 }
 
 fn in_catalog<'a>(address: &'a str, namespace: &'a str) -> impl Fn(&str) -> (Fixture, String) + 'a {
@@ -253,6 +370,7 @@ fn long_table_campaign_by_path() {
             "type=hadoop".to_owned(),
             format!("warehouse={}", hdfs.uri()),
         ],
+        None,
         |_| {
             let mut fixture = Fixture::new("");
             fixture.job = Job::on_hdfs(
@@ -275,6 +393,7 @@ fn long_table_campaign_in_rest_catalog() {
     let catalog = RestCatalog::start().unwrap();
     run(
         &["type=rest".to_owned(), format!("uri={}", catalog.url())],
+        None,
         in_catalog(&catalog.url(), "db"),
     );
 }
@@ -288,6 +407,7 @@ fn long_table_campaign_in_hive_3() {
         super::catalogs::an_expiry_hides_no_rollback(&metastore.uri(), "default.expired");
         run(
             &["type=hive".to_owned(), format!("uri={}", metastore.uri())],
+            None,
             in_catalog(&metastore.uri(), "default"),
         );
     }

@@ -336,24 +336,26 @@ fn long_table_spark_deletes_rows_by_position() {
     let merge = asleep_at(table.command("maintain", &[]), "table.before_commit");
     spark.sql("delete from c.db.t where n in (1, 7)").unwrap();
     wake(merge).expect(0);
+    table.run("maintain", &[]).expect(0);
     assert_eq!(
-        spark.sql("select count(*) from c.db.t.delete_files"),
-        Ok(json!([[2]]))
+        spark.sql("select count(*), sum(record_count) from c.db.t.data_files"),
+        Ok(json!([[3, 22]]))
     );
+    spark.sql("delete from c.db.t where n = 0").unwrap();
     table
         .run("erase", &["--field", "n", "--value", "2", "--execute"])
         .expect(0);
     table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
     assert_eq!(
         spark.sql("select count(*), sum(n) from c.db.t"),
-        Ok(json!([[21, 266]]))
+        Ok(json!([[20, 266]]))
     );
     assert_eq!(
         table.query(&[], "select sum(n) n from job"),
         "{\"n\":266}\n"
     );
     let report = &table.job.verify()["table"];
-    assert_eq!([&report["deleted_rows"], &report["erased_rows"]], [2, 1]);
+    assert_eq!([&report["deleted_rows"], &report["erased_rows"]], [3, 1]);
     spark
         .sql("create or replace table c.db.t using iceberg as select * from c.db.t where n < 5")
         .unwrap();

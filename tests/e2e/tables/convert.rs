@@ -157,3 +157,38 @@ fn rows_from_before_a_privacy_rule_are_copied_with_a_warning() {
         "run=000001 was loaded before `[privacy]` hid `name`",
     );
 }
+
+#[test]
+fn a_table_is_regrouped_as_merges_erasures_and_other_writers_have_left_it() {
+    let mut old = Fixture::in_rest_catalog("");
+    old.load_runs(3);
+    old.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    old.run("erase", &["--field", "n", "--value", "0", "--execute"])
+        .expect(0);
+    old.ask(&json!(["delete", "n = 1"]));
+    old.ask(&json!(["append", {"n": 999}]));
+    old.load_runs(1);
+    let new = Fixture::new(TABLE);
+    new.job.edit(&new.broker.address, &old.broker.address);
+    new.job
+        .edit("event_time = ['ts']", "event_time = ['ts']\nkeys = []");
+    new.run("convert", &["--from", &old.job.dataset])
+        .expect(0)
+        .warns(&["23 rows, and the new one 22"]);
+    assert_eq!(new.job.status()["table"]["files"], 1);
+    old.add();
+    new.job.load().expect(0);
+    assert_eq!(new.numbers(), Vec::from_iter(2..30));
+    assert_eq!(new.job.verify()["removed_before_conversion"], 2);
+}
+
+#[test]
+fn a_table_whose_rows_cannot_be_traced_to_their_runs_is_refused() {
+    let mut old = Fixture::in_rest_catalog("").without_coordinates();
+    old.load_runs(2);
+    old.ask(&json!(["compact"]));
+    Fixture::new(TABLE)
+        .run("convert", &["--from", &old.job.dataset])
+        .expect(2)
+        .says(&["offsets do not identify the rows"]);
+}

@@ -13,6 +13,7 @@ mod imported_files;
 mod library;
 mod maintain;
 mod missing_runs;
+mod owner;
 mod readers;
 mod rewind;
 mod types;

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use tempfile::TempDir;
-use test_support::{Hdfs, Kdc, Yarn};
+use test_support::{Hdfs, Kdc, S3Kind, S3Server, Yarn};
 
 use crate::harness::{
     Job, Loaded, OurBroker, assert_has, assert_success, events, files_below, logferry, spawn, wait,
@@ -307,4 +307,18 @@ fn long_table_yarn() {
         1
     );
     assert_eq!(job.verify()["table"]["rows"], 600);
+
+    let (server, secret) = (
+        S3Server::start(S3Kind::Minio).unwrap(),
+        job.dir.path().join("secret"),
+    );
+    fs::write(&secret, S3Server::SECRET).unwrap();
+    let in_bucket = site.job(&format!(
+        "[s3]\nendpoint = '{}'\naccess_key_id = '{}'\nsecret_access_key_file = {secret:?}",
+        server.url(),
+        S3Server::KEY_ID
+    ));
+    in_bucket.edit(&in_bucket.dataset, "s3a://lake/views");
+    in_bucket.load_with(&["--on", "yarn"]).expect(0);
+    assert_eq!(in_bucket.verify()["table"]["rows"], 600);
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use test_support::process::tail;
-use test_support::{Process, RestCatalog, Scratch, free_ports, jars, probe};
+use test_support::{Process, RestCatalog, S3Kind, S3Server, Scratch, free_ports, jars, probe};
 
 use super::command;
 use crate::cost::{Cost, cost, output};
@@ -29,40 +29,31 @@ const COLUMNS: [(&str, &str, &str); 5] = [
     ("url", "string", "string"),
 ];
 
-pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
+pub(super) fn run(records: u64, in_bucket: bool, rounds: usize) -> Result<()> {
+    let server = in_bucket
+        .then(|| S3Server::start(S3Kind::Minio))
+        .transpose()?;
+    let server = server.as_ref();
     let (scratch, broker, catalog) = (
         Scratch::new("logferry-speed-")?,
         Peer::ours()?,
-        RestCatalog::start()?,
+        server.map_or_else(RestCatalog::start, RestCatalog::in_bucket)?,
     );
     let directory = scratch.path();
     loads::generate(&loads::python()?, directory, records)?;
     broker.create_topic("events", 6)?;
     broker.create_topic("control", 1)?;
-    let columns = COLUMNS
-        .map(|(name, kind, _)| format!("{{ name = '{name}', type = '{kind}' }}"))
-        .join(", ");
-    for (name, more) in [
-        ("plain", String::new()),
-        (
-            "table",
-            format!(
-                "iceberg = {{ catalog = '{}', table = 'db.ours' }}",
-                catalog.url()
-            ),
-        ),
-    ] {
-        let job = format!(
-            "source = {{ brokers = ['{}'], topics = ['events'] }}
-            output.dataset = '{name}'
-            grouping = {{ event_time = ['ts'], max_past = '36500d' }}
-            schema = {{ coordinates = false, columns = [{columns}] }}
-            {more}",
-            broker.address
-        );
-        fs::write(directory.join(format!("{name}.toml")), job)?;
-    }
-    let sink = start_sink(directory, &broker.address, &catalog)?;
+    write_jobs(
+        directory,
+        &broker,
+        &catalog,
+        if in_bucket {
+            "s3://lake/table"
+        } else {
+            "table"
+        },
+    )?;
+    let sink = start_sink(directory, &broker.address, &catalog, server)?;
     scratch.used_by(&sink)?;
     let (_pages, mut costs) = (crate::fill_page_cache()?, Vec::new());
     for round in 1..=rounds as u64 + 1 {
@@ -78,7 +69,7 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
                 "events.json",
             ],
         ))?;
-        let [table, plain] = load_both(directory, round);
+        let [table, plain] = load_both(directory, round, server);
         let (began, before) = (Instant::now(), probe::usage(sink.pid())?.cpu);
         sink.resume()?;
         while rows_of(&catalog, "theirs")? < round * records {
@@ -109,9 +100,42 @@ pub(super) fn run(records: u64, rounds: usize) -> Result<()> {
     Rounds::of(&names, warm, Cost::megabytes).print("load, table", "MB at the peak")
 }
 
+fn write_jobs(directory: &Path, broker: &Peer, catalog: &RestCatalog, dataset: &str) -> Result<()> {
+    let columns = COLUMNS
+        .map(|(name, kind, _)| format!("{{ name = '{name}', type = '{kind}' }}"))
+        .join(", ");
+    for (name, dataset, more) in [
+        ("plain", "plain", String::new()),
+        (
+            "table",
+            dataset,
+            format!(
+                "iceberg = {{ catalog = '{}', table = 'db.ours' }}",
+                catalog.url()
+            ),
+        ),
+    ] {
+        let job = format!(
+            "source = {{ brokers = ['{}'], topics = ['events'] }}
+            output.dataset = '{dataset}'
+            grouping = {{ event_time = ['ts'], max_past = '36500d' }}
+            schema = {{ coordinates = false, columns = [{columns}] }}
+            {more}",
+            broker.address
+        );
+        fs::write(directory.join(format!("{name}.toml")), job)?;
+    }
+    Ok(())
+}
+
 /// Loads the table and the plain dataset. The second load gets the memory that the first has freed, so they take turns.
-fn load_both(directory: &Path, round: u64) -> [Result<Cost>; 2] {
-    let load = |job| cost(&command(directory, &["load", job, "--create"]));
+fn load_both(directory: &Path, round: u64, server: Option<&S3Server>) -> [Result<Cost>; 2] {
+    let load = |job| {
+        cost(
+            command(directory, &["load", job, "--create"])
+                .envs(server.into_iter().flat_map(S3Server::variables)),
+        )
+    };
     if round.is_multiple_of(2) {
         return [load("table.toml"), load("plain.toml")];
     }
@@ -155,7 +179,12 @@ fn rows_of(catalog: &RestCatalog, table: &str) -> Result<u64> {
     Ok(totals.max().unwrap_or(0))
 }
 
-fn start_sink(directory: &Path, brokers: &str, catalog: &RestCatalog) -> Result<Process> {
+fn start_sink(
+    directory: &Path,
+    brokers: &str,
+    catalog: &RestCatalog,
+    server: Option<&S3Server>,
+) -> Result<Process> {
     let fields: Vec<_> = COLUMNS.iter().zip(1..).map(|((name, _, kind), id)| json!({"id": id, "name": name, "required": false, "type": kind})).collect();
     let table = json!({
         "name": "theirs",
@@ -194,9 +223,17 @@ fn start_sink(directory: &Path, brokers: &str, catalog: &RestCatalog) -> Result<
         catalog.url()
     );
     fs::write(directory.join("worker.properties"), worker)?;
-    fs::write(directory.join("sink.properties"), connector)?;
+    let of_bucket = server
+        .into_iter()
+        .flat_map(S3Server::iceberg_properties)
+        .map(|(key, value)| format!("\niceberg.catalog.{key}={value}"));
+    fs::write(
+        directory.join("sink.properties"),
+        connector + &String::from_iter(of_bucket),
+    )?;
     // The JVM's defaults, unlike those of the tests' services, are for peak speed.
     let mut java = Command::new("java");
+    java.env("AWS_EC2_METADATA_DISABLED", "true");
     java.args([
         "-Xmx2g",
         "-cp",

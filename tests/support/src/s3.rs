@@ -66,7 +66,7 @@ impl S3Kind {
                     "seaweedfs/bin/weed",
                     format!(
                         "server -dir=data -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none \
-                         -master.volumeSizeLimitMB=256 -volume.max=64 -s3 -s3.config=s3.json -s3.port.iceberg=0 \
+                         -master.volumeSizeLimitMB=256 -volume.max=64 -volume.minFreeSpace=200MiB -s3 -s3.config=s3.json -s3.port.iceberg=0 \
                          -filer.localSocket=filer.sock -s3.localSocket=s3.sock{ports}"
                     ),
                 )

@@ -53,9 +53,9 @@ impl RegisteredIds {
         wanted: &'a BTreeSet<String>,
     ) -> Option<(i64, &'a String)> {
         self.0.iter().find_map(|(id, (own, subjects))| {
-let (subject, (theirs, _)) = subjects.intersection(wanted).next().zip(other.0.get(id))?;
-let is_same = own == theirs || matches!((own.parse(), theirs.parse()), (Ok(own), Ok(theirs)) if own.decodes_like(&theirs));
-(!is_same).then_some((*id, subject))
-})
+            let (subject, (theirs, _)) = subjects.intersection(wanted).next().zip(other.0.get(id))?;
+            let is_same = own == theirs || matches!((own.parse(), theirs.parse()), (Ok(own), Ok(theirs)) if own.decodes_like(&theirs));
+            (!is_same).then_some((*id, subject))
+        })
     }
 }

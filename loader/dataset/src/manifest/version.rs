@@ -14,6 +14,9 @@ impl Document for Manifest {
             ("data-in-location", |run| {
                 run.table.as_ref().is_some_and(|pin| pin.data.is_some())
             }),
+            ("owner-rules", |run| {
+                run.table.as_ref().is_some_and(|pin| !pin.owner.is_empty())
+            }),
             ("retry", |run| run.retry.is_some()),
             ("quarantine", |run| run.alert.is_some()),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),

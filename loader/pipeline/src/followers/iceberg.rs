@@ -18,6 +18,7 @@ mod followed_rewinds;
 pub(crate) mod follower;
 pub(crate) mod identity;
 pub(crate) mod lost_runs;
+mod owner;
 mod partitions;
 pub(crate) mod position;
 pub(crate) mod rewound;

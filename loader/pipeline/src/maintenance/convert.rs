@@ -1,4 +1,4 @@
-//! `logferry convert`: copies a plain dataset into a new one whose files belong to a table, positions included.
+//! `logferry convert`: copies a dataset into a new one whose files belong to a table, positions included.
 //!
 //! ```text
 //! the old runs that are left ─► a span of them ─► regroup its rows ─► publish one run ─► the table takes it ─► … ─► merge
@@ -6,30 +6,29 @@
 //! Each new run names the last old run that it holds, so the command can be killed and repeated. It only reads the old
 //! dataset.
 
+mod files;
 mod span;
+mod table;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, is_same_grouping};
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::data_file::{StoredFile, checksum_of};
-use loader_dataset::history::RunState;
+use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
 use loader_dataset::plan::{Plan, PlannedSource};
-use loader_dataset::report::AttemptReport;
 use loader_dataset::{DatasetLocation, failpoint};
-use loader_store::ops;
+use loader_rows::decode::ValueFormat;
 use serde::Serialize;
 
 use self::span::Span;
+use self::table::OldTable;
 use super::maintain::Maintenance;
 use crate::dataset::{OpenDataset, Snapshot};
 use crate::error::{Error, config, refused, require_no_problems};
@@ -39,11 +38,7 @@ use crate::now_ms;
 use crate::quantity::Period;
 use crate::run::job_checks::shape_problems;
 use crate::run::load::lease_timeout;
-use crate::run::memory::TaskMemory;
-use crate::run::task::files::{FileContext, TaskFiles};
-use crate::scan::ScanSink as _;
-use crate::transform::{Chunk, Regrouping};
-use crate::untaken::Kind;
+use crate::transform::Regrouping;
 
 /// The new runs after which the table is maintained, so that its files and manifests stay few.
 const RUNS_PER_MAINTENANCE: usize = 200;
@@ -52,7 +47,7 @@ const START_OVER: &str = "delete the new dataset and any table of it in a catalo
 /// The conversion of one dataset.
 #[derive(Debug, Clone, Copy)]
 pub struct Conversion<'a> {
-    /// The plain dataset.
+    /// The old dataset.
     pub from: &'a OpenDataset,
     /// The new dataset.
     pub to: &'a OpenDataset,
@@ -62,7 +57,7 @@ pub struct Conversion<'a> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct ConversionReport {
-    /// The location of the plain dataset.
+    /// The location of the old dataset.
     pub from: String,
     /// The table.
     pub table: Option<String>,
@@ -74,11 +69,12 @@ pub struct ConversionReport {
     pub through: Option<RunNumber>,
 }
 
-/// The plain dataset as it was when the command began.
+/// The old dataset as it was when the command began.
 struct OldDataset<'a> {
     dataset: Dataset,
     newest: Manifest,
     snapshot: Snapshot<'a>,
+    table: Option<OldTable>,
 }
 
 /// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
@@ -133,6 +129,7 @@ impl<'a> Conversion<'a> {
     pub fn run(self) -> BoxFuture<'a, Result<ConversionReport, Error>> {
         Box::pin(async move {
             let (job, mut old) = (self.to.session.job(), self.read_old().await?);
+            old.table = Box::pin(OldTable::open(self.from, &old.newest)).await?;
             let mut newest = latest_if_any(&self.to.place).await?;
             let mut report = ConversionReport {
                 through: self.converted_through(&old, newest.as_ref())?,
@@ -180,9 +177,24 @@ impl<'a> Conversion<'a> {
             // An erasure during the copy may have missed rows that were already read.
             self.converted_through(&self.read_old().await?, newest.as_ref())?;
 
+            if let Some(table) = &old.table {
+                table.compare(self.copied_rows().await?).await?;
+            }
             report.table = maintenance.run(self.to).await?.table;
             Ok(report)
         })
+    }
+
+    async fn copied_rows(self) -> Result<u64, Error> {
+        let mut rows = 0;
+        Runs::of(&self.to.place)
+            .await?
+            .visit_published(|run| {
+                let data = run.files.iter().filter(|file| file.kind == FileKind::Data);
+                rows += data.map(|file| file.rows).sum::<u64>();
+            })
+            .await?;
+        Ok(rows)
     }
 
     async fn read_old(self) -> Result<OldDataset<'a>, Error> {
@@ -215,12 +227,6 @@ impl<'a> Conversion<'a> {
                 "run `logferry load JOB --create` instead",
             )
         })?;
-        if snapshot.is_table {
-            return Err(refused(
-                format!("{from} already belongs to a table"),
-                "name a plain dataset with --from",
-            ));
-        }
         if let Some(path) = unhidden_fields(self.to.session.job(), &newest).first() {
             return Err(refused(
                 format!(
@@ -233,6 +239,7 @@ impl<'a> Conversion<'a> {
             dataset,
             newest,
             snapshot,
+            table: None,
         })
     }
 
@@ -329,6 +336,8 @@ impl<'a> Conversion<'a> {
         let (job, mut manifest) = (self.to.session.job(), span.manifest(newest, staging.run()));
         let mut plan = Plan::new(&job.name, PlannedSource::default(), manifest.planned_at_ms);
         plan.base = manifest.previous;
+        // Nothing is decoded, so the table must not take the types for inferred ones.
+        plan.format = ValueFormat::Raw;
         plan.schema = manifest.schema.clone().widened_to(&old.newest.schema);
         (plan.grouping, plan.parquet, plan.limits.max_groups) =
             (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
@@ -348,15 +357,24 @@ impl<'a> Conversion<'a> {
         for follower in self.to.session.followers(planning.at) {
             follower.prepare(planning, &mut plan).await?;
         }
-        let ids = plan.table.clone().unwrap_or_default().field_ids;
-        let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &ids)?;
+        for (new, old) in plan.table.iter_mut().zip(&old.newest.table) {
+            new.owner.has_epoch_millis = old.owner.has_epoch_millis;
+        }
+        let pin = plan.table.clone().unwrap_or_default();
+        let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &pin.field_ids)?
+            .with_owner(&pin.owner, &pin.field_ids)?;
         let mut completed = CompletedTasks::default();
         // The files of a retry keep their tasks, which link them to their origins.
         for task in (0..).take(manifest.superseded().len().max(1)) {
             completed.reports.insert(
                 task,
-                self.write_files((span, task), &plan, &mut regrouping, staging)
-                    .await?,
+                self.write_files(
+                    (span, task),
+                    (old.table.as_ref(), &plan),
+                    &mut regrouping,
+                    staging,
+                )
+                .await?,
             );
         }
 
@@ -384,83 +402,5 @@ impl<'a> Conversion<'a> {
         published.ok_or_else(|| Error::Fenced {
             what: "another conversion or load has published into the new dataset".to_owned(),
         })
-    }
-
-    async fn write_files(
-        self,
-        (span, task): (&Span, u32),
-        plan: &Plan,
-        regrouping: &mut Regrouping,
-        staging: &Staging,
-    ) -> Result<AttemptReport, Error> {
-        let (paths, store) = (staging.paths(), &self.to.place.store);
-        for directory in [paths.tasks(), paths.task(task), paths.done(task)] {
-            ops::make_directory(&**store, &directory)
-                .await
-                .map_err(|error| staging.fenced_if_gone(error))?;
-        }
-        let memory = TaskMemory::for_tasks(
-            &self.to.session.job().engine,
-            1,
-            plan.parquet.row_group_bytes,
-        );
-        let context = FileContext {
-            place: self.to.place.clone(),
-            staging: paths.clone(),
-            plan: Arc::new(plan.clone()),
-            memory,
-        };
-        let mut files =
-            TaskFiles::new(context, (task, None), paths.done(task), regrouping.schema());
-        let schema = Arc::clone(regrouping.schema());
-        for run in &span.runs {
-            let (planned_ms, window) = (run.origin_of(task).planned_at_ms, &run.grouping);
-            let window_ms = (run.untaken.total(Kind::BadTimes) > 0).then(|| {
-                (
-                    planned_ms.saturating_sub(window.max_past.as_ms()),
-                    planned_ms.saturating_add(window.max_future.as_ms()),
-                )
-            });
-            for file in run
-                .files
-                .iter()
-                .filter(|file| run.retry.is_none() || file.task == task)
-            {
-                let path = self.from.place.file(run, file)?;
-                // A copy with a new checksum must not cover up damage.
-                if checksum_of(&*self.from.place.store, &path).await? != file.checksum {
-                    return Err(Error::Inconsistent {
-                        path,
-                        problem: "does not have the checksum of its manifest".to_owned(),
-                    });
-                }
-                let stored = StoredFile::new(Arc::clone(&self.from.place.store), path, file.bytes);
-                let mut batches = stored
-                    .rows(run.format_of(file.kind), run.file_schema(file.kind), None)
-                    .await?;
-                while let Some(rows) = batches.try_next().await? {
-                    let chunk = match file.kind == FileKind::Data {
-                        true => regrouping.regroup(
-                            &rows,
-                            file.min_event_time_ms.unwrap_or(-1),
-                            window_ms,
-                        )?,
-                        false => Chunk {
-                            rows: arrow_array::RecordBatch::new_empty(Arc::clone(&schema)),
-                            groups: Vec::new(),
-                            rejected: Some(rows),
-                            samples: Vec::new(),
-                            counts: std::collections::BTreeMap::new(),
-                        },
-                    };
-                    files.write(chunk).await?;
-                }
-                self.to.progress.advance(file.bytes);
-            }
-        }
-        let mut report = AttemptReport::default();
-        report.files = files.close().await?.files;
-        failpoint!("convert.written");
-        Ok(report)
     }
 }

@@ -175,6 +175,17 @@ impl Erasure {
         }
         let unfinished_loads = count_unfinished_loads(place).await?;
         let Some(newest) = latest_manifest(place).await? else {
+            if place.is_in_bucket()
+                || dataset
+                    .session
+                    .job()
+                    .table()
+                    .is_some_and(|table| table.data_in_location)
+            {
+                tracing::warn!(
+                    "the files of a failed first load stay until a load has succeeded and `logferry maintain` has run"
+                );
+            }
             return Ok(ErasureReport {
                 unfinished_loads,
                 unmatched_values: self.values.len(),

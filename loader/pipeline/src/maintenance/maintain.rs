@@ -122,12 +122,7 @@ impl Maintenance {
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             let summary = SummaryUpdate::read(place).await;
-            match Box::pin(sweep::sweep(follower, rows.before_ms)).await {
-                Err(Error::Store(error)) if error.is_denial() && place.is_in_bucket() => {
-                    tracing::warn!(%error, "unused files stay, also those with erased rows, unless the catalog cleans them up");
-                }
-                swept => report.deleted_files = swept?,
-            }
+            report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
             match summary {
                 Ok(Some(summary)) => summary.store(place).await?,
                 Ok(None) => {}

@@ -38,6 +38,12 @@ pub(crate) async fn set_columns(
     let (job, found) = (input.job, input.describe().await?);
     let warn = |warning: String| tracing::warn!(dataset = location, "{warning}");
     found.warnings.into_iter().for_each(warn);
+    if pins.is_none() && job.s3.is_some() && !place.is_in_bucket() {
+        warn(format!(
+            "the job has `[s3]`, but writes to {}; a bucket's location begins with s3://",
+            place.uri()
+        ));
+    }
     (plan.format, plan.schema, plan.guessed_columns) = (found.format, found.schema, found.guessed);
     if let Some(run) = pins {
         refuse_misfit(&run.schema, &plan.schema)?;

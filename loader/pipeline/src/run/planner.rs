@@ -119,7 +119,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         yarn: None,
         s3: None,
         hive: None,
-        iceberg: job.iceberg.as_ref().map(IcebergConfig::identity),
+        iceberg: job.table().map(IcebergConfig::identity),
         hooks: None,
         metrics: None,
         audit: None,

@@ -39,28 +39,29 @@ use arrow_schema::ArrowError;
 use broker_avro::framing::{SchemaId, WireFormat};
 use broker_avro::schema::Schema;
 use broker_protocol::record::Headers;
-pub use broker_schema::{Language, ParsedSchema, SchemaBundle};
 use jiff::tz::TimeZone;
 
-pub use self::appearance::Appearance;
 use self::avro::AvroDecoder;
 use self::content::{Content, ContentReader};
+use self::lines::LineDecoder;
+use self::protobuf::ProtobufDecoder;
+use self::rows::RowBuilder;
+use crate::columns::avro::TYPE_FIELD;
+use crate::columns::{KEY_FIELD, PathLayout, TableSchema};
+use crate::untaken::Untaken;
+pub use broker_schema::{Language, ParsedSchema, SchemaBundle};
+
+pub use self::appearance::Appearance;
 pub use self::content::{Payload, RecordPart, RowSchema};
 pub use self::envelope::{Envelope, change_columns};
 pub(crate) use self::envelope::{count_placeholders, is_change_field, is_variable_decimal};
 #[doc(hidden)]
 pub use self::envelope::{needs_envelope, source_example};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
-use self::lines::LineDecoder;
 #[doc(hidden)]
 pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number, to_iso};
 pub use self::lines::{LineFormat, LineSyntax, LogFormat};
 pub(crate) use self::lines::{compile_pattern, is_address};
-use self::protobuf::ProtobufDecoder;
-use self::rows::RowBuilder;
-use crate::columns::avro::TYPE_FIELD;
-use crate::columns::{KEY_FIELD, PathLayout, TableSchema};
-use crate::untaken::Untaken;
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::Format;
@@ -206,6 +207,12 @@ impl Decoder {
     #[inline]
     pub fn decode_json(&mut self, value: &[u8]) -> Result<u64, Reject> {
         json::decode(&mut self.rows, value)
+    }
+
+    /// See [`crate::partitioner::OwnerRules::has_epoch_millis`].
+    pub(crate) const fn with_epoch_millis(mut self, has_them: bool) -> Self {
+        self.rows.scratch.has_epoch_millis = has_them;
+        self
     }
 
     /// Sets the zone for times without one. The default is UTC.

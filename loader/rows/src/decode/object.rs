@@ -60,6 +60,8 @@ pub(super) struct Scratch {
     pub(super) counters: LeftoverCounters,
     /// The zone for times without one.
     pub(super) zone: TimeZone,
+    /// True if a number counts milliseconds even in a timestamp of microseconds.
+    pub(super) has_epoch_millis: bool,
     /// See [`super::Decoder::withholding`].
     pub(super) withholds_data: bool,
 }
@@ -94,6 +96,7 @@ impl Scratch {
             },
             counters: LeftoverCounters::default(),
             zone: TimeZone::UTC,
+            has_epoch_millis: false,
             withholds_data: false,
         }
     }

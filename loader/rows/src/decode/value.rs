@@ -2,7 +2,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
 use broker_avro::logical::{Logical, Unit};
 
 use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, VarBytes};
@@ -126,6 +125,11 @@ fn decode_strictly(
             values.push(text.as_bytes())?;
         }
         Values::TimestampMs(values) => values.push(timestamp(cursor, scratch, at, &MILLIS)?),
+        Values::TimestampUs(values) | Values::LocalTimestamp(values, Unit::Micros)
+            if scratch.has_epoch_millis && cursor.peek() != Some(b'"') =>
+        {
+            values.push(epoch_millis(cursor, at)?);
+        }
         Values::TimestampUs(values) => values.push(timestamp(cursor, scratch, at, &MICROS)?),
         Values::TimestampNs(values) => values.push(timestamp(cursor, scratch, at, &NANOS)?),
         Values::Date(values) => {
@@ -387,6 +391,13 @@ fn timestamp(
     ticks
         .and_then(|ticks| ticks.checked_add(i64::from(nanos / resolution.nanos_per_tick)))
         .ok_or_else(|| FaultKind::OutOfRange("a timestamp_ns (the years 1678 to 2261)").at(at))
+}
+
+/// Reads milliseconds since 1970 as microseconds. A time beyond the year 9999 has another unit.
+fn epoch_millis(cursor: &mut JsonCursor<'_>, at: usize) -> Result<i64, Fault> {
+    let time = jiff::Timestamp::from_millisecond(cursor.integer(MILLIS.name)?);
+    time.map(jiff::Timestamp::as_microsecond)
+        .map_err(|_| FaultKind::OutOfRange("a time in milliseconds").at(at))
 }
 
 fn decimal(

@@ -94,7 +94,8 @@ impl<'a> ColumnSearch<'a> {
             DataType::Utf8 => each(values.as_string::<i32>(), |value| text(value.as_bytes())),
             DataType::Binary => each(values.as_binary::<i32>(), text),
             DataType::FixedSizeBinary(_) => each(values.as_fixed_size_binary(), |bytes| {
-                let as_uuid = Uuid::from_slice(bytes).map(|id| text(id.to_string().as_bytes()));
+                let as_uuid =
+                    Uuid::from_slice(bytes).map(|id| Verdict::of(filter.values.find_uuid(id)));
                 text(bytes).max(as_uuid.unwrap_or_default())
             }),
             DataType::Int64 => each(values.as_primitive::<Int64Type>(), |value| {

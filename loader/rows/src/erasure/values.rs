@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use uuid::Uuid;
+
 use crate::decode::json::string_of;
 use crate::privacy::MaskKey;
 
@@ -86,6 +88,7 @@ pub(super) struct WantedValues {
     texts: MarkedSet<Vec<u8>>,
     numbers: MarkedSet<i128>,
     floats: MarkedSet<u64>,
+    uuids: MarkedSet<Uuid>,
     protobuf_bits: MarkedSet<u64>,
     secrets: Vec<MaskKey>,
 }
@@ -105,6 +108,7 @@ impl WantedValues {
             texts: MarkedSet::new(all().flat_map(|text| texts(text, secrets))),
             numbers: MarkedSet::new(all().filter_map(|text| whole_number(&text))),
             floats: MarkedSet::new(all().filter_map(|text| float_bits(&text))),
+            uuids: MarkedSet::new(all().filter_map(|text| text.parse().ok())),
             protobuf_bits: MarkedSet::new(all().flat_map(|text| protobuf_bits(&text)).flatten()),
             secrets: secrets.to_vec(),
         }
@@ -116,6 +120,10 @@ impl WantedValues {
 
     pub(super) fn find_number(&self, number: i128) -> bool {
         self.numbers.find(&number)
+    }
+
+    pub(super) fn find_uuid(&self, id: Uuid) -> bool {
+        self.uuids.find(&id)
     }
 
     pub(super) fn find_float(&self, float: f64) -> bool {
@@ -164,6 +172,7 @@ impl WantedValues {
         spellings(value).any(|text| {
             whole_number(&text).is_some_and(|number| self.numbers.was_found(&number))
                 || float_bits(&text).is_some_and(|bits| self.floats.was_found(&bits))
+                || text.parse().is_ok_and(|id| self.uuids.was_found(&id))
                 || (protobuf_bits(&text).iter().flatten())
                     .any(|bits| self.protobuf_bits.was_found(bits))
                 || texts(text, &self.secrets).any(|text| self.texts.was_found(&text))

@@ -23,7 +23,7 @@ use super::{
 use crate::columns::{Positions, TableSchema, nested_array};
 
 /// The maximum length of a directory name on HDFS and Linux, in bytes.
-const MAX_SEGMENT_BYTES: usize = 255;
+pub(super) const MAX_SEGMENT_BYTES: usize = 255;
 
 /// Assigns rows to directories.
 #[derive(Debug)]
@@ -477,10 +477,7 @@ impl<'a> KeyValues<'a> {
     /// Like [`Self::write`], but only null is Hive's default. A date beyond the calendar is its number of days.
     fn write_exactly(&self, row: usize, path: &mut String) {
         match self {
-            Self::Text(values) if values.is_valid(row) => match values.value(row) {
-                DEFAULT_PARTITION => path.push_str(&DEFAULT_PARTITION.replacen('_', "%5F", 1)),
-                text => escape_into(text, path),
-            },
+            Self::Text(values) if values.is_valid(row) => write_exact_text(values.value(row), path),
             Self::Date(values) if values.is_valid(row) && date_of(values.value(row)).is_none() => {
                 path.push_str(&values.value(row).to_string());
             }
@@ -513,7 +510,7 @@ impl<'a> KeyValues<'a> {
     }
 }
 
-fn date_of(days: i32) -> Option<Date> {
+pub(super) fn date_of(days: i32) -> Option<Date> {
     let time = Timestamp::from_second(i64::from(days) * 86_400).ok()?;
     Some(jiff::tz::Offset::UTC.to_datetime(time).date())
 }
@@ -522,5 +519,13 @@ fn instant_text(time_ms: i64) -> String {
     match Timestamp::from_millisecond(time_ms) {
         Ok(time) => time.to_string(),
         Err(_) => format!("{time_ms} ms since 1970"),
+    }
+}
+
+/// Writes text so that it differs from null, and from any other text.
+pub(super) fn write_exact_text(text: &str, path: &mut String) {
+    match text {
+        DEFAULT_PARTITION => path.push_str(&DEFAULT_PARTITION.replacen('_', "%5F", 1)),
+        text => escape_into(text, path),
     }
 }

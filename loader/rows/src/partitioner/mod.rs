@@ -10,6 +10,8 @@
 mod assign;
 mod directories;
 mod event_time;
+mod owner;
+mod transforms;
 
 use std::fmt;
 
@@ -22,6 +24,8 @@ use crate::columns::{ColumnType, TableSchema};
 use crate::quantity::Period;
 
 pub(crate) use assign::{Assignment, Partitioner};
+pub(crate) use owner::OwnerPartitioner;
+pub use owner::{OwnerRules, PartitionRule, UUID_MARK};
 
 /// Directory value for rows without a time or with a null key, as Hive writes it: readers keep
 /// the key's type.

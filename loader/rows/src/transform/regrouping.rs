@@ -9,9 +9,10 @@ use arrow_schema::{Schema, SchemaRef};
 
 use super::groups::{self, RowOrigin};
 use super::{Chunk, TransformError, table_rows};
+use crate::columns::iceberg::EVENT_TIME;
 use crate::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use crate::conform::{Matching, conform};
-use crate::partitioner::{Grouping, Partitioner};
+use crate::partitioner::{Grouping, OwnerPartitioner, OwnerRules, Partitioner};
 
 /// Groups stored rows. It is internal to logferry.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub struct Regrouping {
     decoded: SchemaRef,
     stored: SchemaRef,
     partitioner: Partitioner,
+    owner: OwnerPartitioner,
     /// Row counts per source of event times, then rows without a time.
     pub event_time_from: Vec<u64>,
 }
@@ -41,7 +43,20 @@ impl Regrouping {
             stored: schema.table_arrow(field_ids),
             partitioner: Partitioner::new(grouping, schema, 0, true)?,
             event_time_from: vec![0; grouping.event_time.len() + 1],
+            owner: OwnerPartitioner::default(),
         })
+    }
+
+    /// Follows the rules of the table's owner.
+    pub fn with_owner(
+        mut self,
+        rules: &OwnerRules,
+        field_ids: &[i32],
+    ) -> Result<Self, TransformError> {
+        self.owner = OwnerPartitioner::new(rules, &self.schema, field_ids)
+            .map_err(arrow_schema::ArrowError::SchemaError)?;
+        self.stored = rules.file_schema(&self.schema, field_ids);
+        Ok(self)
     }
 
     /// The schema of the resulting rows.
@@ -59,12 +74,16 @@ impl Regrouping {
         window_ms: Option<(i64, i64)>,
     ) -> Result<Chunk, TransformError> {
         self.partitioner.keep_bad_times_outside(window_ms);
+        // Rows from a table have their event time even without coordinates.
+        let event_times = rows
+            .column_by_name(EVENT_TIME)
+            .filter(|_| rows.num_columns() > self.decoded.fields().len());
         let rows = conform(rows, &self.decoded, Matching::Identity)?;
         let coordinate = |name| {
             rows.column_by_name(name)
                 .filter(|_| self.schema.coordinates)
         };
-        let timestamps: Vec<_> = match coordinate(TIMESTAMP) {
+        let timestamps: Vec<_> = match coordinate(TIMESTAMP).or(event_times) {
             Some(times) => times
                 .as_primitive::<TimestampMillisecondType>()
                 .iter()
@@ -98,6 +117,7 @@ impl Regrouping {
         }
         let mut assignment = self.partitioner.assign(rows.columns(), &timestamps);
         table_rows::reject_overflows(&self.schema, rows.columns(), &timestamps, &mut assignment);
+        self.owner.reassign(rows.columns(), &mut assignment);
         if let Some((row, reason)) = assignment.rejects.pop() {
             let ((topic, partition), offset) =
                 (origin_of(row), offsets.get(row).copied().unwrap_or(0));

@@ -6,8 +6,10 @@ use broker_protocol::record::{BatchBuilder, Compression, RecordBatch as KafkaRec
 use proptest::prelude::*;
 
 use super::*;
-use crate::columns::Column;
-use crate::partitioner::{DEFAULT_PARTITION, EventTimeSource, GroupKey, TimeUnit};
+use crate::columns::{Column, TableSchema};
+use crate::partitioner::{
+    DEFAULT_PARTITION, EventTimeSource, GroupKey, Grouping, OwnerRules, TimeUnit,
+};
 
 /// 2026-11-30T13:05:09.250Z.
 const NOW: i64 = 1_796_043_909_250;
@@ -38,6 +40,7 @@ fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
         ..TableSchema::default()
     };
     TransformSettings {
+        owner: OwnerRules::default(),
         clusters: BTreeMap::new(),
         schema,
         grouping: Grouping::default(),

@@ -79,7 +79,7 @@ impl Absences {
             (
                 "records that loads rejected",
                 summary.rejected,
-                "the files in `run=*/_rejected` have them; `logferry retry JOB --dry-run` groups their reasons",
+                "`logferry files JOB --rejected` lists their files; `logferry retry JOB --dry-run` groups their reasons",
             ),
             ("offsets that loads skipped", summary.skipped, history),
             ("gaps that loads accepted", summary.gaps, history),
@@ -196,6 +196,13 @@ impl Archive {
         let shape =
             planned.or_else(|| self.newest.as_ref().map(|run| (&run.grouping, &run.schema)));
         let has_runs = !self.is_table && next.is_none_or(|plan| plan.table.is_none());
+        // The partitions of a table's owner do not give the job's keys.
+        let shape = shape.filter(|_| {
+            self.newest
+                .iter()
+                .flat_map(|run| &run.table)
+                .all(|pin| pin.owner.partitioning.is_none())
+        });
         shape.map_or_else(DirectoryKeys::default, |(grouping, schema)| {
             DirectoryKeys::new(grouping, schema, has_runs)
         })

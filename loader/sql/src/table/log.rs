@@ -221,6 +221,7 @@ impl Log {
     /// Every field is decoded whatever the statement selects, so that the same records are bad for all statements.
     pub(crate) fn settings(&self, wanted: &SchemaRef) -> TransformSettings {
         let mut settings = self.tail.plan().transform_settings();
+        (settings.owner.partitioning, settings.owner.uuid_ids) = (None, Vec::new());
         let (schema, policy) = (&mut settings.schema, &mut settings.policy);
         policy.bad_records = BadRecordPolicy::Reject;
         if self.shows_tombstones {

@@ -10,7 +10,7 @@ use crate::{Error, Operation, StorePath, chain};
 const MAX_BODY_BYTES: usize = 64 << 10;
 const CHECK_RIGHTS: &str = "allow this identity to get, put, delete and list below the dataset and the table; if the bucket demands encryption, set `s3.encryption`";
 const CHECK_ENDPOINT: &str =
-    "check `s3.endpoint` or AWS_ENDPOINT_URL, and that the server is running";
+    "check `s3.endpoint` or AWS_ENDPOINT_URL, its http or https, and that the server is running";
 
 /// A response other than a success.
 #[derive(Debug, thiserror::Error)]

@@ -60,6 +60,9 @@ const KNOWN_PROVIDERS: [&str; 6] = [
 /// The same for those that ask the metadata service.
 const INSTANCE_PROVIDERS: [&str; 2] = ["IAMInstance", "InstanceProfile"];
 
+const NO_PROFILES: &str =
+    "AWS_PROFILE is set, but logferry reads no profiles; unset it, or export the profile's keys";
+
 type Options = Vec<(Key, String)>;
 
 /// Everything that may have settings for one bucket. Its errors say what to do.
@@ -177,6 +180,9 @@ impl SettingSources<'_> {
             .as_ref()
             .map(read)
             .transpose()?;
+        if secret.as_deref() == Some("") {
+            return Err("the file of `s3.secret_access_key_file` is empty".to_owned());
+        }
         if let Some(own) = keys(
             "`s3.access_key_id` and `s3.secret_access_key_file`",
             [self.job.access_key_id.clone(), secret, None],
@@ -190,10 +196,10 @@ impl SettingSources<'_> {
         ]
         .map(|name| self.variable(name));
         match keys("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", of_variables)? {
-Some(found) => Ok(found),
-None if self.variable("AWS_PROFILE").is_some() => Err("AWS_PROFILE is set, but logferry reads no profiles; unset it, or export the profile's keys".to_owned()),
-None => self.role().map_or_else(|| self.hadoop_identity(), Ok),
-}
+            Some(found) => Ok(found),
+            None if self.variable("AWS_PROFILE").is_some() => Err(NO_PROFILES.to_owned()),
+            None => self.role().map_or_else(|| self.hadoop_identity(), Ok),
+        }
     }
 
     /// Returns the options of a role that the platform gives to this process.
@@ -350,10 +356,13 @@ fn address(settings: &S3Settings, bucket: &str) -> Result<Options, String> {
     }
     if let Some(endpoint) = &settings.endpoint {
         let url = reqwest::Url::parse(endpoint).ok().filter(|url| {
-            matches!(url.scheme(), "http" | "https") && !endpoint.contains(['@', '?', '#'])
+            matches!(url.scheme(), "http" | "https")
+                && url.path().trim_matches('/').split('/').next() != Some(bucket)
+                && !endpoint.contains(['@', '?', '#'])
         });
-        let url =
-            url.ok_or("the endpoint must look like https://host:port, without a user or a query")?;
+        let url = url.ok_or(
+            "the endpoint must look like https://host:port, without the bucket, a user or a query",
+        )?;
         let text = url.as_str().trim_end_matches('/');
         options.push((
             Key::Endpoint,

@@ -268,15 +268,23 @@ fn vended_keys_reach_the_table_and_are_renewed() {
     let (address, current) = (catalog.address(), Arc::new(Mutex::new(new_keys())));
     let (given, accepted) = (Arc::clone(&current), Arc::clone(&current));
     let vending = HttpProxy::start(move |mut request| {
-// This version has no chunks.
-request.head = request.head.replace("HTTP/1.1", "HTTP/1.0");
-let response = String::from_utf8(request.forward(&address)).unwrap();
-let mut body: Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
-let [id, secret, token] = given.lock().unwrap().clone();
-let config = json!({"s3.access-key-id": id, "s3.secret-access-key": secret, "s3.session-token": token, "s3.session-token-expires-at-ms": (now_ms() + 1_000).to_string()});
-body["storage-credentials"] = json!(request.header("x-iceberg-access-delegation").map(|_| [json!({"prefix": "s3://lake/warehouse", "config": config})]));
-HttpProxy::response(response.split(' ').nth(1).unwrap().parse().unwrap(), &body.to_string())
-}).unwrap();
+        // This version has no chunks.
+        request.head = request.head.replace("HTTP/1.1", "HTTP/1.0");
+        let response = String::from_utf8(request.forward(&address)).unwrap();
+        let mut body: Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
+        let [id, secret, token] = given.lock().unwrap().clone();
+        let config = json!({"s3.access-key-id": id, "s3.secret-access-key": secret, "s3.session-token": token, "s3.session-token-expires-at-ms": (now_ms() + 1_000).to_string()});
+        body["storage-credentials"] = json!(
+            request
+                .header("x-iceberg-access-delegation")
+                .map(|_| [json!({"prefix": "s3://lake/warehouse", "config": config})])
+        );
+        HttpProxy::response(
+            response.split(' ').nth(1).unwrap().parse().unwrap(),
+            &body.to_string(),
+        )
+    })
+    .unwrap();
     let mut fixture = Fixture::in_catalog(&catalog.url(), "db.t", "vended_credentials = true")
         .in_bucket(&server, "views");
     let _proxy = fixture.behind(&server, move |request, server| {

@@ -12,9 +12,11 @@ import pyarrow.parquet as pq
 from hive_metastore.ttypes import GetTableRequest
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.schema import Schema
 from pyiceberg.table import StaticTable, Table
+from pyiceberg.transforms import parse_transform
 from pyiceberg.typedef import Record
-from pyiceberg.types import LongType
+from pyiceberg.types import LongType, NestedField
 from thrift.Thrift import TApplicationException
 
 
@@ -45,13 +47,14 @@ def select(table: Table, columns: list[str], row_filter: str = "true") -> list[l
     return [[row[name] for name in columns] for row in rows]
 
 
-def snapshots(table: Table) -> list[dict[str, Any]]:
-    """Returns the run and the sorted offsets of each snapshot."""
+def snapshots(table: Table, *known: int) -> list[dict[str, Any]]:
+    """Returns the run and the sorted offsets of each snapshot whose id is not known."""
     found = []
-    for snapshot in table.snapshots():
+    for snapshot in (one for one in table.snapshots() if one.snapshot_id not in known):
         rows = table.scan(snapshot_id=snapshot.snapshot_id, selected_fields=("_offset",)).to_arrow()
         offsets = sorted(rows["_offset"].drop_null().to_pylist())
-        found.append({"ends": snapshot.summary["logferry.offsets"], "offsets": offsets})
+        ids = {"id": snapshot.snapshot_id, "parent": snapshot.parent_snapshot_id}
+        found.append({**ids, "ends": snapshot.summary["logferry.offsets"], "offsets": offsets})
     return found
 
 
@@ -108,6 +111,20 @@ def import_hive_files(catalog: Catalog, name: str, stored_mail: str = "mail") ->
             append.append_data_file(file)
 
 
+def partition(table: Table, fields: list[list[str]]) -> None:
+    """Replaces the partitioning by pairs of a transform and a column."""
+    with table.update_spec() as update:
+        for field in table.spec().fields:
+            update.remove_field(field.name)
+        for transform, column in fields:
+            update.add_field(column, parse_transform(transform))
+
+
+def codecs(table: Table) -> list[str]:
+    files = (table.io.new_input(task.file.file_path).open() for task in table.scan().plan_files())
+    return sorted({pq.read_metadata(file).row_group(0).column(0).compression for file in files})
+
+
 def change(table: Table, action: str, *values: Any) -> None:
     if action == "rollback":
         table.manage_snapshots().rollback_to_snapshot(table.snapshots()[values[0]].snapshot_id).commit()
@@ -139,6 +156,12 @@ def change(table: Table, action: str, *values: Any) -> None:
             table.transaction().set_properties({"write.metadata.previous-versions-max": length}).commit_transaction()
     elif action == "register":
         catalog_at(values[0]).register_table(values[1], table.metadata_location)
+    elif action == "partition":
+        partition(table, *values)
+    elif action == "commit_as_sink":
+        table.append(table.schema().as_arrow().empty_table(), {"kafka.connect.commit-id": "1"})
+    elif action == "widen":
+        table.update_schema().update_column(values[0], LongType()).commit()
     elif action == "rename":
         table.update_schema().rename_column(*values).commit()
     elif action == "drop_column":
@@ -161,11 +184,19 @@ def answer(address: str, name: str, command: str, *values: Any) -> Any:
     if command == "create":
         columns = pa.schema([(column, pa.type_for_alias(alias)) for column, alias in values[0].items()])
         return catalog_at(address).create_table(name, columns).location()
+    if command == "define":
+        fields = [NestedField(number, *column) for number, column in enumerate(values[0], 1)]
+        return catalog_at(address).create_table(name, Schema(*fields), properties=values[1]).location()
     table = open_table(address, name)
+    if command == "describe":
+        types = {field.name: str(field.field_type) for field in table.schema().fields}
+        return {"types": types, "specs": len(table.specs()), "codecs": codecs(table)}
+    if command == "plan":
+        return [task.file.file_path for task in table.scan(row_filter=values[0]).plan_files()]
     if command == "select":
         return select(table, *values)
     if command == "snapshots":
-        return snapshots(table)
+        return snapshots(table, *values)
     if command == "files":
         return files(table)
     return change(table, command, *values)

@@ -65,7 +65,16 @@ fn keys_in(loaded: &Response, location: &str) -> Result<(Arc<AwsCredential>, Ins
         .map(|one| one.config)
         .or(config)
         .unwrap_or_default();
-    let (key_id, secret_key) = config.remove("s3.access-key-id").zip(config.remove("s3.secret-access-key")).ok_or_else(|| Error::unsupported(format!("{} gives no keys for {location}", loaded.url), "let the catalog vend credentials to this client, or remove `iceberg.vended_credentials`; remote signing is not supported"))?;
+    let advice = "let the catalog vend credentials to this client, or remove `iceberg.vended_credentials`; remote signing is not supported";
+    let (key_id, secret_key) = config
+        .remove("s3.access-key-id")
+        .zip(config.remove("s3.secret-access-key"))
+        .ok_or_else(|| {
+            Error::unsupported(
+                format!("{} gives no keys for {location}", loaded.url),
+                advice,
+            )
+        })?;
     let end_ms = config
         .get("s3.session-token-expires-at-ms")
         .and_then(|ms| ms.parse::<i64>().ok());

@@ -13,11 +13,12 @@ use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_dataset::{Error as DatasetError, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
+use loader_iceberg::partition::Datum;
 use loader_iceberg::snapshot::SnapshotChange;
 use loader_iceberg::{io::path_of, metadata::TableMetadata};
 
 use super::follower::{TableChange, TableFollower, TableState};
-use super::partitions::PartitionLayout;
+use super::partitions::{PartitionLayout, owner_fields, owner_values};
 use super::position::Descent;
 use super::rewound::RewoundRows;
 use crate::error::{Error, Exit, chain, refused};
@@ -168,14 +169,21 @@ impl TableChange for CatchUp {
             let pin =
                 pin.ok_or_else(|| unusable(follower, &run, "it was written for another table"))?;
             let layout = PartitionLayout::new(&run.grouping, &run.schema, &pin.field_ids);
-            let Some(spec) = table.spec_like(&layout.fields) else {
+            let of_owner = owner_fields(&pin.owner);
+            let fields = of_owner.as_ref().unwrap_or(&layout.fields);
+            let Some(spec) = table.spec_like(fields) else {
                 let mut commit = state.commit();
-                commit.add_spec(table, &layout.fields, false);
+                commit.add_spec(table, fields, false);
                 return Ok(Some(commit));
+            };
+            let types = table.partition_types(spec)?;
+            let partition = |file| match of_owner {
+                Some(_) => owner_values(file, &types),
+                None => layout.values(file),
             };
             let files: Vec<_> = run
                 .data_files()
-                .map(|file| describe(follower, table, &run, &layout, file))
+                .map(|file| describe(follower, table, &run, partition(file), file))
                 .collect();
             let described = futures::stream::iter(files).buffered(OPEN_FILES);
             change.added = described
@@ -196,7 +204,7 @@ async fn describe(
     follower: &TableFollower,
     table: &TableMetadata,
     run: &Manifest,
-    layout: &PartitionLayout,
+    partition: Option<Vec<Datum>>,
     file: &PublishedFile,
 ) -> Result<DataFile, Error> {
     let place = &follower.place;
@@ -226,8 +234,9 @@ async fn describe(
     Ok(DataFile::of_parquet(
         uri,
         file.bytes,
-        layout.values(file).ok_or_else(invalid)?,
+        partition.ok_or_else(invalid)?,
         opened.footer(),
+        &follower.time_paths,
     ))
 }
 

@@ -24,14 +24,14 @@ pub(crate) fn in_name(uri: &str) -> Option<String> {
 
 /// Checks files before they are copied, because a copy with a new checksum would cover up damage.
 #[derive(Debug, Default)]
-pub(super) struct ChecksumCheck {
+pub(crate) struct ChecksumCheck {
     /// The checksums of the runs that have been read, by path.
     runs: HashMap<u64, HashMap<String, String>>,
 }
 
 impl ChecksumCheck {
     /// Fails with [`Exit::Data`] for a lost or damaged file. The files of other writers have no checksum, and pass.
-    pub(super) async fn require_intact(
+    pub(crate) async fn require_intact(
         &mut self,
         place: &DatasetLocation,
         file: &TableFile,

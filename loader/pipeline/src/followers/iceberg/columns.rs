@@ -11,18 +11,19 @@ use loader_dataset::plan::Plan;
 use loader_iceberg::catalog::CommitOutcome;
 use loader_iceberg::commit::{Commit, NewTable};
 use loader_iceberg::evolution::{FittedColumns, fit};
-use loader_iceberg::schema::{Field, Schema};
+use loader_iceberg::schema::{Field, Schema, Type};
+use loader_rows::partitioner::OwnerRules;
 use loader_store::Operation;
 
 use super::context::IcebergContext;
 use super::follower::{TableChange, TableFollower, TableState};
+use super::owner::{self, ADOPTED_KEY};
 use super::partitions::PartitionLayout;
 use super::position::Position;
 use crate::columns::TableSchema;
 use crate::error::{Error, Exit, chain, refused};
 use crate::followers::{Access, DatasetHead, Planning};
 use crate::now_ms;
-use crate::partitioner::Grouping;
 
 /// The earlier metadata files that a new table keeps. Each repeats all snapshots.
 const METADATA_VERSIONS: (&str, &str) = ("write.metadata.previous-versions-max", "10");
@@ -32,10 +33,10 @@ const METADATA_VERSIONS: (&str, &str) = ("write.metadata.previous-versions-max",
 pub(super) async fn pin(
     context: &IcebergContext,
     planning: Planning<'_>,
-    plan: &Plan,
+    plan: &mut Plan,
 ) -> Result<TablePin, Error> {
     let at = planning.at;
-    let mut change = FitColumns::new(plan, at.newest)?;
+    let mut change = FitColumns::new(context, plan, at.newest)?;
     let mut pin = at.pin().cloned().unwrap_or_default();
     let Some(staging) = planning.staging else {
         return Ok(pin);
@@ -49,6 +50,7 @@ pub(super) async fn pin(
             "remove the key, or copy the table with `logferry convert`",
         ));
     }
+    let mut fitted = None;
     let prepared = async {
         match at.pin() {
             Some(_) => drop(follower.catch_up().await?),
@@ -59,10 +61,19 @@ pub(super) async fn pin(
             change.may_replace = change.earlier.is_empty() && is_alone(at, staging).await?;
             let state = follower.apply(&mut change).await?;
             pin.uuid = state.metadata().table_uuid;
-            if is_in_place {
+            if is_in_place && pin.data.is_none() {
                 pin.data = Some(data_path(&follower, &state).await?);
             }
-            pin.field_ids = change.field_ids;
+            (pin.field_ids, pin.owner) = (change.field_ids, change.rules);
+            fitted = Some((
+                change.schema,
+                owner::with_codec(&plan.parquet, state.metadata()),
+            ));
+            context
+                .job
+                .iter()
+                .filter(|_| at.newest.is_none())
+                .for_each(|job| owner::warn_of_sink(job, state.metadata()));
             pin.catalog.clone_from(&follower.config.catalog);
             pin.name.clone_from(&follower.config.table);
         }
@@ -77,6 +88,9 @@ pub(super) async fn pin(
             "cannot prepare the table; planning with the columns of the last run"
         ),
         prepared => prepared?,
+    }
+    if let Some(fitted) = fitted {
+        (plan.schema, plan.parquet) = fitted;
     }
     Ok(pin)
 }
@@ -137,8 +151,13 @@ pub(super) async fn check(
             probed => drop(probed?),
         }
     }
-    let mut change = FitColumns::new(plan, at.newest)?;
+    let mut change = FitColumns::new(context, plan, at.newest)?;
     change.may_replace = change.earlier.is_empty() && !at.place.is_in_bucket();
+    context
+        .job
+        .iter()
+        .filter(|_| at.newest.is_none())
+        .for_each(|job| owner::warn_of_sink(job, state.metadata()));
     let columns = match change.fit(&follower, &state)?.table == *state.metadata().schema()? {
         true => "has the job's columns",
         false => "gets new columns with the next load",
@@ -161,9 +180,13 @@ fn ids_of(schema: &Schema) -> Vec<i32> {
 
 /// Gives a table the columns, the partition spec and the properties of a run.
 struct FitColumns<'a> {
-    schema: &'a TableSchema,
-    grouping: &'a Grouping,
-    wanted: Schema,
+    plan: &'a Plan,
+    /// The plan's columns, with the table's types for the inferred ones.
+    schema: TableSchema,
+    rules: OwnerRules,
+    has_inferred_types: bool,
+    /// The table of the last run.
+    last_pin: Option<TablePin>,
     /// The columns of the last run, with their ids.
     earlier: Vec<Field>,
     /// True if an empty table may change the type of a column, because no file has the old one.
@@ -172,14 +195,24 @@ struct FitColumns<'a> {
 }
 
 impl<'a> FitColumns<'a> {
-    fn new(plan: &'a Plan, newest: Option<&Manifest>) -> Result<Self, Error> {
+    fn new(
+        context: &IcebergContext,
+        plan: &'a Plan,
+        newest: Option<&Manifest>,
+    ) -> Result<Self, Error> {
+        in_iceberg(&plan.schema, &[])?;
         let earlier = newest
             .filter(|run| run.pins())
             .and_then(|run| Schema::from_arrow(&run.file_schema(FileKind::Data)).ok());
         Ok(Self {
-            schema: &plan.schema,
-            grouping: &plan.grouping,
-            wanted: in_iceberg(&plan.schema, &[])?,
+            plan,
+            schema: plan.schema.clone(),
+            rules: OwnerRules::default(),
+            has_inferred_types: context
+                .job
+                .iter()
+                .any(|job| owner::decides_types(job, &plan.format)),
+            last_pin: newest.and_then(|run| run.table.clone()),
             earlier: earlier.map(|schema| schema.fields).unwrap_or_default(),
             may_replace: false,
             field_ids: Vec::new(),
@@ -192,13 +225,14 @@ impl<'a> FitColumns<'a> {
             return Ok(());
         }
         let fitted = fit(
-            self.wanted.clone(),
+            in_iceberg(&self.schema, &[])?,
             &[],
             (&Schema::new(Vec::new()), 0),
             true,
         )
         .map_err(|problem| misfit(follower, &problem))?;
-        let layout = PartitionLayout::new(self.grouping, self.schema, &ids_of(&fitted.written));
+        let layout =
+            PartitionLayout::new(&self.plan.grouping, &self.schema, &ids_of(&fitted.written));
         let DatasetLocation {
             store,
             layout: paths,
@@ -249,16 +283,85 @@ impl<'a> FitColumns<'a> {
         created
     }
 
-    fn fit(&self, follower: &TableFollower, state: &TableState) -> Result<FittedColumns, Error> {
-        let table = state.metadata();
-        let may_replace = self.may_replace && state.has_position && is_empty(state);
-        fit(
-            self.wanted.clone(),
+    fn is_adopted(&self, state: &TableState) -> bool {
+        (!state.has_position && self.last_pin.is_none())
+            || state.metadata().properties.contains_key(ADOPTED_KEY)
+    }
+
+    /// Decides the types, the ids and the rules of the run's files.
+    fn fit(
+        &mut self,
+        follower: &TableFollower,
+        state: &TableState,
+    ) -> Result<FittedColumns, Error> {
+        let (table, plan) = (state.metadata(), self.plan);
+        // A table that logferry has created follows the job until a run has pinned anything.
+        let follows_job = self.earlier.is_empty() && is_empty(state) && !self.is_adopted(state);
+        self.schema.clone_from(&plan.schema);
+        if self.has_inferred_types && !follows_job {
+            for column in &mut self.schema.columns {
+                owner::take_type(column, &table.schema()?.fields, &self.earlier);
+            }
+        }
+        self.rules.has_epoch_millis = self.has_inferred_types
+            && (owner::timestamps_in(&self.schema) > owner::timestamps_in(&plan.schema)
+                || self.last_pin.iter().any(|pin| pin.owner.has_epoch_millis));
+        let may_replace = self.may_replace && state.has_position && follows_job;
+        let fitted = fit(
+            in_iceberg(&self.schema, &[])?,
             &self.earlier,
             (table.schema()?, table.last_column_id),
             may_replace,
         )
-        .map_err(|problem| misfit(follower, &problem))
+        .map_err(|problem| misfit(follower, &problem))?;
+        plan.grouping
+            .check(&self.schema)
+            .map_err(|problems| misfit(follower, &problems.to_string()))?;
+        self.field_ids = ids_of(&fitted.written);
+        let uuids =
+            fitted.table.fields.iter().filter(|field| {
+                field.field_type == Type::Uuid && self.field_ids.contains(&field.id)
+            });
+        self.rules.uuid_ids = uuids.map(|field| field.id).collect();
+        let (own, used_own) = (
+            self.layout().fields,
+            self.last_pin
+                .as_ref()
+                .map(|pin| pin.owner.partitioning.is_none()),
+        );
+        self.rules.partitioning = owner::partitioning(table, &own, used_own == Some(true))
+            .filter(|_| !follows_job || used_own == Some(false));
+        self.check_partitioning(follower)?;
+        Ok(fitted)
+    }
+
+    fn layout(&self) -> PartitionLayout {
+        PartitionLayout::new(&self.plan.grouping, &self.schema, &self.field_ids)
+    }
+
+    fn check_partitioning(&self, follower: &TableFollower) -> Result<(), Error> {
+        let (Some(rules), name) = (&self.rules.partitioning, follower.name()) else {
+            return Ok(());
+        };
+        let checked = self.rules.check(&self.schema, &self.field_ids);
+        let advice = "replace that field by identity, year, month, day, hour, bucket or truncate, of a column that is no float";
+        checked.map_err(|problem| {
+            refused(
+                format!("cannot partition the table {name}: {problem}"),
+                advice,
+            )
+        })?;
+        if follower.config.keep.is_some()
+            && !owner::is_by_event_time(rules, &self.plan.grouping, &self.schema, &self.field_ids)
+        {
+            return Err(refused(
+                format!(
+                    "`iceberg.keep` drops whole files, but the table {name} is not partitioned by the event time"
+                ),
+                "put the column of its time partition first in `grouping.event_time`, or remove `keep`",
+            ));
+        }
+        Ok(())
     }
 }
 
@@ -288,13 +391,19 @@ impl TableChange for FitColumns<'_> {
     ) -> Result<Option<Commit>, Error> {
         let (table, fitted, mut commit) =
             (state.metadata(), self.fit(follower, state)?, state.commit());
-        self.field_ids = ids_of(&fitted.written);
-        let layout = PartitionLayout::new(self.grouping, self.schema, &self.field_ids);
+        let layout = self.layout();
         if !state.has_position {
-            return follower.store_position(state).await.map(Some);
+            commit = follower.store_position(state).await?;
+            commit.set_properties(
+                table,
+                self.is_adopted(state)
+                    .then(|| (ADOPTED_KEY.to_owned(), "true".to_owned()))
+                    .into_iter()
+                    .collect(),
+            );
         } else if fitted.table != *table.schema()? {
             commit.set_schema(table, fitted.table, fitted.last_column_id);
-        } else if table.spec_like(&layout.fields).is_none() {
+        } else if self.rules.partitioning.is_none() && table.spec_like(&layout.fields).is_none() {
             commit.add_spec(table, &layout.fields, is_empty(state));
         }
         commit.set_properties(table, follower.config.properties.clone());

@@ -13,6 +13,7 @@ use loader_iceberg::catalog::{
 };
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::FileLister;
+use loader_rows::partitioner::EventTimeSource;
 use loader_store::Stores;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -28,7 +29,7 @@ use crate::job::{IcebergConfig, JobConfig};
 /// The means to reach the tables of a job's datasets.
 #[derive(Debug)]
 pub struct IcebergContext {
-    job: Option<JobConfig>,
+    pub(super) job: Option<JobConfig>,
     stores: Arc<Stores>,
     catalog: OnceCell<Catalog>,
 }
@@ -61,6 +62,25 @@ impl IcebergContext {
         }
         let dataset = Dataset::require(at.place).await?.uuid;
         self.follower_of(at, dataset).await.map(Some)
+    }
+
+    /// Returns the follower of another job's dataset. It has this job's credentials if both use one catalog.
+    pub(crate) async fn follower_as_recorded(
+        &self,
+        at: DatasetHead<'_>,
+    ) -> Result<Option<TableFollower>, Error> {
+        let Some(pin) = at.pin() else { return Ok(None) };
+        let last = LastCommit::read(at.place, pin).await?;
+        let job = self.job.clone().and_then(|mut job| {
+            job.iceberg
+                .as_mut()
+                .filter(|own| own.catalog == last.catalog)?
+                .table = last.table;
+            Some(job)
+        });
+        Self::new(job.as_ref(), Arc::clone(&self.stores))
+            .follower(at)
+            .await
     }
 
     /// Opens the table if its files need the catalog's keys.
@@ -139,6 +159,15 @@ impl IcebergContext {
             entry,
             lister: FileLister::new(io.clone(), event_time_id),
             event_time_id,
+            time_paths: at
+                .newest
+                .iter()
+                .flat_map(|run| &run.grouping.event_time)
+                .filter_map(|source| match source {
+                    EventTimeSource::Column { column, .. } => Some(column.clone()),
+                    EventTimeSource::RecordTimestamp => None,
+                })
+                .collect(),
             io,
             config,
             parquet: job

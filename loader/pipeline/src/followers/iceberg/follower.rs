@@ -50,6 +50,8 @@ pub(crate) struct TableFollower {
     pub(crate) io: FileIo,
     pub(crate) lister: FileLister,
     pub(crate) event_time_id: i32,
+    /// The paths of the fields that may give the event time.
+    pub(super) time_paths: Vec<String>,
     pub(crate) config: IcebergConfig,
     pub(crate) parquet: ParquetSettings,
     pub(crate) engine: EngineConfig,

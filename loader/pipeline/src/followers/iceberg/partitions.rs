@@ -4,7 +4,9 @@ use arrow_schema::DataType;
 use jiff::tz::TimeZone;
 use loader_dataset::manifest::PublishedFile;
 use loader_iceberg::partition::{Datum, PartitionField, PartitionSpec};
+use loader_iceberg::schema::Type;
 use loader_rows::conform::field_id;
+use loader_rows::partitioner::OwnerRules;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 
 use crate::columns::TableSchema;
@@ -124,6 +126,35 @@ impl PartitionLayout {
         };
         self.keys.iter().map(segment).collect()
     }
+}
+
+/// Returns the owner's partition fields, if a run has followed them.
+pub(super) fn owner_fields(rules: &OwnerRules) -> Option<Vec<PartitionField>> {
+    let rules = rules.partitioning.as_ref()?.iter();
+    Some(
+        rules
+            .map(|rule| PartitionField::new(&rule.name, &rule.transform, rule.source_id))
+            .collect(),
+    )
+}
+
+/// Returns the partition of a file that follows its owner's spec, whose values have these types.
+pub(super) fn owner_values(file: &PublishedFile, types: &[Type]) -> Option<Vec<Datum>> {
+    let mut segments = file.path.split('/').skip(1);
+    let value = |value_type: &Type| {
+        Some(match (segments.next()?.split_once('=')?.1, value_type) {
+            (DEFAULT_PARTITION, _) => Datum::Null,
+            (text, Type::String) => Datum::Bytes(percent_decode_str(text).collect()),
+            (hex, Type::Binary | Type::Uuid | Type::Decimal(..)) => Datum::Bytes(
+                (0..hex.len())
+                    .step_by(2)
+                    .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())
+                    .collect::<Option<_>>()?,
+            ),
+            (text, _) => Datum::Integer(text.parse().ok().or_else(|| days_of(text))?),
+        })
+    };
+    types.iter().map(value).collect()
 }
 
 fn days_of(date: &str) -> Option<i64> {

@@ -35,7 +35,7 @@ pub(crate) struct Position {
     pub(crate) has_foreign_deletes: bool,
     /// The last run whose rows another writer may have rewritten, which drops their run numbers.
     #[serde(default = "any_run")]
-    pub(super) rewritten_through: RunNumber,
+    pub(crate) rewritten_through: RunNumber,
     /// The last run that has loaded offsets which older runs have too, from another log or cluster.
     #[serde(default)]
     pub(crate) offsets_repeated_in: Option<RunNumber>,

@@ -22,7 +22,8 @@ use uuid::Uuid;
 use super::checksums::{self, ChecksumCheck};
 use super::follower::{TableChange, TableFollower, TableState};
 use super::rows::TableFile;
-use super::run_column;
+use super::{owner, run_column};
+use crate::encode::parquet::ParquetSettings;
 use crate::error::Error;
 use crate::now_ms;
 
@@ -100,6 +101,7 @@ impl Replacement {
 pub(crate) struct Rewriter<'a> {
     follower: &'a TableFollower,
     directory: String,
+    parquet: ParquetSettings,
     pub(crate) schema: SchemaRef,
     /// The time that the records of erased rows get.
     pub(crate) started_ms: i64,
@@ -119,6 +121,7 @@ impl<'a> Rewriter<'a> {
             directory: format!("{}/{writer}", follower.data_directory(state)),
             schema: run_column::append_to(state.metadata().schema()?.to_arrow().fields()),
             started_ms: now_ms(),
+            parquet: owner::with_codec(&follower.parquet, state.metadata()),
             unsent: Vec::new(),
             checksums: ChecksumCheck::default(),
         })
@@ -137,7 +140,7 @@ impl<'a> Rewriter<'a> {
         let (store, directory) = self.follower.io.locate(&self.directory).await?;
         make_all_directories(&*store, &directory).await?;
         self.unsent.push(format!("{}/{name}", self.directory));
-        let mut settings = self.follower.parquet.clone();
+        let mut settings = self.parquet.clone();
         settings.row_group_bytes.0 = settings
             .row_group_bytes
             .0
@@ -179,7 +182,13 @@ impl<'a> Rewriter<'a> {
         }
         failpoint!("rewrite.written");
         let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
-        let file = DataFile::of_parquet(uri, bytes, input.partition.clone(), opened.footer());
+        let file = DataFile::of_parquet(
+            uri,
+            bytes,
+            input.partition.clone(),
+            opened.footer(),
+            &self.follower.time_paths,
+        );
         if file.rows != rows {
             let problem = format!(
                 "has {} rows, but the table counts {rows} for the files that it replaces, such as {}",

@@ -1,4 +1,4 @@
-//! Consecutive runs of a plain dataset that become one run.
+//! Consecutive runs of the old dataset that become one run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
@@ -142,6 +142,8 @@ fn continues(run: &Manifest, before: &Manifest) -> bool {
         && before.retry.is_none()
         && !(run.given_up || before.given_up)
         && run.schema == before.schema
+        && run.table.as_ref().map(|pin| &pin.field_ids)
+            == before.table.as_ref().map(|pin| &pin.field_ids)
         && before
             .partitions
             .iter()

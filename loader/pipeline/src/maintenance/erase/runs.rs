@@ -13,8 +13,7 @@ use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{rewind_cleanup, run_removal};
 use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
 use loader_dataset::history::RunState;
-use loader_dataset::layout::REJECTED;
-use loader_dataset::layout::RunNumber;
+use loader_dataset::layout::{REJECTED, RunNumber};
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
 use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
@@ -27,8 +26,7 @@ use uuid::Uuid;
 use super::search::{Search, SearchedFiles};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::encode::parquet::Compatibility;
-use crate::error::Error;
-use crate::error::Exit;
+use crate::error::{Error, Exit};
 use crate::followers::iceberg::rows::without;
 
 /// The replacements, and their bytes, after which they are recorded and renamed.
@@ -61,8 +59,9 @@ pub(super) async fn erase(
             snapshot.removals.delete_pruned(place, number).await?;
         }
         if run.state == RunState::Published {
-            bytes += bytes_in(&searched_files(run).1);
-            published.push(number);
+            let (_, files) = searched_files(run);
+            bytes += bytes_in(&files);
+            published.extend((number > in_table || !files.is_empty()).then_some(number));
         } else if staging.is_some() {
             run_removal::finish(place, number).await?;
         }

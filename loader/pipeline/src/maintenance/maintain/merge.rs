@@ -58,7 +58,7 @@ pub(super) async fn merge_files(
         report.young_files += usize::from(run > Some(last_run));
         let may_merge = run.map_or_else(|| is_rewritten(file), |run| run <= last_run);
         let has_expired = is_before(file.bounds_ms().unzip().1, expired_before_ms);
-        if may_merge && !has_expired && files.deletes_for(file).next().is_none() {
+        if may_merge && !has_expired && files.position_deletes_for(file).is_ok() {
             partitions
                 .entry((file.spec_id, &file.partition))
                 .or_default()
@@ -208,11 +208,15 @@ impl Merger<'_> {
         let Some(first) = group.first() else {
             return Ok(None);
         };
-        let mut inputs = Vec::new();
+        let (mut inputs, mut rows) = (Vec::new(), 0);
         for file in group {
             let input = TableFile::of(self.follower, self.files, file).await?;
             self.rewriter.require_intact(&input).await?;
+            rows += file.rows.saturating_sub(input.deleted().await?.len());
             inputs.push(input);
+        }
+        if rows == 0 {
+            return Ok(Some(Replacement::new(self.files, &inputs, None)));
         }
         if let [only] = &*inputs {
             let copy = self
@@ -224,10 +228,7 @@ impl Merger<'_> {
         self.sorter
             .write(&inputs, &self.rewriter.schema, &mut output)
             .await?;
-        let written = self
-            .rewriter
-            .close(output, first, group.iter().map(|file| file.rows).sum())
-            .await?;
+        let written = self.rewriter.close(output, first, rows).await?;
         Ok(Some(Replacement::new(self.files, &inputs, Some(written))))
     }
 }

@@ -15,7 +15,7 @@ use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
 use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
-use loader_store::{Entry, StorePath};
+use loader_store::{Entry, Operation, StorePath};
 
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
@@ -53,9 +53,30 @@ pub(super) async fn sweep(
     if !state.metadata().collects_garbage() {
         return Ok(0);
     }
+    let (deleted, reachable) = match Box::pin(sweep_table(follower, &state)).await {
+        Err(Error::Store(
+            error @ loader_store::Error::Bucket {
+                operation: Operation::List | Operation::Delete,
+                ..
+            },
+        )) if error.is_denial() && follower.place.is_in_bucket() => {
+            tracing::warn!(%error, "unused files stay, also those with erased rows, unless the catalog cleans them up");
+            // The runs in a bucket hold no data files, so their sweep needs none of these.
+            (0, HashMap::new())
+        }
+        swept => swept?,
+    };
+    Ok(deleted + Box::pin(runs::sweep(follower, &state, &reachable, expired_before_ms)).await?)
+}
+
+/// Sweeps the table's location. Returns the number of deleted files, and the URIs of the reachable ones by their paths.
+async fn sweep_table(
+    follower: &TableFollower,
+    state: &TableState,
+) -> Result<(usize, HashMap<String, String>), Error> {
     let mut candidates = Candidates::default();
     candidates.add_recorded(&follower.place).await?;
-    candidates.add_own(follower, &state).await?;
+    candidates.add_own(follower, state).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
         candidates: &candidates,
@@ -89,14 +110,8 @@ pub(super) async fn sweep(
             delete(&*follower.place.store, record).await?;
         }
     }
-    Ok(deleted
-        + Box::pin(runs::sweep(
-            follower,
-            &state,
-            &fence.reachable,
-            expired_before_ms,
-        ))
-        .await?)
+    deleted += runs::sweep_location(follower, state.position.run, &fence.reachable).await?;
+    Ok((deleted, fence.reachable))
 }
 
 impl Candidates {

@@ -42,7 +42,7 @@ pub(super) async fn plan(
         missing: Vec::new(),
     };
     let mut plan = settings(job, &source, now_ms())?;
-    plan.policy = job.rejecting_policy();
+    (plan.base, plan.policy) = (Some(newest.run_ref()), job.rejecting_policy());
     let (samples, partitions) = (
         samples(files).await?,
         Vec::from_iter(newest.partitions.iter().map(unmoved)),

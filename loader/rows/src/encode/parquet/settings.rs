@@ -7,10 +7,11 @@ use arrow_schema::{DataType, Schema};
 use bytesize::ByteSize;
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::basic::{Compression as Codec, GzipLevel, ZstdLevel};
-use parquet::schema::types::TypePtr;
+use parquet::schema::types::{Type, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::encode::{EncodeError, RowGroupCut, contains_type, hive3};
+use crate::partitioner::UUID_MARK;
 use crate::quantity::in_bytes;
 
 /// The page compression. Text form: `none`, `snappy`, `lz4`, `gzip` or `zstd`, the last two with an optional
@@ -141,7 +142,7 @@ impl Compatibility {
     pub(super) fn file_type(self, schema: &Schema) -> Result<TypePtr, EncodeError> {
         let standard = ArrowSchemaConverter::new().convert(schema)?;
         Ok(match self {
-            Self::Standard => standard.root_schema_ptr(),
+            Self::Standard => with_uuids(standard.root_schema(), schema)?,
             Self::Hive3 => hive3::file_type(&standard.root_schema_ptr())?,
         })
     }
@@ -266,4 +267,35 @@ impl ParquetSettings {
             problem: problems.join("; "),
         })
     }
+}
+
+/// Gives the columns of UUIDs their logical type.
+fn with_uuids(root: &Type, schema: &Schema) -> parquet::errors::Result<TypePtr> {
+    let columns = root
+        .get_fields()
+        .iter()
+        .zip(schema.fields())
+        .map(|(column, field)| {
+            if field.extension_type_name() != Some(UUID_MARK.1) {
+                return Ok(TypePtr::clone(column));
+            }
+            let (info, bytes) = (
+                column.get_basic_info(),
+                Type::primitive_type_builder(
+                    column.name(),
+                    parquet::basic::Type::FIXED_LEN_BYTE_ARRAY,
+                )
+                .with_length(16),
+            );
+            bytes
+                .with_logical_type(Some(parquet::basic::LogicalType::Uuid))
+                .with_repetition(info.repetition())
+                .with_id(info.has_id().then(|| info.id()))
+                .build()
+                .map(TypePtr::new)
+        });
+    Type::group_type_builder(root.name())
+        .with_fields(columns.collect::<Result<_, _>>()?)
+        .build()
+        .map(TypePtr::new)
 }

@@ -9,13 +9,11 @@ use loader_dataset::commit::latest::{latest_manifest, read_manifest};
 use loader_dataset::commit::markers::{CoveredRuns, read_cache, write_cache};
 use loader_dataset::envelope::Document;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
-use loader_dataset::manifest::RunRef;
-use loader_dataset::manifest::TablePin;
+use loader_dataset::manifest::{RunRef, TablePin};
 use loader_dataset::removals::{PrunedDays, Removals};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::io::path_of;
-use loader_store::ops::delete_files;
-use loader_store::ops::list_if_any;
+use loader_store::ops::{delete_files, list_if_any};
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
@@ -61,7 +59,7 @@ pub(super) async fn sweep(
     for run in reachable.values().filter_map(|uri| follower.run_of(uri)) {
         *counts.entry(run.0).or_default() += 1;
     }
-    let mut deleted = sweep_location(follower, number, reachable).await?;
+    let mut deleted = 0;
     if place.is_in_bucket() {
         counts = stray_rejects::delete(
             place,
@@ -104,7 +102,7 @@ pub(super) async fn sweep(
 }
 
 /// Sweeps the files that runs up to `through` have written in place, including those of loads that did not get the number.
-async fn sweep_location(
+pub(super) async fn sweep_location(
     follower: &TableFollower,
     through: RunNumber,
     reachable: &HashMap<String, String>,
