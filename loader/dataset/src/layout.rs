@@ -13,6 +13,8 @@ use uuid::Uuid;
 
 /// Directory of a task's winning attempt.
 pub const DONE: &str = "done";
+/// The key that proves a staging area in a bucket.
+pub(crate) const ALIVE: &str = "alive";
 
 /// Name of the manifest inside a run.
 pub const MANIFEST: &str = "_manifest.json";
@@ -115,7 +117,7 @@ impl DatasetLocation {
     #[must_use]
     pub fn proof_of_staging(&self, staging: &StagingLayout) -> StorePath {
         if self.is_in_bucket() {
-            staging.directory.join("alive")
+            staging.directory.join(ALIVE)
         } else {
             staging.directory.clone()
         }

@@ -301,13 +301,22 @@ impl S3Store {
         self.call(Operation::Delete, first, request).await.map(drop)
     }
 
-    /// Creates an empty key with exactly one request, so that no late retry can bring it back after its deletion.
-    pub async fn put_once(&self, path: &StorePath) -> Result<()> {
-        self.call_once(Operation::Put, path, &|s3, key| {
-            async move { s3.put(&key, Bytes::new().into()).await }.boxed()
+    /// Creates the empty key `<directory>/<uuid>/<name>`. Each attempt has a new uuid, so that no late request can bring the
+    /// key back after its deletion.
+    pub async fn put_fresh(&self, directory: &StorePath, name: &str) -> Result<Uuid> {
+        self.call(Operation::Put, directory, &|s3, parent| {
+            async move {
+                let id = Uuid::new_v4();
+                s3.put(
+                    &Key::parse(format!("{parent}/{id}/{name}"))?,
+                    Bytes::new().into(),
+                )
+                .await
+                .map(|_| id)
+            }
+            .boxed()
         })
         .await
-        .map(drop)
     }
 
     async fn claim(&self, path: &StorePath, content: &Bytes) -> Result<()> {

@@ -47,6 +47,23 @@ impl HttpRequest {
             .find_map(|(own, value)| own.eq_ignore_ascii_case(name).then_some(value))
     }
 
+    /// Returns true if the response is whole. A server may keep the connection open although it was asked to close it.
+    fn is_answered_by(&self, response: &[u8]) -> bool {
+        let Some(end) = response.windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
+            return false;
+        };
+        let (head, body) = response.split_at(end + 4);
+        let head = String::from_utf8_lossy(head).to_lowercase();
+        match head
+            .lines()
+            .find_map(|line| line.strip_prefix("content-length: "))
+        {
+            _ if self.head.starts_with("HEAD") || head.starts_with("http/1.1 204") => true,
+            Some(length) => length.parse() == Ok(body.len()),
+            None => body.ends_with(b"\r\n0\r\n\r\n"),
+        }
+    }
+
     /// Sends it to `host:port`, and returns as much of the response as arrives.
     #[must_use]
     pub fn forward(&self, address: &str) -> Vec<u8> {
@@ -60,7 +77,13 @@ impl HttpRequest {
                 ]
                 .concat(),
             )?;
-            server.read_to_end(&mut response)
+            let mut piece = [0; 8192];
+            while !self.is_answered_by(&response)
+                && let length @ 1.. = server.read(&mut piece)?
+            {
+                response.extend(piece.iter().take(length));
+            }
+            Ok(())
         }));
         response
     }

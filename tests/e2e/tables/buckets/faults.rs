@@ -50,6 +50,24 @@ fn lost_answers_throttling_and_an_outage_write_no_data_key_twice() {
     fixture.prove("each first answer to a put was lost");
 }
 
+#[test]
+fn a_maintenance_begins_after_two_lost_requests_for_its_staging() {
+    let (server, count) = (minio(), AtomicUsize::new(0));
+    let mut fixture = Fixture::new(TABLE).in_bucket(&server, "views");
+    fixture.load_runs(2);
+    let _proxy = fixture.behind(&server, move |request, server| {
+        let is_staging = request.line().starts_with("PUT") && request.line().ends_with("/alive");
+        if is_staging && count.fetch_add(1, Ordering::Relaxed) < 2 {
+            return Vec::new();
+        }
+        request.forward(server)
+    });
+    assert_eq!(
+        fixture.run("maintain", &[]).expect(0).json["merged_files"],
+        2
+    );
+}
+
 fn add_large(fixture: &mut Fixture) {
     let numbers = fixture.records..fixture.records + 90;
     fixture.broker.add(&Vec::from_iter(

@@ -6,7 +6,7 @@ use loader_store::s3::S3Store;
 use loader_store::{Error as StoreError, ErrorKind, Store, StorePath, ops};
 use uuid::Uuid;
 
-use crate::layout::{DONE, StagingLayout};
+use crate::layout::{ALIVE, DONE, StagingLayout};
 use crate::manifest::Manifest;
 use crate::{DatasetLocation, Error, envelope, failpoint};
 
@@ -24,22 +24,14 @@ pub async fn require_exclusion(location: &DatasetLocation) -> Result<(), Error> 
     }
 }
 
-/// Begins a staging area. Each attempt has a new uuid, so that no late request revives one that was removed.
+/// Begins a staging area.
 pub(super) async fn begin_staging(
     location: &DatasetLocation,
     bucket: &S3Store,
 ) -> loader_store::Result<Uuid> {
-    let begin = || async {
-        let run = Uuid::new_v4();
-        bucket
-            .put_once(&location.proof_of_staging(&location.layout.staging(run)))
-            .await
-            .map(|()| run)
-    };
-    match begin().await {
-        Err(error) if error.may_pass() => ops::with_retries(bucket, begin).await,
-        begun => begun,
-    }
+    bucket
+        .put_fresh(&location.layout.all_staging(), ALIVE)
+        .await
 }
 
 /// Moves a dead run's plan and reports to a new staging area. That fences nobody: it only keeps late reports away from
