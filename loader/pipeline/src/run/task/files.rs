@@ -18,7 +18,7 @@ use loader_dataset::envelope::format_checksum;
 use loader_dataset::layout::{REJECTED, StagingLayout, TABLE};
 use loader_dataset::manifest::{FileKind, FileRange, PublishedFile};
 use loader_dataset::plan::{Plan, TaskRange};
-use loader_store::{Store, StorePath};
+use loader_store::StorePath;
 use tokio::task::JoinSet;
 
 use super::buffer::{BufferedBatch, RowBuffer, WaitingRows};
