@@ -624,7 +624,7 @@ async fn the_api_is_offered_to_our_own_software_only() {
         let ours = rows.iter().filter(|row| row.api_key >= 20_000);
         let ours: Vec<i16> = ours.map(|row| row.api_key).collect();
         let expected: &[i16] = if offered {
-            &[20_000, 20_001, 20_002]
+            &[20_000, 20_001, 20_002, 20_003]
         } else {
             &[]
         };

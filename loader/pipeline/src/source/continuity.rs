@@ -27,9 +27,10 @@ pub struct LogOffsets {
     pub end: i64,
     /// Leader epoch that goes with `end`; −1 when unknown.
     pub leader_epoch: i32,
-    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset. In a topic that
-    /// has replaced the loaded one, it is the offset of `--continue-at`.
+    /// The offset of the job's `start` in this log. Queried only for topics new to the dataset.
     pub start_at: Option<i64>,
+    /// The offset of `--continue-at`, in a topic that has replaced the loaded one.
+    pub continue_at: Option<i64>,
     /// The offset of the job's `end` in this log; `None` until a record has reached its time.
     pub end_at: Option<i64>,
     /// The log's end for the leader epoch at which the dataset's range ended.
@@ -74,7 +75,7 @@ impl LogOffsets {
         if position.is_of_other_topic(topic_id) {
             return Some((
                 GapReason::TopicRecreated,
-                self.start_at.unwrap_or(self.earliest),
+                self.continue_at.unwrap_or(self.earliest),
             ));
         }
         // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.

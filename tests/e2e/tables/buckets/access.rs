@@ -64,7 +64,7 @@ fn each_mistake_is_named_and_stores_nothing() {
             "AWS_ENDPOINT_URL_S3",
             "http://a:othersecret@127.0.0.1:1",
             2,
-            "without a user",
+            "a user or a query",
         ),
         (
             "LOGFERRY__JOB__OUTPUT__DATASET",

@@ -194,11 +194,7 @@ impl PartitionPlanner<'_> {
         };
         match self.log.break_after(previous, self.topic.topic_id) {
             None => PositionDecision::Go(self.planned(Some(previous), previous.end)),
-            Some((reason, start))
-                if self.request.accept_gap
-                    || (previous.is_of_other_topic(self.topic.topic_id)
-                        && self.log.start_at.is_some()) =>
-            {
+            Some((reason, start)) if self.request.accept_gap || self.log.continue_at.is_some() => {
                 let gap = AcceptedGap {
                     topic: self.topic.topic.clone(),
                     partition: self.partition,
@@ -237,9 +233,10 @@ impl PartitionPlanner<'_> {
             planned.continue_from(previous);
         }
         planned.leader_epoch = self.log.leader_epoch;
-        planned.holes_allowed = self.topic.compacted || self.request.job.source.allow_holes
-// A mirror's copy has a hole where its operator has accepted a gap.
-|| (self.request.accept_gap && self.topic.origin.is_some());
+        // A mirror's copy has a hole where its operator has accepted a gap.
+        planned.holes_allowed = self.topic.compacted
+            || self.request.job.source.allow_holes
+            || (self.request.accept_gap && self.topic.origin.is_some());
         planned
     }
 }

@@ -13,7 +13,7 @@ use crate::job::JobConfig;
 use crate::source::start_offsets::file;
 
 impl SourceSnapshot {
-    /// Sets `start_at` in each log that has another topic id than its position in the dataset.
+    /// Sets `continue_at` in each log that has another topic id than its position in the dataset.
     /// Unless gaps are accepted, the record before that offset must be the last one that was loaded.
     pub(crate) async fn continue_replaced_topics(
         &mut self,
@@ -75,7 +75,7 @@ impl SourceSnapshot {
                 if !accept_gap {
                     require_last_loaded_before(client, name, state, start).await?;
                 }
-                log.start_at = Some(start);
+                log.continue_at = Some(start);
             }
         }
         Ok(())
