@@ -166,7 +166,7 @@ impl Job {
         })
     }
 
-    /// Names the datasets that only `source.exclude` keeps from an erasure, such as those of a retired datacentre.
+    /// Warns of each dataset that an erasure skips because `source.exclude` lists its topics.
     async fn warn_of_excluded(&self) {
         let mut all = self.clone();
         if std::mem::take(&mut all.config.source.exclude).is_empty() {

@@ -1,4 +1,4 @@
-//! Deletes the files of rejected records in a bucket that no run lists: those of other attempts, and replaced ones.
+//! Deletes the files of rejected records in a bucket that a losing attempt has left or an erasure has replaced.
 //!
 //! A file's fate is decided once its run and the removal record in its name exist. Its age proves nothing.
 

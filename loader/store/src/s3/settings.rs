@@ -311,7 +311,7 @@ impl SettingSources<'_> {
     }
 }
 
-/// Takes an id, its secret and a session token. `names` are those of the first two.
+/// Takes an id, its secret and a session token. An error calls the id and the secret by `names`.
 fn keys(names: &str, values: [Option<String>; 3]) -> Result<Option<Options>, String> {
     match &values {
         [None, None, _] => Ok(None),

@@ -1,4 +1,4 @@
-//! What a table's owner decides for the next run: types, partitioning and codec.
+//! Gives the next run the types, the partitioning and the codec that a table's owner has set.
 
 use loader_iceberg::metadata::TableMetadata;
 use loader_iceberg::partition::PartitionField;

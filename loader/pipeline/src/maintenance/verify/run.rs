@@ -59,7 +59,7 @@ impl RunState {
 }
 
 impl Verifier<'_> {
-    /// Lists a run, and adds those of its files that lie elsewhere. Other files there belong to other attempts.
+    /// Lists a run's directory, and adds the files outside it that the manifest names.
     async fn tree_of(&self, run: &Manifest) -> Result<Tree, DatasetError> {
         let (place, mut outside) = (self.place, BTreeMap::new());
         let (mut tree, places) = (

@@ -101,7 +101,7 @@ pub(super) async fn sweep(
     Ok(deleted)
 }
 
-/// Sweeps the files that runs up to `through` have written in place, including those of loads that did not get the number.
+/// Deletes the unreachable files that any load has written into the table's location for a run up to `through`.
 pub(super) async fn sweep_location(
     follower: &TableFollower,
     through: RunNumber,
