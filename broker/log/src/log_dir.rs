@@ -15,11 +15,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::{io, thread};
 
 use broker_common::sync::Mutex;
 use broker_protocol::TopicId;
@@ -35,7 +34,6 @@ use crate::file_pool::{FilePool, remove_if_there};
 use crate::partition_log::PartitionLog;
 use crate::recovery::{OpenPartition, RecoveryReport};
 use crate::topic_partition::TopicPartition;
-
 /// An opened log directory. Shareable; its lock is released when it is dropped or shut down.
 #[derive(Debug)]
 pub struct LogDir {
@@ -390,12 +388,17 @@ impl LogDir {
     /// The first failure; [`Error::NotClosed`] if a partition is missing or had failed to open.
     pub fn shutdown(&self, logs: Vec<PartitionLog>, broker_epoch: i64) -> Result<()> {
         let result = self.close_all(logs, broker_epoch);
+        self.unlock();
+        result
+    }
+
+    /// Closing the files is not enough: a child process shares their locks until it has started its program.
+    fn unlock(&self) {
         for lock in &self.locks {
             if let Err(error) = lock.unlock() {
                 warn!(path = %self.path.display(), error = &error as &dyn std::error::Error, "cannot unlock");
             }
         }
-        result
     }
 
     fn close_all(&self, logs: Vec<PartitionLog>, broker_epoch: i64) -> Result<()> {
@@ -510,6 +513,12 @@ fn create_dirs(disk: &dyn Disk, path: &Path) -> Result<()> {
     }
 }
 
+impl Drop for LogDir {
+    fn drop(&mut self) {
+        self.unlock();
+    }
+}
+
 /// Locks `.lock`, as Apache Kafka does, and also the directory itself, in case the file is deleted.
 fn lock(disk: &dyn Disk, path: &Path) -> Result<[File; 2]> {
     let lock_path = path.join(".lock");
@@ -582,4 +591,22 @@ fn is_dangling(disk: &dyn Disk, listed: &Path) -> Result<bool> {
         .info(listed)
         .map_err(|source| Error::io("stat", listed, source))?;
     Ok(there.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+
+    #[test]
+    fn a_dropped_directory_is_free_while_a_child_process_still_has_its_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || LogDir::open(folder.path(), LogDirConfig::default());
+        let first = open().unwrap();
+        let _inherited = first
+            .dir
+            .locks
+            .each_ref()
+            .map(|file| file.try_clone().unwrap());
+        drop(first);
+        assert!(open().unwrap().partitions.is_empty());
+    }
 }
