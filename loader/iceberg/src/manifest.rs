@@ -18,7 +18,8 @@ pub struct DataFile {
     /// Its location.
     pub uri: String,
     pub(crate) format: String,
-    pub(crate) partition: Vec<Datum>,
+    /// Its partition.
+    pub partition: Vec<Datum>,
     /// The number of its rows.
     pub rows: u64,
     /// Its length.

@@ -183,6 +183,26 @@ fn a_table_is_regrouped_as_merges_erasures_and_other_writers_have_left_it() {
 }
 
 #[test]
+fn retried_rows_are_copied_once_after_another_engine_has_compacted_them() {
+    let mut old = Fixture::in_rest_catalog(REJECTING);
+    for _ in 0..2 {
+        old.add();
+        old.broker
+            .add(&[json!({"n": old.records, "ts": 1_600_000_000_000_u64})]);
+        old.records += 1;
+    }
+    old.job.load().expect(0);
+    old.job
+        .edit("[grouping]", "[grouping]\nmax_past = '36500d'");
+    old.run("retry", &[]).expect(0);
+    old.ask(&json!(["compact"]));
+    let mut new = Fixture::new(TABLE);
+    new.run("convert", &["--from", &old.job.dataset]).expect(0);
+    new.records = old.records;
+    new.prove("converted");
+}
+
+#[test]
 fn a_table_whose_rows_cannot_be_traced_to_their_runs_is_refused() {
     let mut old = Fixture::in_rest_catalog("").without_coordinates();
     old.load_runs(2);

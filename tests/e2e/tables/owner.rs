@@ -100,9 +100,6 @@ fn types_partitions_and_codec_are_the_tables_and_may_change() {
         .expect(0);
     assert_eq!(table.numbers().len(), 95);
     table
-        .run("erase", &["--field", "user", "--value", "ü/0"])
-        .warns(&["stay in the paths"]);
-    table
         .broker
         .add(&[json!({"n": 97, "id": "none", "ts": "2020-02-01T00:00:00Z"})]);
     assert_has(&table.job.load().stderr, "is a uuid in the table");
@@ -143,9 +140,58 @@ fn hours_become_days_and_a_column_that_returns_is_filled() {
         table.ask(&json!(["select", ["price"], "n in (11, 12)"])),
         json!([[null], [12]])
     );
+    let by_keys =
+        "select n from job where dt in ('2020-01-02', '2020-01-04') and hour = 3 order by n";
+    assert_eq!(table.query(&[], by_keys), "{\"n\":9}\n{\"n\":21}\n");
     table.run("rewind", &["--to", "1"]).expect(0);
     table.load_visits();
     table.prove("by day");
+}
+
+#[test]
+fn a_column_of_text_takes_numbers_and_text_in_any_order() {
+    for values in [[json!(7), json!("a")], [json!("7"), json!("a")]] {
+        let table = Fixture::in_rest_catalog(INFERRED);
+        table.ask(&json!([
+            "define",
+            [["code", "string"], ["mixed", "string"]],
+            {}
+        ]));
+        let visit =
+            |code, mixed| json!({"code": code, "mixed": mixed, "ts": "2020-01-01T00:00:00Z"});
+        let [first, second] = values;
+        table
+            .broker
+            .add(&[visit(first, json!(1)), visit(json!(null), json!("b"))]);
+        table.job.load().expect(0);
+        table
+            .broker
+            .add(&[visit(second, json!("c")), visit(json!(true), json!(1.5))]);
+        table.job.load().expect(0);
+        assert_eq!(
+            table.ask(&json!(["select", ["code", "mixed"]])),
+            json!([["7", "1"], [null, "b"], ["a", "c"], ["true", "1.5"]])
+        );
+    }
+}
+
+#[test]
+fn a_value_that_has_partitioned_a_table_can_be_erased() {
+    let mut table = Fixture::in_rest_catalog("keep = '400d'\n");
+    table.load_runs(1);
+    table.ask(&json!(["partition", [["identity", "name"]]]));
+    table.add().load().expect(0).warns(&["old rows may stay"]);
+    let holding = || table.ask(&json!(["holding", table.job.dataset, "event 8"]));
+    assert_ne!(holding(), json!([]));
+    table
+        .run("erase", &["--field=name", "--value=event 8", "--execute"])
+        .expect(0);
+    table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
+    assert_eq!(holding(), json!([]));
+    assert_eq!(
+        table.ask(&json!(["select", ["n"], "name = 'event 9'"])),
+        json!([[9]])
+    );
 }
 
 #[test]

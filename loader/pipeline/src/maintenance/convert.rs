@@ -359,6 +359,7 @@ impl<'a> Conversion<'a> {
         }
         for (new, old) in plan.table.iter_mut().zip(&old.newest.table) {
             new.owner.has_epoch_millis = old.owner.has_epoch_millis;
+            new.owner.has_lenient_text = old.owner.has_lenient_text;
         }
         let pin = plan.table.clone().unwrap_or_default();
         let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &pin.field_ids)?

@@ -210,7 +210,21 @@ impl Erasure {
         let position = Box::pin(table::erase(dataset, follower, &mut search, staging)).await?;
         // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
         let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));
-        Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
+        let before = search.report.clone();
+        if let Err(error) = Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await {
+            if !matches!(
+                error,
+                Error::Table {
+                    exit: crate::error::Exit::Fenced,
+                    ..
+                }
+            ) {
+                return Err(error);
+            }
+            // Another command has claimed the number of the removal record, so the replacements are outdated.
+            search.report = before;
+            Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
+        }
         if let Some(bucket) = place.store.as_bucket() {
             if staging.is_some() {
                 Box::pin(stray_rejects::delete(place, &BTreeMap::new())).await?;

@@ -209,9 +209,10 @@ impl Decoder {
         json::decode(&mut self.rows, value)
     }
 
-    /// See [`crate::partitioner::OwnerRules::has_epoch_millis`].
-    pub(crate) const fn with_epoch_millis(mut self, has_them: bool) -> Self {
-        self.rows.scratch.has_epoch_millis = has_them;
+    /// Accepts the further forms of values that the types of a table's owner need.
+    pub(crate) const fn with_owner(mut self, rules: &crate::partitioner::OwnerRules) -> Self {
+        self.rows.scratch.has_epoch_millis = rules.has_epoch_millis;
+        self.rows.scratch.has_lenient_text = rules.has_lenient_text;
         self
     }
 

@@ -62,6 +62,8 @@ pub(super) struct Scratch {
     pub(super) zone: TimeZone,
     /// True if a number counts milliseconds even in a timestamp of microseconds.
     pub(super) has_epoch_millis: bool,
+    /// True if a column of text takes any other value as its JSON.
+    pub(super) has_lenient_text: bool,
     /// See [`super::Decoder::withholding`].
     pub(super) withholds_data: bool,
 }
@@ -97,6 +99,7 @@ impl Scratch {
             counters: LeftoverCounters::default(),
             zone: TimeZone::UTC,
             has_epoch_millis: false,
+            has_lenient_text: false,
             withholds_data: false,
         }
     }

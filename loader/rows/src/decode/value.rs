@@ -120,6 +120,9 @@ fn decode_strictly(
         Values::Int32(values) => values.push(int32(cursor, at)?),
         Values::Float64(values) => values.push(float64(cursor, scratch, at)?),
         Values::Boolean(values) => values.append(boolean(cursor, at)?),
+        Values::String(values) if scratch.has_lenient_text && cursor.peek() != Some(b'"') => {
+            values.push(cursor.value_text(depth)?.as_bytes())?;
+        }
         Values::String(values) => {
             let text = string(cursor, scratch, at, "a string")?;
             values.push(text.as_bytes())?;

@@ -25,7 +25,7 @@ use crate::quantity::Period;
 
 pub(crate) use assign::{Assignment, Partitioner};
 pub(crate) use owner::OwnerPartitioner;
-pub use owner::{OwnerRules, PartitionRule, UUID_MARK};
+pub use owner::{OwnerRules, PartitionRule, UUID_MARK, reveals_values};
 
 /// Directory value for rows without a time or with a null key, as Hive writes it: readers keep
 /// the key's type.

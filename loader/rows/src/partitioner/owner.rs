@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
-use arrow_array::{ArrayRef, TimestampMillisecondArray};
+use arrow_array::{ArrayRef, RecordBatch, TimestampMillisecondArray};
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -30,6 +30,9 @@ pub struct OwnerRules {
     pub uuid_ids: Vec<i32>,
     /// True if the table has made inferred columns timestamps. Their numbers count milliseconds, as elsewhere in Kafka.
     pub has_epoch_millis: bool,
+    /// True if the table has made inferred columns text. They take any other value as its JSON.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_lenient_text: bool,
 }
 
 /// One field of a table's partition spec.
@@ -45,19 +48,53 @@ pub struct PartitionRule {
     pub transform: String,
 }
 
+/// Returns true if a partition transform gives a column's value, or its beginning.
+#[doc(hidden)]
+pub fn reveals_values(transform: &str) -> bool {
+    transform == "identity" || transform.starts_with("truncate")
+}
+
 impl OwnerRules {
     /// Returns true if the job alone decides.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.partitioning.is_none() && self.uuid_ids.is_empty() && !self.has_epoch_millis
+        self.partitioning.is_none()
+            && self.uuid_ids.is_empty()
+            && !self.has_epoch_millis
+            && !self.has_lenient_text
     }
 
-    /// Returns the ids of the fields whose values, or their beginnings, are in the paths of files.
-    pub fn ids_in_paths(&self) -> impl Iterator<Item = i32> {
-        let rules = self.partitioning.iter().flatten();
-        rules
-            .filter(|rule| rule.transform == "identity" || rule.transform.starts_with("truncate"))
-            .map(|rule| rule.source_id)
+    /// Returns true if partitions show the values of columns. Those stay out of paths, where no erasure could reach them.
+    pub fn reveals_values(&self) -> bool {
+        self.partitioning
+            .iter()
+            .flatten()
+            .any(|rule| reveals_values(&rule.transform))
+    }
+
+    /// Returns the positions of the stored columns that partitions are computed from.
+    pub fn source_columns(&self, stored: &Fields) -> Vec<usize> {
+        self.partitioning
+            .iter()
+            .flatten()
+            .filter_map(|rule| find(stored, rule.source_id)?.0.first().copied())
+            .collect()
+    }
+
+    /// Returns the partition of the first of some stored rows, as a directory.
+    pub fn directory_of(&self, rows: &RecordBatch) -> Option<String> {
+        let levels = self
+            .partitioning
+            .iter()
+            .flatten()
+            .map(|rule| PartitionLevel::new(rule, rows.schema_ref().fields()).ok());
+        let levels: Vec<_> = levels
+            .collect::<Option<_>>()
+            .filter(|_| rows.num_rows() > 0)?;
+        let partition = levels
+            .iter()
+            .map(|level| level.value(nested_array(rows.columns(), &level.positions), 0));
+        directory(&levels, &Vec::from_iter(partition)).ok()
     }
 
     /// Returns the columns of the files.
@@ -103,6 +140,29 @@ struct PartitionLevel {
     is_uuid: bool,
 }
 
+impl PartitionLevel {
+    fn new(rule: &PartitionRule, stored: &Fields) -> Result<Self, String> {
+        let (positions, source) =
+            find(stored, rule.source_id).unwrap_or((Vec::new(), &DataType::Null));
+        let PartitionRule {
+            name, transform, ..
+        } = rule;
+        let unknown =
+            || format!("logferry lacks the transform `{transform}` of {source} for `{name}`");
+        Ok(Self {
+            name: name.clone(),
+            transform: Transform::parse(transform, source).ok_or_else(unknown)?,
+            positions,
+            is_uuid: *source == DataType::FixedSizeBinary(16),
+        })
+    }
+
+    fn value<'a>(&self, source: Option<&'a ArrayRef>, row: usize) -> Option<Scalar<'a>> {
+        self.transform
+            .apply(source.map_or(Scalar::Null, |values| Scalar::at(values, row, self.is_uuid)))
+    }
+}
+
 fn find(fields: &Fields, id: i32) -> Option<(Vec<usize>, &DataType)> {
     fields
         .iter()
@@ -131,24 +191,13 @@ impl OwnerPartitioner {
         );
         let decoded = |at: usize| order.get(at).copied().unwrap_or(at);
         let level = |rule: &PartitionRule| {
-            let (mut positions, source) =
-                find(stored.fields(), rule.source_id).unwrap_or((Vec::new(), &DataType::Null));
-            positions
+            let mut level = PartitionLevel::new(rule, stored.fields())?;
+            level
+                .positions
                 .iter_mut()
                 .take(1)
                 .for_each(|at| *at = decoded(*at));
-            let PartitionRule {
-                name, transform, ..
-            } = rule;
-            let unknown =
-                || format!("logferry lacks the transform `{transform}` of {source} for `{name}`");
-            let transform = Transform::parse(transform, source).ok_or_else(unknown)?;
-            Ok::<_, String>(PartitionLevel {
-                name: rule.name.clone(),
-                transform,
-                positions,
-                is_uuid: rules.uuid_ids.contains(&rule.source_id),
-            })
+            Ok::<_, String>(level)
         };
         let uuids = stored
             .fields()
@@ -204,11 +253,12 @@ impl OwnerPartitioner {
             .filter(|(_, group)| **group != Assignment::REJECTED)
         {
             partition.clear();
-            partition.extend(levels.iter().zip(&sources).map(|(level, source)| {
-                level.transform.apply(source.map_or(Scalar::Null, |values| {
-                    Scalar::at(values, row, level.is_uuid)
-                }))
-            }));
+            partition.extend(
+                levels
+                    .iter()
+                    .zip(&sources)
+                    .map(|(level, source)| level.value(*source, row)),
+            );
             *group = match known
                 .get(&partition)
                 .copied()

@@ -156,6 +156,10 @@ impl<'a> Scalar<'a> {
                 Uuid::try_parse(values.as_string::<i32>().value(row)).map_or(Self::Null, Self::Uuid)
             }
             DataType::Utf8 => Self::Text(values.as_string::<i32>().value(row)),
+            DataType::FixedSizeBinary(_) => {
+                Uuid::from_slice(values.as_fixed_size_binary().value(row))
+                    .map_or(Self::Null, Self::Uuid)
+            }
             DataType::Binary => Self::Bytes(values.as_binary::<i32>().value(row)),
             _ => Self::Null,
         }

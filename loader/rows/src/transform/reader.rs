@@ -51,7 +51,7 @@ impl RecordReader {
         Ok(Self {
             values: Decoder::for_format(format, &schema.before_redaction())?
                 .in_zone(zone)
-                .with_epoch_millis(settings.owner.has_epoch_millis)
+                .with_owner(&settings.owner)
                 .withholding(is_private),
             keys: keys.map(|keys| Box::new(keys.withholding(is_private))),
             filter: filter.transpose()?,

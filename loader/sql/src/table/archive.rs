@@ -20,13 +20,15 @@ use loader_rows::untaken::OTHERS;
 use super::columns;
 use super::columns::is_within;
 use super::data_file::{Coordinates, DataFile, FileOwner};
-use super::keys::{self, DirectoryKeys};
+use super::keys::{self, DirectoryKeys, KeySource};
 use super::pruning::{Bounds, Pruner};
 use crate::error::Error;
 use crate::observer::Omissions;
 
 /// The least and the greatest number that stands for "no time", and lets the next source supply the event time.
 const UNKNOWN_TIMES: (i64, i64) = (-1, 0);
+
+const DAY_MS: i64 = 86_400_000;
 
 /// Returns the bounds to assume for a file's column of event times.
 type TimeBounds = fn(&DataFile, Ticks) -> Option<(i64, i64)>;
@@ -166,10 +168,15 @@ impl Archive {
             .last_run
             .as_ref()
             .is_some_and(|run| is_bounded(&run.grouping, has_unknown_times));
+        let sources: Arc<[_]> = contents
+            .last_run
+            .iter()
+            .flat_map(KeySource::all_of)
+            .collect();
         let files = contents.files.into_iter().map(|entry| DataFile {
             owner: FileOwner::Table {
                 file: Box::new(entry.file),
-                has_keys: entry.directory.is_some(),
+                key_sources: entry.directory.is_none().then(|| Arc::clone(&sources)),
             },
             path: entry.directory.unwrap_or_default(),
             schema: Arc::clone(&schema),
@@ -196,13 +203,6 @@ impl Archive {
         let shape =
             planned.or_else(|| self.newest.as_ref().map(|run| (&run.grouping, &run.schema)));
         let has_runs = !self.is_table && next.is_none_or(|plan| plan.table.is_none());
-        // The partitions of a table's owner do not give the job's keys.
-        let shape = shape.filter(|_| {
-            self.newest
-                .iter()
-                .flat_map(|run| &run.table)
-                .all(|pin| pin.owner.partitioning.is_none())
-        });
         shape.map_or_else(DirectoryKeys::default, |(grouping, schema)| {
             DirectoryKeys::new(grouping, schema, has_runs)
         })
@@ -221,8 +221,16 @@ impl Archive {
                 Some(ticks) => Some(Bounds::of_numbers(files.iter().map(|file| {
                     times(file, ticks).filter(|_| !(file.has_unknown_times && is_unbounded(field)))
                 }))),
-                None if keys.contains(field.name()) && !files.iter().all(DataFile::has_keys) => {
-                    None
+                None if keys.contains(field.name())
+                    && files.iter().any(|file| !file.key_sources().is_empty()) =>
+                {
+                    let is_day = *field.data_type() == DataType::Date32
+                        && keys.derived.contains(field.name());
+                    let days = |file: &DataFile| {
+                        file.event_time_ms
+                            .map(|(min, max)| (min.div_euclid(DAY_MS), max.div_euclid(DAY_MS)))
+                    };
+                    is_day.then(|| Bounds::of_numbers(files.iter().map(days)))
                 }
                 None if keys.contains(field.name()) => {
                     let paths = files.iter().map(|file| file.path.as_str());

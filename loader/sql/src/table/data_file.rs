@@ -14,6 +14,7 @@ use loader_pipeline::dataset::TableFile;
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_rows::conform::position_by_name;
 
+use super::keys::KeySource;
 use super::parquet_file;
 use super::pruning::Pruner;
 use crate::error::{Error, Retry};
@@ -46,8 +47,8 @@ pub(super) enum FileOwner {
     },
     Table {
         file: Box<TableFile>,
-        /// False if another writer has partitioned it, so that the values of its keys are unknown.
-        has_keys: bool,
+        /// Set if it has another partitioning than the job, so that only its rows give the keys.
+        key_sources: Option<Arc<[KeySource]>>,
     },
 }
 
@@ -82,14 +83,12 @@ impl Coordinates {
 }
 
 impl DataFile {
-    pub(super) const fn has_keys(&self) -> bool {
-        !matches!(
-            self.owner,
-            FileOwner::Table {
-                has_keys: false,
-                ..
-            }
-        )
+    /// The keys that its path lacks.
+    pub(super) fn key_sources(&self) -> &[KeySource] {
+        match &self.owner {
+            FileOwner::Table { key_sources, .. } => key_sources.as_deref().unwrap_or_default(),
+            FileOwner::Run { .. } => &[],
+        }
     }
 
     /// Returns the file's own versions of the `wanted` columns.
@@ -112,6 +111,12 @@ impl DataFile {
                     .fields()
                     .iter()
                     .filter_map(|field| own.get(position_by_name(own, field.name())?).cloned());
+                let sources = self
+                    .key_sources()
+                    .iter()
+                    .map(|source| Arc::clone(&source.column));
+                let found =
+                    found.chain(sources.filter(|column| wanted.index_of(column.name()).is_ok()));
                 return file
                     .rows(&Arc::new(Schema::new(found.collect::<Vec<_>>())))
                     .await;

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::array::{ArrayRef, StringArray};
+use datafusion::arrow::array::{ArrayRef, AsArray, RecordBatch, StringArray, new_empty_array};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field};
+use datafusion::arrow::datatypes::{DataType, Field, FieldRef, TimestampMicrosecondType};
 use datafusion::arrow::error::ArrowError;
+use loader_dataset::manifest::Manifest;
 use loader_rows::columns::TableSchema;
+use loader_rows::conform::field_id;
 use loader_rows::partitioner::{DEFAULT_PARTITION, GroupKey, Grouping};
 use percent_encoding::percent_decode_str;
 
@@ -55,6 +57,83 @@ pub(super) fn values<'a>(
     };
     let texts: ArrayRef = Arc::new(paths.map(value).collect::<StringArray>());
     cast(&texts, key.data_type())
+}
+
+/// The column of a table from which a key is computed.
+#[derive(Debug)]
+pub(super) struct KeySource {
+    /// It has the key's name, and the id of the stored column.
+    pub(super) column: FieldRef,
+    /// The id of the field that has the values, which may lie inside the column.
+    id: Option<i32>,
+    time_format: Option<String>,
+}
+
+impl KeySource {
+    pub(super) fn all_of(run: &Manifest) -> Vec<Self> {
+        let stored = run
+            .schema
+            .table_arrow(run.table.as_ref().map_or(&[], |pin| &pin.field_ids));
+        let source = |key: &GroupKey| {
+            let id = match &key.column {
+                Some(path) => field_id(&run.schema.key_field(path, &stored)?),
+                None => field_id(stored.fields().last()?),
+            };
+            let column = stored.fields().iter().find(|column| {
+                values_with_id(column, &new_empty_array(column.data_type()), id).is_some()
+            })?;
+            Some(Self {
+                column: Field::clone(column)
+                    .with_name(&key.name)
+                    .with_nullable(true)
+                    .into(),
+                id,
+                time_format: key.time.clone(),
+            })
+        };
+        run.grouping.keys.iter().filter_map(source).collect()
+    }
+
+    /// Returns the key of each row.
+    pub(super) fn values(&self, rows: &RecordBatch, key: &Field) -> Result<ArrayRef, ArrowError> {
+        let column = rows.column(rows.schema_ref().index_of(key.name())?);
+        let values = values_with_id(&self.column, column, self.id).unwrap_or(column);
+        let Some((format, times)) = self
+            .time_format
+            .as_ref()
+            .zip(values.as_primitive_opt::<TimestampMicrosecondType>())
+        else {
+            return cast(values, key.data_type());
+        };
+        let text = |time: Option<i64>| {
+            Some(
+                jiff::Timestamp::from_microsecond(time?)
+                    .ok()?
+                    .strftime(format)
+                    .to_string(),
+            )
+        };
+        cast(
+            &times.iter().map(text).collect::<StringArray>(),
+            key.data_type(),
+        )
+    }
+}
+
+fn values_with_id<'a>(
+    field: &Field,
+    values: &'a ArrayRef,
+    id: Option<i32>,
+) -> Option<&'a ArrayRef> {
+    if field_id(field) == id {
+        return Some(values);
+    }
+    let outer = values.as_struct_opt()?;
+    outer
+        .fields()
+        .iter()
+        .zip(outer.columns())
+        .find_map(|(field, values)| values_with_id(field, values, id))
 }
 
 /// Types a key so that comparisons mean what they say: `hour = 5` finds `hour=05`.

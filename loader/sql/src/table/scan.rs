@@ -185,23 +185,6 @@ impl TableScan {
     }
 
     async fn read_file(self, archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
-        let keys = &self.table.keys;
-        if let Some(key) = self
-            .columns
-            .fields()
-            .iter()
-            .find(|field| !file.has_keys() && keys.contains(field.name()))
-        {
-            let problem = format!(
-                "another writer has partitioned some files of {} differently, so they have no `{}`",
-                self.table.name,
-                key.name()
-            );
-            return Err(Error::refused(
-                problem,
-                "name the columns, and leave this key out",
-            ));
-        }
         let stored = match file.open(&archive.place, &self.inputs, &self.pruner).await {
             Ok(stored) => stored,
             Err(error) => {
@@ -223,6 +206,7 @@ impl TableScan {
             let rows = rows?;
             self.table.omissions.observer.advanced(rows.num_rows() as u64);
             let key = |field: &Field| {
+if let Some(source) = file.key_sources().iter().find(|source| source.column.name() == field.name()) { return source.values(&rows, field); }
                 let value = keys::values(field, [file.path.as_str()].into_iter())?;
                 take(&value, &UInt32Array::from_value(0, rows.num_rows()), None)
             };

@@ -13,7 +13,7 @@ use loader_dataset::manifest::{Manifest, PublishedFile};
 use loader_dataset::{Error as DatasetError, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
-use loader_iceberg::partition::Datum;
+use loader_iceberg::schema::Type;
 use loader_iceberg::snapshot::SnapshotChange;
 use loader_iceberg::{io::path_of, metadata::TableMetadata};
 
@@ -177,13 +177,9 @@ impl TableChange for CatchUp {
                 return Ok(Some(commit));
             };
             let types = table.partition_types(spec)?;
-            let partition = |file| match of_owner {
-                Some(_) => owner_values(file, &types),
-                None => layout.values(file),
-            };
             let files: Vec<_> = run
                 .data_files()
-                .map(|file| describe(follower, table, &run, partition(file), file))
+                .map(|file| describe(follower, table, &run, (&layout, &types), file))
                 .collect();
             let described = futures::stream::iter(files).buffered(OPEN_FILES);
             change.added = described
@@ -204,7 +200,7 @@ async fn describe(
     follower: &TableFollower,
     table: &TableMetadata,
     run: &Manifest,
-    partition: Option<Vec<Datum>>,
+    (layout, types): (&PartitionLayout, &[Type]),
     file: &PublishedFile,
 ) -> Result<DataFile, Error> {
     let place = &follower.place;
@@ -231,13 +227,23 @@ async fn describe(
         }
         opened => opened?,
     };
-    Ok(DataFile::of_parquet(
+    let mut described = DataFile::of_parquet(
         uri,
         file.bytes,
-        partition.ok_or_else(invalid)?,
+        Vec::new(),
         opened.footer(),
         &follower.time_paths,
-    ))
+    );
+    let partition = match run
+        .table
+        .as_ref()
+        .filter(|pin| pin.owner.partitioning.is_some())
+    {
+        Some(pin) => owner_values(&pin.owner, (file, opened), types).await?,
+        None => layout.values(file),
+    };
+    described.partition = partition.ok_or_else(invalid)?;
+    Ok(described)
 }
 
 fn unusable(follower: &TableFollower, run: &Manifest, cause: &str) -> Error {

@@ -12,6 +12,7 @@ use loader_iceberg::catalog::CommitOutcome;
 use loader_iceberg::commit::{Commit, NewTable};
 use loader_iceberg::evolution::{FittedColumns, fit};
 use loader_iceberg::schema::{Field, Schema, Type};
+use loader_rows::columns::ColumnType;
 use loader_rows::partitioner::OwnerRules;
 use loader_store::Operation;
 
@@ -300,12 +301,23 @@ impl<'a> FitColumns<'a> {
         self.schema.clone_from(&plan.schema);
         if self.has_inferred_types && !follows_job {
             for column in &mut self.schema.columns {
-                owner::take_type(column, &table.schema()?.fields, &self.earlier);
+                owner::take_type(
+                    column,
+                    &table.schema()?.fields,
+                    &self.earlier,
+                    table.property(ADOPTED_KEY).unwrap_or(0),
+                );
             }
         }
-        self.rules.has_epoch_millis = self.has_inferred_types
-            && (owner::timestamps_in(&self.schema) > owner::timestamps_in(&plan.schema)
-                || self.last_pin.iter().any(|pin| pin.owner.has_epoch_millis));
+        if self.has_inferred_types {
+            let last = self.last_pin.clone().unwrap_or_default().owner;
+            let has_imposed = |types| owner::has_imposed(types, &plan.schema, &self.schema);
+            self.rules.has_epoch_millis = last.has_epoch_millis
+                || has_imposed(&[ColumnType::TimestampUs, ColumnType::LocalTimestampUs]);
+            self.rules.has_lenient_text = last.has_lenient_text
+                || self.is_adopted(state)
+                || has_imposed(&[ColumnType::String]);
+        }
         let may_replace = self.may_replace && state.has_position && follows_job;
         let fitted = fit(
             in_iceberg(&self.schema, &[])?,
@@ -331,7 +343,7 @@ impl<'a> FitColumns<'a> {
         );
         self.rules.partitioning = owner::partitioning(table, &own, used_own == Some(true))
             .filter(|_| !follows_job || used_own == Some(false));
-        self.check_partitioning(follower)?;
+        self.check_partitioning(follower, state)?;
         Ok(fitted)
     }
 
@@ -339,7 +351,11 @@ impl<'a> FitColumns<'a> {
         PartitionLayout::new(&self.plan.grouping, &self.schema, &self.field_ids)
     }
 
-    fn check_partitioning(&self, follower: &TableFollower) -> Result<(), Error> {
+    fn check_partitioning(
+        &self,
+        follower: &TableFollower,
+        state: &TableState,
+    ) -> Result<(), Error> {
         let (Some(rules), name) = (&self.rules.partitioning, follower.name()) else {
             return Ok(());
         };
@@ -354,12 +370,15 @@ impl<'a> FitColumns<'a> {
         if follower.config.keep.is_some()
             && !owner::is_by_event_time(rules, &self.plan.grouping, &self.schema, &self.field_ids)
         {
-            return Err(refused(
-                format!(
-                    "`iceberg.keep` drops whole files, but the table {name} is not partitioned by the event time"
-                ),
-                "put the column of its time partition first in `grouping.event_time`, or remove `keep`",
-            ));
+            let problem = format!(
+                "`iceberg.keep` drops whole files, but the table {name} is not partitioned by the event time"
+            );
+            let advice = "put the column of its time partition first in `grouping.event_time`, or remove `keep`";
+            // A table that logferry has created goes on when its owner changes the partitioning.
+            if self.earlier.is_empty() || self.is_adopted(state) {
+                return Err(refused(problem, advice));
+            }
+            tracing::warn!("{problem}, so old rows may stay; {advice}");
         }
         Ok(())
     }
@@ -397,7 +416,15 @@ impl TableChange for FitColumns<'_> {
             commit.set_properties(
                 table,
                 self.is_adopted(state)
-                    .then(|| (ADOPTED_KEY.to_owned(), "true".to_owned()))
+                    .then(|| {
+                        (
+                            ADOPTED_KEY.to_owned(),
+                            table
+                                .property(ADOPTED_KEY)
+                                .unwrap_or(table.last_column_id)
+                                .to_string(),
+                        )
+                    })
                     .into_iter()
                     .collect(),
             );

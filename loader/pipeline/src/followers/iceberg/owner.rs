@@ -11,7 +11,7 @@ use loader_rows::partitioner::{EventTimeSource, Grouping, PartitionRule};
 use crate::encode::parquet::ParquetSettings;
 use crate::job::{JobConfig, StartAt};
 
-/// The property of a table that logferry has not created.
+/// The property of a table that logferry has not created: the last field id that it had then.
 pub(super) const ADOPTED_KEY: &str = "logferry.adopted";
 
 fn named<'a>(fields: &'a [Field], name: &str) -> Option<&'a Field> {
@@ -29,13 +29,14 @@ pub(super) fn decides_types(job: &JobConfig, format: &ValueFormat) -> bool {
 
 /// Gives an inferred column the type that the table has for it. `earlier` are the last run's fields at that level. Of
 /// those, only the ones that inference or the owner has widened change.
-pub(super) fn take_type(column: &mut Column, table: &[Field], earlier: &[Field]) {
+/// The fields up to `adopted_id` are known to be the owner's.
+pub(super) fn take_type(column: &mut Column, table: &[Field], earlier: &[Field], adopted_id: i32) {
     if let Some(stored) = named(table, &column.name) {
-        take_type_of(column, stored, named(earlier, &column.name));
+        take_type_of(column, stored, named(earlier, &column.name), adopted_id);
     }
 }
 
-fn take_type_of(column: &mut Column, stored: &Field, earlier: Option<&Field>) {
+fn take_type_of(column: &mut Column, stored: &Field, earlier: Option<&Field>, adopted_id: i32) {
     use ColumnType as C;
     let inner = earlier.map_or(&[][..], |field| field.field_type.children());
     column.nullable &= !(stored.required && earlier.is_none_or(|field| field.required));
@@ -48,14 +49,14 @@ fn take_type_of(column: &mut Column, stored: &Field, earlier: Option<&Field>) {
     });
     let take_item_type = |item: &mut Column| {
         if let Some(stored) = stored.field_type.children().last() {
-            take_type_of(item, stored, inner.last());
+            take_type_of(item, stored, inner.last(), adopted_id);
         }
     };
     column.column_type = match (&mut column.column_type, &stored.field_type) {
         (C::Struct(columns), Type::Struct(fields)) => {
             return columns
                 .iter_mut()
-                .for_each(|column| take_type(column, fields, inner));
+                .for_each(|column| take_type(column, fields, inner, adopted_id));
         }
         (C::List(item), Type::List(_)) | (C::Map(item), Type::Map(_)) => {
             return take_item_type(item);
@@ -71,10 +72,8 @@ fn take_type_of(column: &mut Column, stored: &Field, earlier: Option<&Field>) {
             take_item_type(&mut item);
             C::Map(item.into())
         }
-        (
-            C::Struct(_) | C::List(_) | C::Map(_) | C::Json | C::Boolean | C::Int64 | C::Float64,
-            Type::String,
-        ) => C::Json,
+        (C::Json, Type::String) if stored.id <= adopted_id => C::String,
+        (C::Struct(_) | C::List(_) | C::Map(_) | C::Json, Type::String) => C::Json,
         (_, Type::String | Type::Uuid) => C::String,
         (_, Type::Boolean) => C::Boolean,
         (_, Type::Int) => C::Int32,
@@ -92,15 +91,21 @@ fn take_type_of(column: &mut Column, stored: &Field, earlier: Option<&Field>) {
     };
 }
 
-/// Counts the timestamps in microseconds.
-pub(super) fn timestamps_in(schema: &TableSchema) -> usize {
-    let leaves = schema
-        .columns
-        .iter()
-        .flat_map(|column| column.column_type.leaves());
-    leaves
-        .filter(|leaf| matches!(leaf, ColumnType::TimestampUs | ColumnType::LocalTimestampUs))
-        .count()
+/// Returns true if the table has given one of these types to a column that the job has inferred otherwise.
+pub(super) fn has_imposed(
+    types: &[ColumnType],
+    inferred: &TableSchema,
+    fitted: &TableSchema,
+) -> bool {
+    let count = |schema: &TableSchema| {
+        schema
+            .columns
+            .iter()
+            .flat_map(|column| column.column_type.leaves())
+            .filter(|leaf| types.contains(leaf))
+            .count()
+    };
+    count(fitted) > count(inferred)
 }
 
 /// Returns the table's partitioning, unless the job's `own` fields apply. `used_own` is true if the last run had those.

@@ -1,7 +1,10 @@
 //! Translates between the directories of a run and the partitions of a table.
 
 use arrow_schema::DataType;
+use futures::TryStreamExt;
 use jiff::tz::TimeZone;
+use loader_dataset::Error as DatasetError;
+use loader_dataset::data_file::ParquetFile;
 use loader_dataset::manifest::PublishedFile;
 use loader_iceberg::partition::{Datum, PartitionField, PartitionSpec};
 use loader_iceberg::schema::Type;
@@ -139,8 +142,30 @@ pub(super) fn owner_fields(rules: &OwnerRules) -> Option<Vec<PartitionField>> {
 }
 
 /// Returns the partition of a file that follows its owner's spec, whose values have these types.
-pub(super) fn owner_values(file: &PublishedFile, types: &[Type]) -> Option<Vec<Datum>> {
-    let mut segments = file.path.split('/').skip(1);
+pub(super) async fn owner_values(
+    rules: &OwnerRules,
+    (file, opened): (&PublishedFile, ParquetFile),
+    types: &[Type],
+) -> Result<Option<Vec<Datum>>, DatasetError> {
+    if !rules.reveals_values() {
+        return Ok(values_in(file.path.split('/').skip(1), types));
+    }
+    let mut batches = opened.rows(
+        None,
+        Some(&|stored| rules.source_columns(stored)),
+        Some(vec![0]),
+    )?;
+    let directory = batches
+        .try_next()
+        .await?
+        .and_then(|rows| rules.directory_of(&rows));
+    Ok(directory.and_then(|directory| values_in(directory.split('/'), types)))
+}
+
+fn values_in<'a>(
+    mut segments: impl Iterator<Item = &'a str>,
+    types: &[Type],
+) -> Option<Vec<Datum>> {
     let value = |value_type: &Type| {
         Some(match (segments.next()?.split_once('=')?.1, value_type) {
             (DEFAULT_PARTITION, _) => Datum::Null,

@@ -11,7 +11,7 @@ use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeU
 use arrow_select::filter::filter_record_batch;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, OffsetSet};
 use loader_rows::columns::iceberg::{EVENT_TIME, KAFKA_PARTITION};
 use loader_rows::columns::{OFFSET, TOPIC, TableSchema};
 use loader_rows::conform::{Matching, conform};
@@ -19,6 +19,7 @@ use loader_rows::conform::{Matching, conform};
 use super::span::Span;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
+use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::{TableFile, run_column};
 use crate::followers::{Access, DatasetHead};
 
@@ -26,6 +27,7 @@ use crate::followers::{Access, DatasetHead};
 pub(super) struct OldTable {
     files: Vec<TableFile>,
     field_ids: BTreeSet<i32>,
+    retried: RetriedOffsets,
 }
 
 /// The rows that one task of a span copies.
@@ -38,28 +40,45 @@ pub(super) struct SpanRows<'a> {
     plain: SchemaRef,
     runs: BTreeSet<RunNumber>,
     offsets: BTreeMap<(&'a str, i32), Range<i64>>,
-    is_first_task: bool,
+    task: u32,
+    /// The span's run and the task, if it is a retry.
+    retry: Option<(RunNumber, u32)>,
+    retried: &'a RetriedOffsets,
 }
 
+/// The run and the task that have retried some offsets, by topic and partition.
+type RetriedOffsets = BTreeMap<(String, i32), Vec<((RunNumber, u32), OffsetSet)>>;
+
 /// Fails unless each row can be assigned to one run. Rows that another writer has rewritten have only their offsets.
-async fn require_traceable(old: &OpenDataset, rewritten_through: RunNumber) -> Result<(), Error> {
+async fn trace_runs(old: &OpenDataset, position: &Position) -> Result<RetriedOffsets, Error> {
     let advice = "copy the table with that writer, and let a new job adopt the copy, with `source.start = \"offsets:FILE\"`";
-    let mut runs = Runs::of(&old.place).await?;
-    while rewritten_through > RunNumber(0)
+    let (mut runs, mut retried) = (Runs::of(&old.place).await?, RetriedOffsets::new());
+    while position.rewritten_through > RunNumber(0)
         && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
     {
-        let is_rewritten = state == RunState::Published
-            && run.number <= rewritten_through
-            && run.counts().rows > 0;
-        if is_rewritten && (!run.schema.coordinates || run.retry.is_some()) {
+        if state != RunState::Published
+            || run.number > position.rewritten_through
+            || run.counts().rows == 0
+        {
+            continue;
+        }
+        if !run.schema.coordinates || position.offsets_repeated_in.is_some() {
             let problem = format!(
                 "another writer has rewritten the old table, and offsets do not identify the rows of {}",
                 run.number.directory()
             );
             return Err(refused(problem, advice));
         }
+        for file in run.superseded() {
+            for range in &file.ranges {
+                retried
+                    .entry((range.span.topic.to_string(), range.span.partition))
+                    .or_default()
+                    .push(((run.number, file.task), range.recovered.clone()));
+            }
+        }
     }
-    Ok(())
+    Ok(retried)
 }
 
 impl OldTable {
@@ -84,7 +103,7 @@ impl OldTable {
                 "let a load of the old job finish, and convert again",
             ));
         }
-        require_traceable(old, state.position.rewritten_through).await?;
+        let retried = trace_runs(old, &state.position).await?;
         for file in live.data.values() {
             files.push(TableFile::of(&follower, &live, file).await?);
         }
@@ -102,6 +121,7 @@ impl OldTable {
         }
         Ok(Some(Self {
             files,
+            retried,
             field_ids: columns.all_fields().map(|field| field.id).collect(),
         }))
     }
@@ -114,7 +134,7 @@ impl OldTable {
         }
         if rows != copied {
             tracing::warn!(
-                "the old table has {rows} rows, and the new one {copied}; rows that belong to given-up runs, or that other writers have added, or changed since an earlier `convert`, are not copied, so compare both before you delete the old one"
+                "the old table has {rows} rows, and the new one {copied}; rows that belong to given-up runs, or that other writers have added, or changed since an earlier `convert`, are not copied; insert them with another engine before you delete the old table (added rows have no `_offset`)"
             );
         }
         Ok(())
@@ -181,12 +201,25 @@ impl OldTable {
             plain: Arc::new(Schema::new(plain)),
             runs,
             offsets,
-            is_first_task: task == 0,
+            task,
+            retry: span
+                .last()
+                .retry
+                .as_ref()
+                .map(|_| (span.last().number, task)),
+            retried: &self.retried,
         }
     }
 }
 
 impl SpanRows<'_> {
+    fn retry_of(&self, topic: &str, partition: i32, offset: i64) -> Option<(RunNumber, u32)> {
+        let mut retries = self.retried.get(&(topic.to_owned(), partition))?.iter();
+        retries
+            .find(|(_, offsets)| offsets.bits.contains(offset.cast_unsigned()))
+            .map(|(retry, _)| *retry)
+    }
+
     /// Picks the rows by their runs. Those that another writer has rewritten have only their offsets.
     pub(super) fn pick(&self, rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
         let column = |name| rows.column_by_name(name);
@@ -203,12 +236,18 @@ impl SpanRows<'_> {
                 && match coordinates {
                     Some((topics, partitions, offsets)) => {
                         offsets.is_valid(row)
+                            && (run.is_some()
+                                || self.retry_of(
+                                    topics.value(row),
+                                    partitions.value(row),
+                                    offsets.value(row),
+                                ) == self.retry)
                             && self
                                 .offsets
                                 .get(&(topics.value(row), partitions.value(row)))
                                 .is_some_and(|range| range.contains(&offsets.value(row)))
                     }
-                    None => run.is_some() && self.is_first_task,
+                    None => run.is_some() && self.task == 0,
                 }
         };
         let picked = BooleanArray::from(Vec::from_iter(

@@ -14,7 +14,7 @@ use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_dataset::removals::ErasedRows;
-use loader_rows::conform::{field_id, position_of};
+use loader_rows::conform::position_of;
 use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict, places_in_table, renamed_path};
 use roaring::RoaringTreemap;
 
@@ -91,8 +91,6 @@ pub(super) struct Search {
     /// The fields that the job declares no row may have.
     rare_fields: Vec<String>,
     has_rows: bool,
-    /// The ids of the fields whose values an owner's partitioning has put into paths.
-    ids_in_paths: BTreeSet<i32>,
     erases_unjudged: bool,
     /// The time that the records of erased rows get.
     pub(super) started_ms: i64,
@@ -211,7 +209,7 @@ impl Search {
             lost_rules: Vec::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
-            ids_in_paths: BTreeSet::new(),
+
             started_ms: now_ms(),
             erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
@@ -238,21 +236,8 @@ impl Search {
                 ));
             }
         }
-        search.warn_of_paths();
-        Ok(search)
-    }
 
-    fn warn_of_paths(&self) {
-        for (field, places) in &self.named {
-            let mut ids = places
-                .iter()
-                .filter_map(|place| field_id(place.steps.last()?));
-            if ids.any(|id| self.ids_in_paths.contains(&id)) {
-                tracing::warn!(
-                    "`{field}` has partitioned the table, so its values stay in the paths that the runs' manifests list; `logferry convert` into another partitioning leaves those behind"
-                );
-            }
-        }
+        Ok(search)
     }
 
     /// Reads the columns of the runs that are new.
@@ -267,8 +252,6 @@ impl Search {
             if state == RunState::Published && run.given_up {
                 self.lost_runs.insert(run.number, false);
             }
-            self.ids_in_paths
-                .extend(run.table.iter().flat_map(|pin| pin.owner.ids_in_paths()));
             let columns = columns_of(&run);
             if state != RunState::Published || self.columns.contains(&columns) {
                 continue;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use loader_dataset::commit::staging::Staging;
 use loader_iceberg::commit::Commit;
-use loader_iceberg::listing::{LiveFile, LiveFiles};
+use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
 use loader_iceberg::metadata::MAIN;
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_rows::partitioner::reveals_values;
 
 use super::RetainedFiles;
 use super::search::{Matches, Search, SearchedFiles};
@@ -66,6 +67,9 @@ pub(super) async fn erase(
         }
         // Files that this round has examined were all that the table had when it was listed.
         if staging.is_none() || left.iter().all(|file| eraser.examined.contains(&file.uri)) {
+            if staging.is_some() {
+                follower.apply(&mut DropDeletedEntries).await?;
+            }
             let table = state.metadata();
             eraser.search.add_lost_rules(&state.position.masks);
             let with_offsets: u64 = eraser.counted.values().map(ErasedOffsets::rows).sum();
@@ -124,6 +128,31 @@ impl TableChange for ConfirmRepeatedErasures {
         (follower.snapshot(state, SnapshotChange::default(), position))
             .await
             .map(Some)
+    }
+}
+
+/// Adds a snapshot if the current one lists removed files whose partitions show the values of columns.
+struct DropDeletedEntries;
+
+impl TableChange for DropDeletedEntries {
+    async fn decide(
+        &mut self,
+        follower: &TableFollower,
+        state: &TableState,
+    ) -> Result<Option<Commit>, Error> {
+        let table = state.metadata();
+        for manifest in manifests(&follower.io, table.main()).await? {
+            if manifest.live_files() == 0
+                && table
+                    .spec(manifest.spec_id)?
+                    .fields
+                    .iter()
+                    .any(|field| reveals_values(&field.transform))
+            {
+                return follower.empty_snapshot(state).await.map(Some);
+            }
+        }
+        Ok(None)
     }
 }
 

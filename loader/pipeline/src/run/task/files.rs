@@ -190,6 +190,15 @@ impl TaskFiles {
         let encoder = Encoder::new(&self.context.plan, kind, &schema)?;
         let name = format!("{}.{}", self.name, encoder.extension());
         let is_for_table = kind == FileKind::Data && self.context.plan.table.is_some();
+        let numbered = format!("partition-{}", self.open.len());
+        let hides_values = is_for_table
+            && self
+                .context
+                .plan
+                .table
+                .iter()
+                .any(|pin| pin.owner.reveals_values());
+        let directory = if hides_values { &numbered } else { directory };
         let parts = [if is_for_table { TABLE } else { "" }, directory];
         let (parent, plan) = (
             joined(parts.iter().filter(|part| !part.is_empty()), "/"),
