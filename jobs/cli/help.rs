@@ -13,7 +13,7 @@ const TASKS: [(&str, &[&str]); 6] = [
         "Inspect and maintain datasets",
         &[
             "status", "verify", "audit", "wait", "history", "files", "schema", "maintain",
-            "convert", "erase", "prune", "retry", "rewind",
+            "convert", "erase", "prune", "retry", "rewind", "restore",
         ],
     ),
     (

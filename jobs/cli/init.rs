@@ -13,8 +13,8 @@ use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
 use loader_pipeline::job::{
-    IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming, RecordsConfig,
-    SourceConfig,
+    CurrentConfig, IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming,
+    RecordsConfig, SourceConfig,
 };
 use loader_pipeline::joined;
 use loader_pipeline::source::infer;
@@ -33,6 +33,17 @@ const ICEBERG: &str = r#"
 maintain_every = "1d"
 "#;
 
+const QUARANTINE: &str = "[quarantine]
+# Bad records are set aside, and `logferry retry` brings them in after you have corrected the job.
+# A run with more than both limits still publishes, but exits with 76, and `logferry status` reports it.
+alert_percent = 1
+alert_records = 10";
+
+const CURRENT: &str = r#"[current]
+# A second table has one row for each record key; see `logferry docs current-state`. To use other columns:
+# key = ["id"]
+# A bad record stops the load, because its row would be outdated."#;
+
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
 pub(super) struct Init {
@@ -47,6 +58,9 @@ pub(super) struct Init {
     /// Keep the dataset as an Iceberg table, whose files can be merged and expired.
     #[arg(long)]
     iceberg: bool,
+    /// Also keep a table with the newest row of each key. It implies --iceberg.
+    #[arg(long)]
+    current: bool,
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
@@ -99,7 +113,7 @@ impl Init {
         let config = self.brokers.config()?;
         let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
         let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
-        job.iceberg = self.iceberg.then(IcebergConfig::default);
+        job.iceberg = (self.iceberg || self.current).then(IcebergConfig::default);
         self.describe_records(&mut job)?;
         let stated = self.records.format();
         let client = Client::connect(config.clone()).await?;
@@ -114,6 +128,10 @@ impl Init {
         {
             job.records = detected;
         }
+        if self.current {
+            job.current = Some(CurrentConfig::default());
+            job.records.key_format = infer::detect_key_format(&client, &job, topics).await?;
+        }
         let found = infer::propose(&client, &job, topics).await?;
         if let Some(reason) = found
             .first_reason
@@ -123,11 +141,7 @@ impl Init {
             return Err(Failure::usage(format!("none of the {} sampled records can be loaded; the first: {reason}", found.bad_records))
 .try_this("the topic probably has another format, schema or framing; look at it with `logferry cat`, and correct --format, --schema or --registry"));
         }
-        let policies = Policies::of(
-            &found,
-            job.records.envelope,
-            jiff::Timestamp::now().as_millisecond(),
-        );
+        let policies = Policies::of(&found, &job, jiff::Timestamp::now().as_millisecond());
         policies.warnings.iter().for_each(|warning| warn(warning));
         let schema = found.schema;
         let text = job_text(&config, &job, &schema, &policies);
@@ -194,6 +208,11 @@ fn job_text(
         time_column = policies.time_column,
         window = policies.window,
         records = policies.records,
+        bad_records = if job.current.is_some() {
+            CURRENT
+        } else {
+            QUARANTINE
+        },
         limits = policies.limits,
     )
     .trim_end()

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use loader_pipeline::joined;
 use loader_pipeline::maintenance::maintain::{Maintenance, MaintenanceReport};
 use loader_pipeline::quantity::Period;
 
@@ -26,6 +27,9 @@ pub(super) struct Maintain {
     /// Also rewrite the files that version 0.8.0 has merged or rewritten, which ClickHouse cannot read.
     #[arg(long)]
     upgrade_files: bool,
+    /// Compute the table of `[current]` again from the change log.
+    #[arg(long)]
+    rebuild_current: bool,
     #[command(flatten)]
     change: DryRunFlag,
     /// Print the result as JSON, and no progress.
@@ -39,6 +43,7 @@ impl Maintain {
         let (mut maintenance, dry_run) = (Maintenance::default(), self.change.dry_run);
         (maintenance.dry_run, maintenance.snapshot_age) = (dry_run, self.snapshot_age);
         maintenance.upgrades_files = self.upgrade_files;
+        maintenance.rebuilds_current = self.rebuild_current;
         let text = |location: &str, report: &MaintenanceReport| {
             let mut steps = steps(report, dry_run).unwrap_or_else(|| "nothing to do".to_owned());
             if report.young_files > 0 {
@@ -46,7 +51,30 @@ impl Maintain {
                 steps += &format!("; skipped {files} younger than `iceberg.min_age`");
             }
             let name = report.table.as_deref().unwrap_or(location);
-            out::line(&format!("{name}: {steps}"))
+            out::line(&format!("{name}: {steps}"))?;
+            out::lines(report.current.iter().map(|current| {
+                let rebuilt = self.rebuild_current.then_some(if dry_run {
+                    "would rebuild"
+                } else {
+                    "rebuilt"
+                });
+                let done = joined(
+                    rebuilt
+                        .map(str::to_owned)
+                        .into_iter()
+                        .chain(self::steps(current, dry_run)),
+                    ", ",
+                );
+                format!(
+                    "{}: {}",
+                    current.table.as_deref().unwrap_or(location),
+                    if done.is_empty() {
+                        "nothing to do"
+                    } else {
+                        &done
+                    }
+                )
+            }))
         };
         out::reports(job.maintain(maintenance), (self.json, Some(dry_run)), text).await
     }

@@ -32,6 +32,7 @@ mod prune;
 mod quotas;
 mod ranges;
 mod registry;
+mod restore;
 mod retry;
 mod rewind;
 mod schema;
@@ -90,6 +91,7 @@ enum Command {
     Schema(schema::Schema),
     Maintain(maintain::Maintain),
     Convert(convert::Convert),
+    Restore(restore::Restore),
     Erase(erase::Erase),
     Prune(prune::Prune),
     Rewind(rewind::RewindCommand),
@@ -134,6 +136,7 @@ pub fn main() -> ExitCode {
             | Command::Convert(_)
             | Command::Erase(_)
             | Command::Retry(_)
+            | Command::Restore(_)
     ) {
         allocator::tune_for_batches();
     }
@@ -171,6 +174,7 @@ async fn run(command: Command) -> Outcome {
         Command::Status(command) => command.run().await,
         Command::Maintain(command) => command.run().await,
         Command::Convert(command) => command.run().await,
+        Command::Restore(command) => Box::pin(command.run()).await,
         Command::Erase(command) => command.run().await,
         Command::Prune(command) => command.run().await,
         Command::Rewind(command) => command.run().await,

@@ -3,7 +3,10 @@
 mod csv;
 mod deliveries;
 mod encoder;
+mod files;
 mod input;
+mod lines;
+mod once;
 mod rules;
 mod time;
 mod transaction;
@@ -28,7 +31,9 @@ use self::csv::CsvArguments;
 use self::deliveries::Deliveries;
 pub(super) use self::encoder::Encoder;
 use self::encoder::SchemaArguments;
-use self::input::{BadLine, Input, Separator, json_object};
+use self::input::{BadLine, Separator, json_object};
+use self::lines::Lines;
+use self::once::NamedInput;
 use self::rules::TopicRules;
 use self::time::{Unit, time_ms};
 use self::transaction::TransactionArgs;
@@ -41,7 +46,7 @@ use crate::text::counted;
 /// Lines are copied into shared blocks of this size, which saves an allocation for each.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// Produce one record per line from a file or standard input.
+/// Produce one record per line or row from files or standard input.
 ///
 /// The topic must exist: create it with `logferry topics create TOPIC`. The command stops at the first bad
 /// line and prints how to continue. See `logferry docs tools`.
@@ -51,9 +56,12 @@ pub(super) struct Produce {
     brokers: Brokers,
     /// Topic.
     topic: String,
-    /// File to read. Default: standard input.
+    /// File of lines or Parquet, or a directory of them with `_SUCCESS`: local, `hdfs://` or `s3://`. Default: standard input.
     #[arg(long, short)]
     file: Option<PathBuf>,
+    /// Produce the files exactly once under this name: a repetition continues, or does nothing.
+    #[arg(long, value_name = "NAME", requires = "file", conflicts_with_all = ["transactional", "audit"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    once: Option<String>,
     /// `lines`: any text. `json`: every line must be a JSON object; blank lines are skipped. `csv`: a table with a
     /// header, whose rows become JSON objects.
     #[arg(long, default_value = "lines")]
@@ -146,8 +154,14 @@ impl LineWarnings {
 }
 
 impl Produce {
-    pub(super) async fn run(mut self) -> Outcome {
+    /// Finds the input, and checks the arguments against it.
+    async fn find_input(&mut self) -> Result<Lines, Failure> {
+        let mut input = Lines::find(self.file.as_deref(), self.skip_lines).await?;
         let is_csv = self.format == InputFormat::Csv;
+        if input.is_parquet && (is_csv || self.key_separator.is_some()) {
+            return Err(Failure::usage("the input is Parquet")
+                .try_this("leave out --format and --key-separator; --key names a column"));
+        }
         if is_csv && self.key_separator.is_some() {
             return Err(
                 Failure::usage("--key-separator cannot be used with --format csv")
@@ -159,7 +173,7 @@ impl Produce {
                 "--delimiter, --header-line, --fields, --null, --decimal-mark and --time-format need --format csv",
             ));
         }
-        if is_csv || self.schemas.schema.is_some() {
+        if is_csv || input.is_parquet || self.schemas.schema.is_some() {
             self.format = InputFormat::Json;
         }
         if self.schemas.schema.is_none() && self.schemas.source.is_given() {
@@ -174,12 +188,19 @@ impl Produce {
             );
         }
         self.key_separator.take_if(|separator| separator.is_empty());
+        input.is_json = self.format == InputFormat::Json;
+        if is_csv {
+            input.read_as_csv(&self.csv).await?;
+        }
+        Ok(input)
+    }
+
+    pub(super) async fn run(mut self) -> Outcome {
+        let mut input = Box::pin(self.find_input()).await?;
         let topic = topic_name(&self.topic)?;
         let client = self.brokers.connect().await?;
-        let mut input = Input::open(self.file.as_deref()).await?;
-        match is_csv {
-            true => input.read_as_csv(&self.csv, self.skip_lines).await?,
-            false => input.skip(self.skip_lines).await?,
+        if self.once.is_none() {
+            input.open().await?;
         }
         if self.schemas.schema.is_some() {
             // A misspelt topic must not leave a subject behind.
@@ -193,6 +214,17 @@ impl Produce {
             batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
             ..defaults
         };
+        if let Some(name) = &self.once {
+            existing(&client, &topic).await?;
+            let named = Box::pin(NamedInput::resume(
+                &client,
+                (&topic, name),
+                config,
+                &mut input,
+            ))
+            .await?;
+            return Box::pin(self.send_once(&topic, &rules, input, named)).await;
+        }
         let transaction = self
             .transactional
             .begin(&client, &topic, config.clone())
@@ -202,7 +234,13 @@ impl Produce {
             None => self.producer(&client, &topic, config).await?,
         });
         let mut notes = LineWarnings::default();
-        let sent = self.send_lines(&topic, &rules, &mut input, &mut deliveries, &mut notes);
+        let sent = self.send_lines(
+            &topic,
+            &rules,
+            &mut input,
+            (&mut deliveries, None),
+            &mut notes,
+        );
         // An audited producer must send its closing count, and a transaction must end, also after a signal.
         let stop = match self.audit || transaction.is_some() {
             true => shutdown::on_signal()?,
@@ -212,7 +250,7 @@ impl Produce {
 
         let stopped = sent
             .and_then(Result::err)
-            .map(|failure| (input.line_number(), failure));
+            .map(|failure| (input.position.line, input.locating(failure)));
         let produced = match &transaction {
             Some(transaction) => deliveries.finish_in(transaction, &stop, stopped).await,
             None => deliveries
@@ -224,6 +262,46 @@ impl Produce {
         let (count, is_stopped) = produced?;
         out::line(&format!("{} produced to {topic}", counted(count, "record")))?;
         Ok(is_stopped.then_some(Exit::Stopped))
+    }
+
+    async fn send_once(
+        &self,
+        topic: &TopicName,
+        rules: &TopicRules,
+        mut input: Lines,
+        mut named: NamedInput,
+    ) -> Outcome {
+        input.open().await?;
+        let (mut deliveries, mut notes) =
+            (Deliveries::new(named.producer()), LineWarnings::default());
+        let sending = self.send_lines(
+            topic,
+            rules,
+            &mut input,
+            (&mut deliveries, Some(&mut named)),
+            &mut notes,
+        );
+        let sent = shutdown::on_signal()?.run_until_cancelled(sending).await;
+        let exit = sent.is_none().then_some(Exit::Stopped);
+        notes.print_totals();
+        let count = named
+            .finish(
+                &mut deliveries,
+                sent.map(|sent| {
+                    sent.map(|()| input.position)
+                        .map_err(|failure| input.locating(failure))
+                }),
+            )
+            .await?;
+        let earlier = match named.earlier_records {
+            0 => String::new(),
+            records => format!(", after {records} by earlier attempts"),
+        };
+        out::line(&format!(
+            "{} produced to {topic}{earlier}",
+            counted(count, "record")
+        ))?;
+        Ok(exit)
     }
 
     async fn producer(
@@ -258,16 +336,16 @@ impl Produce {
         &self,
         topic: &TopicName,
         rules: &TopicRules,
-        input: &mut Input,
-        deliveries: &mut Deliveries,
+        input: &mut Lines,
+        (deliveries, mut once): (&mut Deliveries, Option<&mut NamedInput>),
         notes: &mut LineWarnings,
     ) -> Result<(), Failure> {
         let (mut buffer, mut block) = (Vec::new(), BytesMut::new());
-        while !deliveries.has_failed() && input.read_line(&mut buffer).await? {
-            let number = input.line_number();
+        while !deliveries.has_failed() && input.read(&mut buffer).await? {
+            let (number, in_file) = (input.position.line, input.line_in_file());
             let is_json = self.format == InputFormat::Json;
             // Files joined by `cat` have byte-order marks in the middle too.
-            let line = if is_json || number == 1 {
+            let line = if is_json || in_file == 1 {
                 bytes_without_bom(&buffer)
             } else {
                 &buffer
@@ -282,7 +360,7 @@ impl Produce {
             block.extend_from_slice(line);
             let record = self
                 .record(topic, block.split().freeze())
-                .map_err(|bad| bad.at(number))?;
+                .map_err(|bad| bad.at(in_file))?;
             if self.key_separator.is_some() && record.key.is_none() {
                 LineWarnings::count(&mut notes.keyless, || {
                     format!("line {number} has no key separator: its record gets no key")
@@ -300,6 +378,9 @@ impl Produce {
                 deliveries.send_alone(number, record).await?;
             } else {
                 deliveries.send(number, record).await?;
+            }
+            if let Some(once) = once.as_mut().filter(|once| once.is_due(input.position)) {
+                Box::pin(once.commit(deliveries, input.position)).await?;
             }
         }
         Ok(())

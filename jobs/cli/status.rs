@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
-use loader_job::Job;
+use loader_job::{CurrentStatus, Job};
 use loader_pipeline::error::Exit;
 use loader_pipeline::maintenance::status::{Status, TableStatus};
 
@@ -102,7 +102,18 @@ fn print(status: &Status) -> std::io::Result<()> {
         out::line(&limit.to_string())?;
     }
     status.table.iter().try_for_each(print_table)?;
+    status.current.iter().try_for_each(print_current)?;
     print_partitions(status)
+}
+
+pub(super) fn print_current(table: &CurrentStatus) -> std::io::Result<()> {
+    out::line(&format!(
+        "current-state table {}: {} as of {}",
+        table.name,
+        counted(table.rows, "row"),
+        table.run.directory()
+    ))?;
+    out::lines(table.warnings().map(|warning| format!("  {warning}")))
 }
 
 fn print_table(table: &TableStatus) -> std::io::Result<()> {

@@ -69,6 +69,11 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
     if let Some(table) = report.table.as_ref().filter(has_counts) {
         out::line(&table_line(table))?;
     }
+    report
+        .current
+        .iter()
+        .filter(|table| table.error.is_none())
+        .try_for_each(super::status::print_current)?;
     columns::print_untaken(&report.untaken)?;
     for problem in &report.problems {
         out::line(&format!("{}: {}", problem.path, problem.problem))?;

@@ -28,6 +28,7 @@
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
 //! - [`Recovery`]: appends to a promoted copy what only its source has.
+//! - `refill`: writes a copy from batches that no cluster has any more.
 //!
 //! Target implementations, configuration files and the command line are in other crates.
 
@@ -51,6 +52,7 @@ mod positions;
 mod rate_limit;
 mod recovery;
 mod recreation;
+mod refill;
 mod settings;
 mod status;
 mod target;
@@ -69,6 +71,8 @@ pub use groups::{GroupOffsets, OWN_GROUP};
 pub use lag::noted_lags;
 pub use mirror::Mirror;
 pub use recovery::{Recovered, Recovery, RecoveryError};
+#[doc(hidden)]
+pub use refill::{Refill, RefillError};
 pub use settings::is_clusters_own;
 pub use status::{Board, PartitionStatus, State};
 pub use target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};

@@ -197,6 +197,14 @@ pub trait Target: Clone + Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
+    /// Returns true if a producer has written to a copy after the last copied record.
+    fn has_foreign_records(
+        &self,
+        _at: &Self::Partition,
+    ) -> impl Future<Output = Result<bool, TargetError>> + Send {
+        std::future::ready(Ok(false))
+    }
+
     /// Returns true if another mirror has taken over one of this mirror's topics. Only a new target takes it back.
     fn is_fenced(&self) -> bool {
         false

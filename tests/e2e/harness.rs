@@ -1,5 +1,7 @@
 //! The test harness: a broker process, a job in its own directory, and loads with their results.
 
+mod reader;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
@@ -15,6 +17,8 @@ use broker_client::{Client, FetchOptions, FetchedBatch, IsolationLevel, OffsetSp
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
+
+pub(crate) use self::reader::Reader;
 
 /// The binary under test.
 pub(crate) fn logferry() -> Command {
@@ -181,6 +185,29 @@ impl OurBroker {
             .unwrap()
     }
 
+    /// Produces lines of the form `KEY|VALUE` to the topic `t`. An empty key or value is null.
+    pub(crate) fn add_keyed(&self, partition: u64, lines: &[impl ToString]) {
+        let mut kcat = Command::new("kcat");
+        kcat.args([
+            "-PZK|",
+            "-t",
+            "t",
+            "-b",
+            &self.address,
+            "-p",
+            &partition.to_string(),
+        ]);
+        let child = kcat.stdin(Stdio::piped()).spawn().unwrap();
+        let text = String::from_iter(lines.iter().map(|line| line.to_string() + "\n"));
+        child
+            .stdin
+            .as_ref()
+            .unwrap()
+            .write_all(text.as_bytes())
+            .unwrap();
+        assert_success(&child.wait_with_output().unwrap());
+    }
+
     /// Produces lines to one partition.
     pub(crate) fn produce(&self, topic: &str, partition: i32, lines: &[String]) {
         let extra = ["--partition", &partition.to_string()];
@@ -332,6 +359,28 @@ impl Job {
             dataset,
             environment: Vec::new(),
         }
+    }
+
+    /// The job that `logferry init` writes.
+    pub(crate) fn from_init(brokers: &str, topic: &str, more: &[&str]) -> Self {
+        let job = Self::smallest(brokers, topic);
+        let mut init = logferry();
+        let output = init
+            .args([
+                "init",
+                topic,
+                "-b",
+                brokers,
+                "-o-",
+                "--dataset",
+                &job.dataset,
+            ])
+            .args(more)
+            .output()
+            .unwrap();
+        assert_success(&output);
+        fs::write(&job.file, output.stdout).unwrap();
+        job
     }
 
     /// Sets a variable for every command of this job.
@@ -660,70 +709,6 @@ pub(crate) fn catching<T>(act: impl FnOnce() -> T) -> Result<T, String> {
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()))
             .unwrap_or_else(|| "panicked".to_owned())
     })
-}
-
-/// Polls a dataset while other processes change it, and checks that only complete runs are visible (I3).
-pub(crate) struct Reader {
-    stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
-    thread: thread::JoinHandle<u64>,
-}
-
-impl Reader {
-    pub(crate) fn start(dataset: &str) -> Self {
-        let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
-        let (flag, root) = (std::sync::Arc::clone(&stop), PathBuf::from(dataset));
-        let thread = thread::spawn(move || {
-            let mut looks = 0;
-            while !flag.load(std::sync::atomic::Ordering::Relaxed) {
-                for run in list(&root).iter().filter(|name| name.starts_with("run=")) {
-                    check_whole(&root.join(run));
-                }
-                looks += 1;
-                pause(Duration::from_millis(5));
-            }
-            looks
-        });
-        Self { stop, thread }
-    }
-
-    /// Stops the reader. Panics if it saw an incomplete run or never polled.
-    pub(crate) fn finish(self) {
-        self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
-        let looks = self.thread.join().unwrap();
-        assert!(looks > 0, "the reader never looked");
-    }
-}
-
-/// Asserts that a published run has its manifest and exactly the listed files, with the listed lengths. A
-/// pruned or rewound run is exempt, but must be marked before any of its data is deleted.
-fn check_whole(run: &Path) {
-    if let Err(problem) = look_at(run) {
-        let has = |marker| run.join(marker).try_exists().unwrap();
-        assert!(has("_pruned.json") || has("_rewound.json"), "{problem}");
-    }
-}
-
-fn look_at(run: &Path) -> Result<(), String> {
-    let text = fs::read_to_string(run.join("_manifest.json"))
-        .unwrap_or_else(|error| panic!("{} has no manifest: {error}", run.display()));
-    let manifest: Value = serde_json::from_str(&text).unwrap();
-    let mut expected = BTreeSet::from([run.join("_manifest.json"), run.join("_SUCCESS")]);
-    for file in manifest["body"]["files"].as_array().unwrap() {
-        let path = run.join(file["path"].as_str().unwrap());
-        let found = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?;
-        assert_eq!(
-            Some(found.len()),
-            file["bytes"].as_u64(),
-            "{}",
-            path.display()
-        );
-        expected.insert(path);
-    }
-    let found = BTreeSet::from_iter(files_below(run));
-    match found == expected {
-        true => Ok(()),
-        false => Err(format!("{found:?} is not {expected:?}")),
-    }
 }
 
 /// The seeds given to `tests/long NAME --seeds A..B`, or else `usual`.

@@ -216,6 +216,24 @@ fn a_table_of_version_1_opens_at_its_own_path_and_takes_a_run() {
 }
 
 #[test]
+fn a_current_state_table_of_version_1_equals_its_log_and_is_maintained() {
+    with_table("current-1", &OurBroker::holding(&["{}"]), |job| {
+        job.edit("[iceberg]", "[current]\n[iceberg]");
+        for _ in 0..2 {
+            let current = &job.verify()["current"];
+            assert_eq!(
+                [
+                    &current["rows"],
+                    &current["omissions"]["unavailable_values"]
+                ],
+                [2, 1]
+            );
+            job.prints("maintain", &["--snapshot-age", "0s"]);
+        }
+    });
+}
+
+#[test]
 fn a_rewind_splits_a_file_that_0_8_has_merged() {
     with_table("0.8.0/merged", &source_of_0_8(), |job| {
         assert_eq!(field_id_of_runs(job), FIELD_ID_IN_0_8);

@@ -1,5 +1,6 @@
 //! Iceberg tables: a load beside a plain one and beside Iceberg's sink for Kafka Connect, and a year of hourly loads.
 
+mod current;
 mod sink;
 mod year;
 
@@ -13,7 +14,7 @@ use crate::peers::logferry;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
-    /// The measurement to run; both by default.
+    /// The measurement to run; `sink` and `year` by default.
     only: Option<Measurement>,
     /// Records in each round beside the sink.
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
@@ -29,10 +30,14 @@ pub(crate) struct Options {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Measurement {
     Sink,
+    Current,
     Year,
 }
 
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
+    if options.only == Some(Measurement::Current) {
+        return current::run(rounds);
+    }
     if options.only != Some(Measurement::Year) {
         sink::run(options.records, options.bucket, rounds)?;
     }

@@ -1,4 +1,4 @@
-//! `logferry produce` and `cat` beside kcat, and beside an earlier build. Each has its default settings.
+//! `logferry produce`, `cat` and `restore` beside kcat, and beside an earlier build. Each has its default settings.
 
 use std::path::Path;
 use std::process::Command;
@@ -56,5 +56,34 @@ pub(crate) fn run(records: u64, rounds: usize, earlier: Option<&Path>) -> Result
         Rounds::of(&names, &costs, |cost| cost.per_cpu_second(records))
             .print(title, "records/CPU s")?;
     }
-    Ok(())
+    output(&mut command(logferry(), "init read --format raw"))?;
+    output(
+        logferry()
+            .args(["load", "read.toml", "--create"])
+            .current_dir(scratch.path()),
+    )?;
+    let tools = [
+        (
+            "logferry",
+            command(logferry(), "restore read.toml --into restored"),
+        ),
+        (
+            "kcat",
+            command(Command::new("kcat"), "-P -t written -l events.json"),
+        ),
+    ];
+    let costs = take_turns(&tools, rounds, |name| {
+        if name == "logferry" {
+            let lines = output(&mut command(logferry(), "cat restored"))?
+                .lines()
+                .count();
+            ensure!(lines as u64 == records, "{lines} records were restored");
+            output(&mut command(logferry(), "topics delete restored"))?;
+        }
+        Ok(())
+    })?;
+    Rounds::of(&["logferry", "kcat"], &costs, |cost| {
+        cost.per_cpu_second(records)
+    })
+    .print("restore", "records/CPU s")
 }

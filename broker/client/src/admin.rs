@@ -52,6 +52,18 @@ pub struct TopicSetting {
     pub set: bool,
 }
 
+impl TopicSetting {
+    /// Finds the value of a setting by its name.
+    #[must_use]
+    pub fn value_in<'a>(settings: &'a [Self], name: &str) -> Option<&'a str> {
+        settings
+            .iter()
+            .find(|setting| setting.name == name)?
+            .value
+            .as_deref()
+    }
+}
+
 /// The versions of `CreateTopics` in which −1 stands for the broker's default.
 const WITH_DEFAULTS: RangeInclusive<i16> = 4..=i16::MAX;
 

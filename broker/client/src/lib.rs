@@ -33,6 +33,8 @@ mod admin;
 mod assignment;
 pub mod audit;
 mod backoff;
+#[doc(hidden)]
+pub mod checkpoints;
 mod client;
 mod config;
 mod connection;

@@ -21,13 +21,7 @@ impl TopicOrigin {
     /// Reads a topic's origin from its settings. Returns `None` if they show no other cluster.
     #[must_use]
     pub fn of_copy(topic: &TopicName, settings: &[TopicSetting]) -> Option<Self> {
-        let value = |name| {
-            settings
-                .iter()
-                .find(|setting| setting.name == name)?
-                .value
-                .as_deref()
-        };
+        let value = |name| TopicSetting::value_in(settings, name);
         let renamed = value(MIRROR_ORIGIN).and_then(Self::parse);
         renamed.or_else(|| Some(Self::new(value(MIRROR)?, topic)))
     }

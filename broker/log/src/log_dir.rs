@@ -34,6 +34,7 @@ use crate::file_pool::{FilePool, remove_if_there};
 use crate::partition_log::PartitionLog;
 use crate::recovery::{OpenPartition, RecoveryReport};
 use crate::topic_partition::TopicPartition;
+
 /// An opened log directory. Shareable; its lock is released when it is dropped or shut down.
 #[derive(Debug)]
 pub struct LogDir {
@@ -595,6 +596,7 @@ fn is_dangling(disk: &dyn Disk, listed: &Path) -> Result<bool> {
 
 #[cfg(test)]
 mod tests {
+    use super::{LogDir, LogDirConfig};
 
     #[test]
     fn a_dropped_directory_is_free_while_a_child_process_still_has_its_files() {

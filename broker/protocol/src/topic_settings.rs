@@ -26,3 +26,12 @@ pub const MIRROR_LAST_EPOCH: &str = "logferry.mirror.last.epoch";
 pub const MIRROR_ORIGIN: &str = "logferry.mirror.origin";
 /// The bytes per second at which a reassignment copies the topic from one broker to another.
 pub const CATCH_UP_RATE: &str = "logferry.catch.up.rate";
+
+/// The end offset of each partition of a restored topic, separated by commas. Lower offsets may lack records.
+pub const RESTORED_ENDS: &str = "logferry.restored.ends";
+
+/// The first run of the dataset from which a topic was restored.
+pub const RESTORED_FIRST_RUN: &str = "logferry.restored.first.run";
+
+/// The start of the value of [`MIRROR`] while a topic is being restored.
+pub const RESTORE_SOURCE_PREFIX: &str = "dataset:";

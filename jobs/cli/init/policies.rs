@@ -1,6 +1,7 @@
 //! The policies that a new job needs in order to load the records that `init` saw.
 
 use loader_pipeline::decode::Envelope;
+use loader_pipeline::job::{JobConfig, RecordFormat};
 use loader_pipeline::source::infer::JobProposal;
 
 use crate::cli::columns::quoted;
@@ -29,7 +30,7 @@ pub(super) struct Policies {
 }
 
 impl Policies {
-    pub(super) fn of(found: &JobProposal, envelope: Option<Envelope>, now_ms: i64) -> Self {
+    pub(super) fn of(found: &JobProposal, job: &JobConfig, now_ms: i64) -> Self {
         let mut policies = Self {
             window: format!("max_past = \"{MAX_PAST_DAYS}d\""),
             time_column: found
@@ -40,7 +41,7 @@ impl Policies {
             warnings: found.warnings.clone(),
             ..Self::default()
         };
-        policies.choose_for_records(found, envelope);
+        policies.choose_for_records(found, job);
         if let Some(times) = &found.timestamps_ms {
             let days = policies.widen_window(now_ms - times.start(), times.end() - now_ms);
             // Records outside the samples may be of any hour in the window.
@@ -58,7 +59,8 @@ impl Policies {
         policies
     }
 
-    fn choose_for_records(&mut self, found: &JobProposal, envelope: Option<Envelope>) {
+    fn choose_for_records(&mut self, found: &JobProposal, job: &JobConfig) {
+        let envelope = job.records.envelope;
         if !found.types.is_empty() {
             let types: Vec<_> = found.types.iter().map(|name| quoted(name)).collect();
             self.records +=
@@ -68,7 +70,12 @@ impl Policies {
         if envelope.is_some_and(|envelope| envelope != Envelope::None) {
             self.warnings.push("the job takes each row out of its envelope; --envelope none loads the records whole".to_owned());
         }
-        if found.tombstones > 0 && envelope != Some(Envelope::Debezium) {
+        if job.records.format == RecordFormat::Raw {
+            self.records += "# Without its tombstones, a restored topic would bring deleted keys back.\ntombstones = \"write\"\n";
+        } else if found.tombstones > 0
+            && job.current.is_none()
+            && envelope != Some(Envelope::Debezium)
+        {
             self.records += "# \"skip\" counts the records without a value; \"write\" stores their keys in rows of nulls.\n";
             self.records += "tombstones = \"skip\"\n";
             let tombstones = counted(found.tombstones, "tombstone");
@@ -77,12 +84,17 @@ impl Policies {
             ));
         }
         if found.schema.rest_column.is_some() {
-            self.records += "# A value that does not fit its column goes to the rest column. With \"bad\", its record is set aside.\nmisfits = \"rest\"\n";
+            self.records += "# A value that does not fit its column goes to the rest column. With \"bad\", its record is bad.\nmisfits = \"rest\"\n";
         }
         if let Some(reason) = &found.first_reason {
             let bad = counted(found.bad_records, "bad record");
+            let fate = if job.current.is_some() {
+                "each stops the load"
+            } else {
+                "the job stores them in _rejected"
+            };
             self.warnings.push(format!(
-                "the samples have {bad}; the job stores them in _rejected. The first: {reason}"
+                "the samples have {bad}; {fate}. The first: {reason}"
             ));
         }
     }

@@ -112,6 +112,6 @@ pub(super) fn print_loaded(
         let (table, added) = (&hive.table, counted(hive.added, "partition"));
         out::line(&format!("{table}: {added} added, {} dropped", hive.dropped))?;
     }
-    let tables = report.tables.iceberg.iter();
+    let tables = report.tables.iceberg.iter().chain(&report.tables.current);
     out::lines(tables.map(|one| format!("table {} has {}", one.table, one.run.directory())))
 }

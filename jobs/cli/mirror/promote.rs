@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED, MIRROR_RETENTION};
-use broker_client::{Client, IsolationLevel, OffsetSpec};
+use broker_client::protocol::topic_settings::{
+    MIRROR, MIRROR_PAUSED, MIRROR_RETENTION, RESTORE_SOURCE_PREFIX,
+};
+use broker_client::{Client, IsolationLevel, OffsetSpec, TopicSetting};
 use clap::Args;
+use loader_job::Worst;
 use tokio::time::timeout;
 
 use super::copies::CopyArgs;
@@ -34,8 +37,18 @@ pub(super) struct Promote {
 impl Promote {
     pub(super) async fn run(self) -> Outcome {
         let (client, topics) = self.copies.find().await?;
+        let mut worst = Worst::default();
         for topic in &topics {
             let settings = client.topic_settings(topic).await?;
+            if TopicSetting::value_in(&settings, MIRROR)
+                .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
+            {
+                worst.add(Err(Failure::usage(format!(
+                    "{topic} is only partly restored"
+                ))
+                .try_this("repeat `logferry restore`, or delete the topic")));
+                continue;
+            }
             let ends = CopyEnds::read(&client, topic).await?;
             client.alter_topic_config(topic, &[(MIRROR, None)]).await?;
             out::line(&format!("{topic} now accepts producers"))?;
@@ -67,7 +80,7 @@ impl Promote {
                 ])?;
             }
         }
-        Ok(None)
+        worst.outcome()
     }
 }
 

@@ -9,6 +9,7 @@
 mod columns;
 mod layout;
 mod rows;
+mod sample;
 
 use clap::Args;
 use tokio::io::AsyncBufRead;
@@ -20,10 +21,12 @@ use crate::cli::formats::delimiter;
 use crate::cli::warn;
 use crate::failure::Failure;
 
+pub(super) use self::sample::{CsvColumns, CsvSample};
+
 /// The arguments of `--format csv`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "CSV")]
-pub(super) struct CsvArguments {
+pub(crate) struct CsvArguments {
     /// The separator; `\t` is a tab [default: the one of , ; tab | that fits].
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<char>,
@@ -71,33 +74,18 @@ pub(super) struct CsvReader {
 }
 
 impl CsvReader {
+    /// Without `columns`, it takes their types from its own first rows.
     pub(super) async fn open(
         input: &mut (impl AsyncBufRead + Unpin),
         arguments: &CsvArguments,
+        columns: Option<CsvColumns>,
         skipped: u64,
     ) -> Result<Self, Failure> {
         let (rows, header) = layout::find(rows::first_lines(input).await?, arguments)?;
-        if let Some((name, _)) = arguments
-            .time_format
-            .iter()
-            .find(|(name, _)| !header.contains(name))
-        {
-            return Err(Failure::usage(format!(
-                "--time-format names {name:?}, but the columns are {header:?}"
-            )));
-        }
-        let samples: Vec<_> = rows
-            .preview()
-            .into_iter()
-            .filter(|row| !is_header(row, &header))
-            .collect();
-        let column = |(index, name): (usize, &String)| {
-            let cells = samples
-                .iter()
-                .filter_map(|row| Some((row.line, row.cells.get(index)?.as_str())));
-            (!name.is_empty()).then(|| CsvColumn::of(name, cells, rows.delimiter, arguments))
+        let CsvColumns(columns) = match columns {
+            Some(columns) => columns,
+            None => CsvSample::of(&rows, header.clone()).columns(arguments)?,
         };
-        let columns = header.iter().enumerate().map(column).collect();
         Ok(Self {
             rows,
             columns,

@@ -79,6 +79,17 @@ impl Deliveries {
         Ok(())
     }
 
+    /// Waits for all responses, and returns the number of records so far.
+    pub(super) async fn confirm(&mut self) -> Result<u64, Failure> {
+        self.flush().await;
+        match self.failed.clone() {
+            Some((line, error)) => {
+                Err(Failure::from(error).concerning(format!("cannot produce line {line}")))
+            }
+            None => Ok(self.produced),
+        }
+    }
+
     async fn flush(&mut self) {
         // The handles report the same failure, with its line.
         drop(self.producer.flush().await);

@@ -8,15 +8,21 @@ use loader_pipeline::error::Exit;
 use serde_json::{Map, Value};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 
-use super::csv::{CsvArguments, CsvReader};
+use super::csv::{CsvArguments, CsvColumns, CsvReader, CsvSample};
+use super::files::read_failed;
 use crate::failure::Failure;
-use crate::text::{counted, shell_quoted};
+use crate::text::shell_quoted;
 
 /// The length limit of a line.
 pub(super) const MAX_LINE_BYTES: usize = 64 << 20;
 
+/// The first bytes of a Parquet file: its magic, and the start of a page header or of the footer.
+pub(super) const PARQUET: &[u8] = b"PAR1\x15";
+
 /// First bytes of files that are not UTF-8 text, their kind, and a command that turns them into it.
-const PACKED: [(&[u8], &str, &str); 9] = [
+const PACKED: [(&[u8], &str, &str); 11] = [
+    (b"Obj\x01", "an Avro file", "hadoop fs -text"),
+    (b"SEQ\x06", "a SequenceFile", "hadoop fs -text"),
     (b"\x1f\x8b\x08", "compressed with gzip", "gzip -dc"),
     (b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc"),
     (b"\x04\x22\x4d\x18", "compressed with lz4", "lz4 -dc"),
@@ -50,6 +56,15 @@ impl BadLine {
     }
 }
 
+fn unreadable(name: &str, error: std::io::Error) -> Failure {
+    let error = match error.downcast::<loader_dataset::Error>() {
+        Ok(error) => return read_failed(error),
+        Err(error) => error,
+    };
+    let error = anyhow::Error::new(error).context(format!("cannot open {name}"));
+    Failure::new(Exit::Usage, error).try_this("name a file that this user may read")
+}
+
 /// A file or standard input, read line by line.
 pub(super) struct Input {
     reader: BufReader<Box<dyn AsyncRead + Unpin>>,
@@ -59,23 +74,44 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Opens the file, or standard input, and refuses input that is packed.
+    /// Opens a local file or standard input.
     pub(super) async fn open(file: Option<&Path>) -> Result<Self, Failure> {
-        let path = file.map(Path::to_string_lossy);
-        let name = path.as_deref().unwrap_or("the input");
-        let unreadable = |error: std::io::Error| {
-            let error = anyhow::Error::new(error).context(format!("cannot open {name}"));
-            Failure::new(Exit::Usage, error).try_this("name a file that this user may read")
+        let Some(file) = file else {
+            return Self::of(Box::new(tokio::io::stdin()), None).await;
         };
-        let source: Box<dyn AsyncRead + Unpin> = match file {
-            Some(file) => Box::new(tokio::fs::File::open(file).await.map_err(unreadable)?),
-            None => Box::new(tokio::io::stdin()),
-        };
+        let name = file.to_string_lossy();
+        Self::of(
+            Box::new(
+                tokio::fs::File::open(file)
+                    .await
+                    .map_err(|error| unreadable(&name, error))?,
+            ),
+            Some(&name),
+        )
+        .await
+    }
+
+    /// Refuses input that is packed.
+    pub(super) async fn of(
+        source: Box<dyn AsyncRead + Unpin>,
+        path: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let name = path.unwrap_or("the input");
         let mut reader = BufReader::with_capacity(1 << 20, source);
-        let start = reader.fill_buf().await.map_err(unreadable)?;
+        let start = reader
+            .fill_buf()
+            .await
+            .map_err(|error| unreadable(name, error))?;
+        if start.starts_with(PARQUET) {
+            return Err(Failure::new(
+                Exit::Data,
+                anyhow::anyhow!("{name} is Parquet, which cannot be read from a pipe"),
+            )
+            .try_this("name the file with --file"));
+        }
         if let Some((_, kind, unpack)) = PACKED.iter().find(|(magic, ..)| start.starts_with(magic))
         {
-            let file = shell_quoted(path.as_deref().unwrap_or("FILE"));
+            let file = shell_quoted(path.unwrap_or("FILE"));
             let failure = Failure::new(Exit::Data, anyhow::anyhow!("{name} is {kind}"));
             return Err(failure.try_this(format!("pipe it: {unpack} {file} | logferry produce …")));
         }
@@ -99,12 +135,22 @@ impl Input {
     pub(super) async fn read_as_csv(
         &mut self,
         arguments: &CsvArguments,
+        columns: Option<CsvColumns>,
         skipped: u64,
     ) -> Result<(), Failure> {
         self.csv = Some(Box::new(
-            CsvReader::open(&mut self.reader, arguments, skipped).await?,
+            CsvReader::open(&mut self.reader, arguments, columns, skipped).await?,
         ));
         Ok(())
+    }
+
+    /// Adds the first rows of a table to those of its other parts.
+    pub(super) async fn sample_csv(
+        mut self,
+        arguments: &CsvArguments,
+        sample: &mut CsvSample,
+    ) -> Result<(), Failure> {
+        sample.add(&mut self.reader, arguments).await
     }
 
     /// Leaves out the first `lines` lines, however long they are.
@@ -113,9 +159,7 @@ impl Input {
         while self.line_number < lines {
             let mut is_whole = self.read_piece(&mut piece).await?;
             if piece.is_empty() {
-                let has = counted(self.line_number, "line");
-                let problem = format!("--skip-lines is {lines}, but the input has only {has}");
-                return Err(Failure::usage(problem).try_this("correct the number or the file"));
+                break;
             }
             while !is_whole {
                 is_whole = self.read_piece(&mut piece).await?;
@@ -148,10 +192,14 @@ impl Input {
     }
 
     /// Reads up to a line's end; false if the limit came first.
-    async fn read_piece(&mut self, piece: &mut Vec<u8>) -> std::io::Result<bool> {
+    async fn read_piece(&mut self, piece: &mut Vec<u8>) -> Result<bool, Failure> {
         piece.clear();
         let mut bounded = (&mut self.reader).take(MAX_LINE_BYTES as u64);
-        let read = bounded.read_until(b'\n', piece).await?;
+        let read = bounded.read_until(b'\n', piece).await.map_err(|error| {
+            error
+                .downcast::<loader_dataset::Error>()
+                .map_or_else(Failure::from, read_failed)
+        })?;
         Ok(read < MAX_LINE_BYTES || piece.ends_with(b"\n"))
     }
 }

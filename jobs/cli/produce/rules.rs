@@ -36,12 +36,7 @@ impl TopicRules {
     }
 
     fn of(settings: &[TopicSetting]) -> Self {
-        let text = |name: &str| {
-            let found = settings.iter().find(|setting| setting.name == name);
-            found
-                .and_then(|found| found.value.as_deref())
-                .unwrap_or_default()
-        };
+        let text = |name: &str| TopicSetting::value_in(settings, name).unwrap_or_default();
         let least = |names: &[&str]| {
             let numbers = names
                 .iter()

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::cli::warn;
 use crate::failure::Failure;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) const UNCOMMITTED: &str = "the transaction was not committed: nothing was produced";
 const TIMEOUT_REMEDY: &str = "choose a --transaction-timeout above 0 and within the broker's \
     transactions.max_timeout, by default 15m";
@@ -53,15 +53,35 @@ impl TransactionArgs {
         let timeout = self
             .transaction_timeout
             .map_or(DEFAULT_TIMEOUT, Period::as_duration);
+        OpenTransaction::begin(client, topic, (&id, timeout), config)
+            .await
+            .map(Some)
+    }
+}
+
+/// A transaction that writes to one topic.
+pub(super) struct OpenTransaction {
+    transaction: Transaction,
+    client: Client,
+    topic: TopicName,
+    /// The topic's id at the start, if the cluster has ids.
+    pub(super) topic_id: Option<TopicId>,
+}
+
+impl OpenTransaction {
+    pub(super) async fn begin(
+        client: &Client,
+        topic: &TopicName,
+        (id, timeout): (&str, Duration),
+        config: ProducerConfig,
+    ) -> Result<Self, Failure> {
         let topic_id = client.topic_id(topic).await?;
-        let begun = client.transaction(&id, timeout, config).await;
-        let open = |transaction| {
-            Some(OpenTransaction {
-                transaction,
-                client: client.clone(),
-                topic: topic.clone(),
-                topic_id,
-            })
+        let begun = client.transaction(id, timeout, config).await;
+        let open = |transaction| Self {
+            transaction,
+            client: client.clone(),
+            topic: topic.clone(),
+            topic_id,
         };
         begun.map(open).map_err(|error| {
             let is_timeout = error.code() == Some(ErrorCode::InvalidTransactionTimeout);
@@ -74,18 +94,11 @@ impl TransactionArgs {
             }
         })
     }
-}
 
-/// A transaction that writes to one topic.
-pub(super) struct OpenTransaction {
-    transaction: Transaction,
-    client: Client,
-    topic: TopicName,
-    /// The topic's id at the start, if the cluster has ids.
-    topic_id: Option<TopicId>,
-}
+    pub(super) async fn commit_and_continue(&mut self) -> Result<(), Error> {
+        self.transaction.commit_and_continue().await
+    }
 
-impl OpenTransaction {
     pub(super) fn producer(&self) -> Producer {
         self.transaction.producer().clone()
     }

@@ -135,9 +135,14 @@ impl<'a> LimitsVerdict<'a> {
         if let Some(error) = table.and_then(|table| table.error.as_ref()) {
             return Some(format!("its table cannot be used: {error}"));
         }
+        let current = status.current.as_ref();
+        if let Some(error) = current.and_then(|table| table.error.as_ref()) {
+            return Some(format!("its current-state table cannot be used: {error}"));
+        }
         // A load whose run has not reached the table has not succeeded.
-        let last_ms = table
+        let last_ms = current
             .and_then(|table| table.pending_since_ms)
+            .or_else(|| table?.pending_since_ms)
             .or(status.last_load_ms);
         let age_ms = last_ms.map(|last| self.now_ms.saturating_sub(last));
         self.most_age_ms = self.most_age_ms.max(age_ms);

@@ -6,6 +6,7 @@
 )]
 
 mod coordinates;
+mod lines;
 mod output;
 mod parquet_file;
 

@@ -215,6 +215,18 @@ impl Layout {
         self.hidden().join("expired")
     }
 
+    /// The same for its current-state table.
+    #[must_use]
+    pub fn expired_of_current(&self) -> StorePath {
+        self.hidden().join("expired-current")
+    }
+
+    /// The default location of its current-state table.
+    #[must_use]
+    pub fn current(&self) -> StorePath {
+        self.root.join("_current")
+    }
+
     /// `<dataset>/.logferry/removals`: the records of erasures, and of prunes by date
     #[must_use]
     pub fn removals(&self) -> StorePath {

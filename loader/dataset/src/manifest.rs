@@ -4,6 +4,7 @@
 //! into it, whether or not this run moved it.
 
 mod alert;
+mod current;
 mod retry;
 mod version;
 
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::alert::{Alert, QuarantineConfig};
+pub use self::current::{CurrentRun, PlannedCurrent};
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
 use crate::layout::{RunNumber, TABLE};
 use crate::skip::Skip;
@@ -580,6 +582,9 @@ pub struct Manifest {
     /// The open alert of this run and earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alert: Option<Alert>,
+    /// Set if the job has `[current]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentRun>,
 }
 
 impl Manifest {
@@ -615,6 +620,7 @@ impl Manifest {
             given_up: false,
             retry: None,
             alert: None,
+            current: None,
         }
     }
 

@@ -18,7 +18,7 @@ use crate::envelope::{self, Document, Feature};
 use crate::layout::RunNumber;
 use crate::manifest::{
     AcceptedGap, BUILD, CompleteHour, LeftOut, Manifest, OriginalTopic, PartitionKey,
-    PartitionState, QuarantineConfig, RunRef, TablePin,
+    PartitionState, PlannedCurrent, QuarantineConfig, RunRef, TablePin,
 };
 use crate::skip::Skip;
 
@@ -95,6 +95,9 @@ pub struct Plan {
     /// The [`PartitionState::copy_of`] of each topic that is a copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub copies: BTreeMap<String, OriginalTopic>,
+    /// Set if the job has `[current]`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<PlannedCurrent>,
 }
 
 impl Document for Plan {
@@ -118,6 +121,9 @@ impl Document for Plan {
                 plan.limits
                     .max_untaken
                     .contains_key(&Kind::UnavailableValues)
+            }),
+            ("current", |plan| {
+                plan.current.is_some() || plan.schema.operation
             }),
             ("copies", |plan| !plan.copies.is_empty()),
         ]
@@ -376,6 +382,7 @@ impl Plan {
             quarantine: None,
             keeps_bad_times: false,
             copies: BTreeMap::new(),
+            current: None,
         }
     }
 
@@ -388,6 +395,7 @@ impl Plan {
             self.planned_at_ms,
         );
         (settings.policy, settings.keeps_bad_times) = (self.policy, self.keeps_bad_times);
+        settings.row_key = self.current.clone().unwrap_or_default().key;
         settings.clusters.clone_from(&self.clusters);
         settings.key_format.clone_from(&self.key_format);
         settings.owner = self
@@ -435,6 +443,7 @@ impl Plan {
         !self.tasks.is_empty()
             || !self.accepted_gaps.is_empty()
             || !self.complete_hours.is_empty()
+            || self.current.iter().any(|current| current.is_awaited)
             || self
                 .partitions
                 .iter()

@@ -47,3 +47,15 @@ pub async fn expired_ancestors(
 async fn read_metadata(io: &FileIo, uri: &str) -> Result<TableMetadata> {
     TableMetadata::parse(&io.read(uri).await?, uri)
 }
+
+impl TableMetadata {
+    /// Returns true if `main` is known to descend from a snapshot through these operations alone.
+    #[must_use]
+    pub fn follows_only_by(&self, snapshot_id: Option<i64>, operations: &[&str]) -> bool {
+        let mut allowed = self
+            .ancestors(self.main_id())
+            .take_while(|snapshot| operations.contains(&snapshot.operation()));
+        self.main_id() == snapshot_id
+            || allowed.any(|snapshot| snapshot.parent_snapshot_id == snapshot_id)
+    }
+}

@@ -96,6 +96,17 @@ impl Commit {
             json!({"type": "assert-current-schema-id", "current-schema-id": base.current_schema_id}),
             json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.last_column_id}),
         ]);
+        // A REST catalog ignores the addition of a schema that the table has had before.
+        if let Some(known) = base
+            .schemas
+            .iter()
+            .find(|known| known.fields == schema.fields)
+        {
+            self.updates.push(Update::SetCurrentSchema {
+                schema_id: known.schema_id,
+            });
+            return;
+        }
         schema.schema_id = base
             .schemas
             .iter()
@@ -194,6 +205,9 @@ impl Update {
                 table.schemas.push(schema.clone());
                 table.last_column_id = *last_column_id;
             }
+            Self::SetCurrentSchema {
+                schema_id: id @ 0..,
+            } => table.current_schema_id = *id,
             Self::SetCurrentSchema { .. } => {
                 table.current_schema_id = table.schemas.last().map_or(0, |schema| schema.schema_id);
             }

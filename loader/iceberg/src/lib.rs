@@ -25,6 +25,7 @@
 pub mod ancestry;
 pub mod catalog;
 pub mod commit;
+pub mod deletes;
 mod error;
 pub mod evolution;
 pub mod io;

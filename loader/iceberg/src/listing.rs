@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker_common::sync::Mutex;
 
+use crate::deletes::EQUALITY_DELETES;
 use crate::io::{FileIo, path_of};
 use crate::manifest::{self, Entry, ManifestFile};
 use crate::metadata::{Snapshot, TableMetadata};
@@ -34,7 +35,10 @@ pub struct LiveFile {
     pub(crate) manifest: Arc<str>,
     /// The sequence number of its data. It has no rows that later snapshots have added.
     pub sequence_number: i64,
-    has_equality_deletes: bool,
+    /// As in [`manifest::DataFile`].
+    pub(crate) content: i64,
+    /// The only data file that these deletes concern.
+    referenced_file: Option<String>,
 }
 
 impl LiveFile {
@@ -59,9 +63,27 @@ pub struct LiveFiles {
     pub projection: Arc<TableProjection>,
     /// The delete files, by spec and partition. Those without a partition apply everywhere, and have no key.
     deletes: HashMap<Option<PartitionKey>, Vec<Arc<LiveFile>>>,
+    /// The other delete files, by the URI of their only data file.
+    own_deletes: HashMap<String, Vec<Arc<LiveFile>>>,
 }
 
 impl LiveFiles {
+    /// Returns the delete files that concern only this data file.
+    #[must_use]
+    pub fn own_deletes(&self, file: &LiveFile) -> &[Arc<LiveFile>] {
+        self.own_deletes.get(&file.uri).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the data files and the delete files.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<LiveFile>> {
+        self.data.values().chain(
+            self.deletes
+                .values()
+                .chain(self.own_deletes.values())
+                .flatten(),
+        )
+    }
+
     /// Returns the delete files that may hide rows of a data file.
     pub fn deletes_for(&self, file: &LiveFile) -> impl Iterator<Item = &Arc<LiveFile>> {
         let keys = [None, Some((file.spec_id, file.partition.clone()))];
@@ -69,8 +91,8 @@ impl LiveFiles {
             .into_iter()
             .filter_map(|key| self.deletes.get(&key))
             .flatten();
-        near.filter(|deletes| {
-            file.sequence_number + i64::from(deletes.has_equality_deletes)
+        near.chain(self.own_deletes(file)).filter(|deletes| {
+            file.sequence_number + i64::from(deletes.content == EQUALITY_DELETES)
                 <= deletes.sequence_number
         })
     }
@@ -83,7 +105,10 @@ impl LiveFiles {
         let deletes: Vec<_> = self.deletes_for(file).cloned().collect();
         let problem = if !file.is_parquet || deletes.iter().any(|deletes| !deletes.is_parquet) {
             "it or its deletes are not Parquet"
-        } else if deletes.iter().any(|deletes| deletes.has_equality_deletes) {
+        } else if deletes
+            .iter()
+            .any(|deletes| deletes.content == EQUALITY_DELETES)
+        {
             "equality deletes apply to it"
         } else {
             return Ok(deletes);
@@ -150,7 +175,9 @@ impl FileLister {
         for listed in manifests(&self.io, table.main()).await? {
             let files = self.files(table, &listed).await?;
             for file in files.iter().cloned() {
-                if listed.has_deletes {
+                if let Some(uri) = file.referenced_file.clone() {
+                    live.own_deletes.entry(uri).or_default().push(file);
+                } else if listed.has_deletes {
                     let is_global = file.partition.iter().all(|value| *value == Datum::Null);
                     let key = (!is_global).then(|| (file.spec_id, file.partition.clone()));
                     live.deletes.entry(key).or_default().push(file);
@@ -218,6 +245,7 @@ impl FileLister {
             files.push(Arc::new(LiveFile {
                 bounds: bounds
                     .filter(|_| file.metrics.null_value_counts.contains(&(self.column, 0))),
+                referenced_file: file.referenced_file(),
                 is_parquet: file.format.eq_ignore_ascii_case("parquet"),
                 uri: file.uri,
                 spec_id: listed.spec_id,
@@ -226,7 +254,7 @@ impl FileLister {
                 bytes: file.bytes,
                 manifest: Arc::clone(&manifest),
                 sequence_number,
-                has_equality_deletes: file.content == 2,
+                content: file.content,
             }));
         };
         visit_entries(&self.io, table, listed, &mut add).await?;

@@ -137,7 +137,7 @@ impl Schema {
 }
 
 impl Field {
-    fn new(id: i32, name: &str, required: bool, field_type: Type) -> Self {
+    pub(crate) fn new(id: i32, name: &str, required: bool, field_type: Type) -> Self {
         Self {
             id,
             name: name.to_owned(),

@@ -7,6 +7,7 @@ use serde_json::Map;
 use uuid::Uuid;
 
 use crate::commit::Commit;
+use crate::deletes::{EQUALITY_DELETES, POSITION_DELETES};
 use crate::io::{FileIo, OWN_PREFIX};
 use crate::listing::{LiveFile, manifests, visit_entries};
 use crate::manifest::{
@@ -37,12 +38,15 @@ pub struct SnapshotChange {
 }
 
 impl SnapshotChange {
-    const fn operation(&self) -> &'static str {
-        match (self.added.is_empty(), self.removed.is_empty()) {
+    fn operation(&self) -> &'static str {
+        let adds_rows = self.added.iter().any(|(_, file)| file.content == 0);
+        let removes_rows =
+            !self.removed.is_empty() || self.added.iter().any(|(_, file)| file.content != 0);
+        match (adds_rows, removes_rows) {
             _ if self.keeps_rows => "replace",
-            (_, true) => "append",
-            (true, false) => "delete",
-            (false, false) => "overwrite",
+            (_, false) => "append",
+            (false, true) => "delete",
+            (true, true) => "overwrite",
         }
     }
 
@@ -100,7 +104,7 @@ impl SnapshotChange {
             };
             writer
                 .pending
-                .entry((spec_id, false))
+                .entry((spec_id, entry.file.content != 0, false))
                 .or_default()
                 .push(entry);
         }
@@ -108,15 +112,16 @@ impl SnapshotChange {
     }
 
     fn summary(&self, base: &TableMetadata) -> BTreeMap<String, String> {
-        let added = self
-            .added
-            .iter()
-            .map(|(_, file)| [1, file.rows, file.bytes]);
-        let removed = self.removed.iter().map(|file| [1, file.rows, file.bytes]);
-        let sum = |[files, rows, bytes]: [u64; 3], one: [u64; 3]| {
-            [files + one[0], rows + one[1], bytes + one[2]]
-        };
-        let (added, removed) = (added.fold([0; 3], sum), removed.fold([0; 3], sum));
+        let added = totals(
+            self.added
+                .iter()
+                .map(|(_, file)| (file.content, file.rows, file.bytes)),
+        );
+        let removed = totals(
+            self.removed
+                .iter()
+                .map(|file| (file.content, file.rows, file.bytes)),
+        );
         let mut summary = self.summary.clone();
         let mut set = |key: &str, value: Option<u64>| {
             summary.extend(value.map(|value| (key.to_owned(), value.to_string())));
@@ -125,6 +130,21 @@ impl SnapshotChange {
             ("added-data-files", "deleted-data-files", "total-data-files"),
             ("added-records", "deleted-records", "total-records"),
             ("added-files-size", "removed-files-size", "total-files-size"),
+            (
+                "added-delete-files",
+                "removed-delete-files",
+                "total-delete-files",
+            ),
+            (
+                "added-position-deletes",
+                "removed-position-deletes",
+                "total-position-deletes",
+            ),
+            (
+                "added-equality-deletes",
+                "removed-equality-deletes",
+                "total-equality-deletes",
+            ),
         ];
         let parent = base.main();
         let before = |key: &str| {
@@ -142,24 +162,33 @@ impl SnapshotChange {
                 before(total_key).and_then(|total| total.checked_add(plus)?.checked_sub(minus)),
             );
         }
-        for key in [
-            "total-delete-files",
-            "total-position-deletes",
-            "total-equality-deletes",
-        ] {
-            set(key, before(key));
-        }
         summary.insert("operation".to_owned(), self.operation().to_owned());
         summary
     }
+}
+
+/// Sums up files, given by content, rows and bytes, in the order of the keys in a summary.
+fn totals(files: impl Iterator<Item = (i64, u64, u64)>) -> [u64; 6] {
+    let mut sums = [0; 6];
+    for (content, rows, bytes) in files {
+        let counts = match content {
+            POSITION_DELETES => [0, 0, bytes, 1, rows, 0],
+            EQUALITY_DELETES => [0, 0, bytes, 1, 0, rows],
+            _ => [1, rows, bytes, 0, 0, 0],
+        };
+        sums.iter_mut()
+            .zip(counts)
+            .for_each(|(sum, count)| *sum += count);
+    }
+    sums
 }
 
 struct SnapshotWriter<'a> {
     io: &'a FileIo,
     base: &'a TableMetadata,
     snapshot: Snapshot,
-    /// By spec, and apart for removed files, so that the next snapshot can drop their manifests whole.
-    pending: BTreeMap<(i32, bool), Vec<Entry>>,
+    /// By spec, apart for deletes, and apart for removed files, so that the next snapshot can drop their manifests whole.
+    pending: BTreeMap<(i32, bool, bool), Vec<Entry>>,
     manifests: Vec<ManifestFile>,
 }
 
@@ -179,7 +208,7 @@ impl SnapshotWriter<'_> {
                 entry.file.metrics = Metrics::default();
             }
             self.pending
-                .entry((manifest.spec_id, is_removed))
+                .entry((manifest.spec_id, manifest.has_deletes, is_removed))
                 .or_default()
                 .push(entry);
         };
@@ -191,7 +220,7 @@ impl SnapshotWriter<'_> {
     }
 
     async fn flush(&mut self) -> Result<()> {
-        for ((spec_id, _), mut entries) in std::mem::take(&mut self.pending) {
+        for ((spec_id, ..), mut entries) in std::mem::take(&mut self.pending) {
             entries.sort_by(|one, other| one.file.partition.cmp(&other.file.partition));
             let encoder = ManifestWriter::new(self.base, spec_id)?;
             for entries in entries.chunks(MANIFEST_FILES) {

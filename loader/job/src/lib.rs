@@ -43,7 +43,7 @@ pub use loader_pipeline::maintenance::{
     prune_days::PrunedFiles,
     retry::{ReasonGroup, RetryOptions, RetryReport, UntriedRecords},
     rewind::RewindReport,
-    status::Status,
+    status::{CurrentStatus, Status},
     verify::{VerifyOptions, VerifyReport},
 };
 pub use loader_pipeline::{error::Exit, job::JobConfig, quantity::Period};

@@ -612,7 +612,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
             .any(|l| matches!(l, LostOffsets::Broken { reason, .. } if *reason == cause))
     };
     if lost.iter().any(is_topic_gone) {
-        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`; its runs are kept".to_owned()
+        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`; its runs are kept, and `logferry restore` brings it back from a raw dataset".to_owned()
     } else if lost.iter().any(is_partition_gone) {
         "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
          `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"
@@ -625,7 +625,7 @@ fn lost_remedy(lost: &[LostOffsets]) -> String {
          once with --accept-gap"
             .to_owned()
     } else if has_gap(GapReason::Truncation) {
-        "if these brokers hold a copy that is behind, wait until it has caught up; otherwise run once with \
+        "if these brokers hold a copy that is behind, wait until it has caught up, or finish its `logferry restore`; otherwise run once with \
          --accept-gap, which goes back to the offset named above and loads all records from there, including \
          any that the dataset already has"
             .to_owned()

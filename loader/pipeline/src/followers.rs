@@ -114,4 +114,7 @@ pub struct TableUpdates {
     /// The state of the Iceberg table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub iceberg: Option<iceberg::Followed>,
+    /// The state of the current-state table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current: Option<iceberg::Followed>,
 }

@@ -4,6 +4,7 @@
 
 mod audit;
 pub mod clients;
+mod current;
 mod iceberg;
 mod overrides;
 pub mod placeholders;
@@ -35,6 +36,7 @@ pub use loader_dataset::manifest::{FileFormat, QuarantineConfig};
 pub use loader_dataset::plan::Isolation;
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
+pub use self::current::CurrentConfig;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::range_end::EndAt;
@@ -102,6 +104,9 @@ pub struct JobConfig {
     /// The Iceberg table that the files belong to. Without it the dataset is plain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iceberg: Option<IcebergConfig>,
+    /// The table with one row for each key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentConfig>,
     /// The settings for object storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Settings>,
@@ -439,6 +444,7 @@ impl JobConfig {
             yarn: None,
             hive: None,
             iceberg: None,
+            current: None,
             s3: None,
             hooks: None,
             metrics: None,
@@ -512,6 +518,7 @@ impl JobConfig {
         problems.extend(services::problems(self));
         problems.extend(privacy::problems(self));
         problems.extend(iceberg::problems(self));
+        problems.extend(current::problems(self));
         problems.extend(self.schema_problem());
         problems.extend(quarantine::problem(self).map(str::to_owned));
         problems.extend(self.ineffective_keys().map(str::to_owned));

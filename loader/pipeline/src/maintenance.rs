@@ -14,6 +14,8 @@ pub mod maintain;
 pub mod missing_runs;
 #[cfg_attr(doc, doc(hidden))]
 pub mod prune_days;
+#[doc(hidden)]
+pub mod restore;
 #[cfg_attr(doc, doc(hidden))]
 pub mod retry;
 pub mod rewind;

@@ -20,6 +20,8 @@ pub mod aliases;
 pub mod columns;
 #[doc(hidden)]
 pub mod conform;
+#[doc(hidden)]
+pub mod current;
 pub mod decode;
 pub mod encode;
 #[doc(hidden)]
@@ -28,6 +30,8 @@ pub mod filter;
 mod headers;
 pub mod partitioner;
 pub mod privacy;
+#[doc(hidden)]
+pub mod raw_records;
 pub mod rejected;
 mod released;
 pub mod transform;

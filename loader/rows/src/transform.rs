@@ -9,6 +9,7 @@
 //! The output depends only on the records: however they are split into pushes and drains, the same rows reach
 //! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
 
+mod change_log;
 mod column_stats;
 mod coordinates;
 mod error;
@@ -210,6 +211,8 @@ struct AssignedRows {
 struct RowCoordinates {
     offsets: Vec<i64>,
     timestamps: Vec<i64>,
+    /// The rows that stand for tombstones.
+    tombstones: Vec<usize>,
     keys: Option<ColumnBuilder>,
     headers: Option<HeadersBuilder>,
 }
@@ -279,6 +282,7 @@ impl RecordTransform {
             rows: RowCoordinates {
                 offsets: Vec::new(),
                 timestamps: Vec::new(),
+                tombstones: Vec::new(),
                 keys,
                 headers: spec.schema.headers.then(HeadersBuilder::default),
             },
@@ -464,11 +468,12 @@ impl RecordTransform {
         let value = RecordPart::Value.of(record);
         let decoded = match (self.reader.select(record), value) {
             (Ok(true), Some(value)) => self.reader.values.decode_payload(value),
-            (Ok(true), None) if self.spec.policy.tombstones == TombstonePolicy::Write => self
-                .reader
-                .values
-                .push_tombstone()
-                .inspect(|_| counts.tombstones_written += 1),
+            (Ok(true), None) if self.spec.policy.tombstones == TombstonePolicy::Write => {
+                self.reader.values.push_tombstone().inspect(|_| {
+                    counts.tombstones_written += 1;
+                    self.rows.tombstones.push(self.rows.offsets.len());
+                })
+            }
             (Ok(true), None) => return self.take_tombstone(record, partition, counts),
             (Ok(false), _) => {
                 self.filtered += 1;
@@ -654,6 +659,12 @@ impl RecordTransform {
         if self.spec.schema.cluster {
             columns.push(clusters(&pieces, &self.spec.clusters));
         }
+        change_log::complete(
+            &self.spec,
+            (&self.decoded_schema, &mut columns),
+            &std::mem::take(&mut self.rows.tombstones),
+            &mut assignment,
+        );
         self.owner.reassign(&columns, &mut assignment);
         self.reject_outside_window(&assignment, &pieces, &offsets, &mut rejects)?;
         self.count_rows(&assignment, &pieces, &mut counts);

@@ -25,6 +25,8 @@ use crate::statement::Mentions;
 use crate::table::{Archive, Table, TableOptions};
 use crate::{now_ms, statement};
 
+/// Follows the name of a dataset in that of its current-state table.
+const CURRENT: &str = "_current";
 /// The number of times that a read starts, if a dataset changes under it.
 const MAX_ATTEMPTS: u32 = 9;
 /// The wait before the second attempt. It doubles, because a prune goes on removing the runs that a read starts with.
@@ -86,7 +88,14 @@ impl Catalog {
         let mut tables = Vec::new();
         for session in &self.jobs {
             let datasets = self.datasets(session).await?;
-            tables.extend(datasets.into_iter().map(|(name, _)| (name, "job")));
+            for (name, _) in datasets {
+                let current = session
+                    .job()
+                    .current
+                    .as_ref()
+                    .map(|_| (format!("{name}{CURRENT}"), "current"));
+                tables.extend([(name, "job")].into_iter().chain(current));
+            }
         }
         if self.reads_tails {
             let client = self.client().await?;
@@ -129,6 +138,23 @@ impl Catalog {
             .iter()
             .filter(|session| name.starts_with(&session.job().name))
         {
+            if let Some(log) = name
+                .strip_suffix(CURRENT)
+                .filter(|_| session.job().current.is_some())
+            {
+                let stored = Self {
+                    reads_tails: false,
+                    ..self.clone()
+                }
+                .datasets(session)
+                .await?;
+                if let Some((_, target)) = stored.iter().find(|(found, _)| found == log) {
+                    let dataset = OpenDataset::open(session, &target.location).await?;
+                    let archive =
+                        Box::pin(Archive::open_current(name, &dataset, &self.omissions)).await?;
+                    return Table::new(name, Some(archive), None, &self.options, &self.omissions);
+                }
+            }
             let mut datasets = self.datasets(session).await?.into_iter();
             if let Some((_, target)) = datasets.find(|(found, _)| found == name) {
                 return self.open_dataset(name, session, &target).await;

@@ -391,6 +391,10 @@ impl Target for Kafka {
         to.0.begin_at(offset).await
     }
 
+    async fn has_foreign_records(&self, at: &KafkaPartition) -> Result<bool, TargetError> {
+        at.0.has_foreign_records().await
+    }
+
     fn is_fenced(&self) -> bool {
         self.topics()
             .values()

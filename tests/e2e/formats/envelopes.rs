@@ -58,21 +58,25 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from ({sys.argv[3]}) order by
     serde_json::from_str(&printed.unwrap()).unwrap()
 }
 
-const TOPICS: [&str; 3] = ["json", "avro", "schemaless"];
+pub(super) const TOPICS: [&str; 3] = ["json", "avro", "schemaless"];
 
 /// Debezium on the table `items`. It writes each event to all [`TOPICS`].
-struct Capture {
+pub(super) struct Capture {
     engine: Process,
-    world: Governed,
-    database: Postgres,
+    pub(super) world: Governed,
+    pub(super) database: Postgres,
     _classes: TempDir,
 }
 
 impl Capture {
     fn start(table: &str) -> Self {
+        Self::with_partitions(table, 1)
+    }
+
+    pub(super) fn with_partitions(table: &str, partitions: i32) -> Self {
         let (world, database) = (Governed::start(), Postgres::start().unwrap());
         for topic in TOPICS {
-            world.broker.create_topic(topic, 1, &[]);
+            world.broker.create_topic(topic, partitions, &[]);
         }
         database
             .run(&format!(
@@ -94,7 +98,7 @@ impl Capture {
         }
     }
 
-    fn wait_for(&self, events: usize) {
+    pub(super) fn wait_for(&self, events: usize) {
         let has_sent = |engine: &Process| {
             Ok(engine
                 .output()?

@@ -15,6 +15,7 @@
 //! | `mismatches` | each format in a topic of another |
 
 mod converters;
+mod current_state;
 mod envelopes;
 mod finer_times;
 mod lines;

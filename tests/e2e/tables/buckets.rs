@@ -414,3 +414,18 @@ fn requests_do_not_grow_beyond_one_page_of_runs() {
 fn long_bucket_requests() {
     a_small_load_makes_at_most_100_requests(8_759);
 }
+
+#[test]
+fn a_current_state_table_and_a_backup_live_in_a_bucket() {
+    let server = minio();
+    super::current::follows_a_compacted_topic(
+        &Fixture::new(&[SHORT_LEASE, TABLE, super::current::CURRENT].concat())
+            .in_bucket(&server, "changes"),
+    );
+    let mut backup = Fixture::new(crate::restore::RAW).in_bucket(&server, "backup");
+    backup.load_runs(2);
+    assert_eq!(
+        backup.run("restore", &["--into=copy"]).expect(0).json["records"],
+        12
+    );
+}

@@ -36,6 +36,11 @@ pub(crate) fn a_table_lives_in_hive_4(metastore: &Metastore) {
         "default.iceberg",
         WITHOUT_LOCKS,
     ));
+    super::current::follows_a_compacted_topic(&Fixture::in_catalog(
+        &metastore.uri(),
+        "default.changes",
+        &[WITHOUT_LOCKS, super::current::CURRENT].concat(),
+    ));
     let mut table = Fixture::in_catalog(&metastore.uri(), "nowhere.iceberg", "");
     table
         .add()

@@ -5,6 +5,7 @@ mod campaign;
 pub(crate) mod catalogs;
 pub(crate) mod clients;
 mod convert;
+mod current;
 mod erase;
 mod follow;
 mod history;

@@ -19,6 +19,8 @@ pub struct BatchBuilder {
     base_timestamp: i64,
     max_timestamp: i64,
     count: i32,
+    /// The offset of the next record, from the batch's base.
+    next_delta: i32,
     /// Room for the header, then the records before compression.
     bytes: BytesMut,
 }
@@ -47,6 +49,7 @@ impl BatchBuilder {
             base_timestamp: -1,
             max_timestamp: -1,
             count: 0,
+            next_delta: 0,
             bytes: BytesMut::zeroed(BatchHeader::LEN),
         }
     }
@@ -93,6 +96,11 @@ impl BatchBuilder {
         }
     }
 
+    /// Leaves the offsets before this distance from the base unused, as compaction does. A producer may not.
+    pub fn skip_to(&mut self, offset_delta: i32) {
+        self.next_delta = self.next_delta.max(offset_delta);
+    }
+
     /// Adds a record; `timestamp` in milliseconds since 1970.
     ///
     /// # Errors
@@ -125,11 +133,11 @@ impl BatchBuilder {
             self.base_timestamp
         };
         let timestamp_delta = timestamp.wrapping_sub(base_timestamp);
-        let size = record_size(timestamp_delta, self.count, key, value, headers, more);
+        let size = record_size(timestamp_delta, self.next_delta, key, value, headers, more);
         let length = i32::try_from(size)
             .ok()
             .filter(|_| fits(self.bytes.len() - BatchHeader::LEN, size))
-            .filter(|_| self.count < i32::MAX)
+            .filter(|_| self.next_delta < i32::MAX)
             .ok_or(Error::TooLarge {
                 what: "record",
                 size,
@@ -140,7 +148,7 @@ impl BatchBuilder {
         put_varint(out, length);
         out.put_i8(0);
         put_varlong(out, timestamp_delta);
-        put_varint(out, self.count);
+        put_varint(out, self.next_delta);
         put_nullable(out, key);
         put_nullable(out, value);
         put_varint(out, as_length(headers.len().saturating_add(more.count)));
@@ -156,6 +164,7 @@ impl BatchBuilder {
             self.max_timestamp.max(timestamp)
         };
         self.count += 1;
+        self.next_delta += 1;
         Ok(())
     }
 
@@ -203,7 +212,7 @@ impl BatchBuilder {
         header.put_i8(2);
         header.put_u32(0);
         header.put_i16(self.attributes);
-        header.put_i32((self.count - 1).max(0));
+        header.put_i32((self.next_delta - 1).max(0));
         header.put_i64(self.base_timestamp);
         header.put_i64(self.max_timestamp);
         header.put_i64(self.producer_id);

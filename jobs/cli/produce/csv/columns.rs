@@ -7,6 +7,7 @@ use super::super::input::BadLine;
 use super::CsvArguments;
 use crate::cli::warn;
 
+#[derive(Clone)]
 pub(super) struct CsvColumn {
     name: String,
     kind: CellKind,

@@ -162,6 +162,10 @@ pub fn compose(
         given_up: false,
         retry: None,
         alert: None,
+        current: plan
+            .current
+            .as_ref()
+            .map(|current| current.published(completed.partial)),
     };
     let own = plan
         .quarantine

@@ -42,6 +42,7 @@ impl Document for Dataset {
             ("column-aliases", |dataset| {
                 dataset.schema.has_column_aliases()
             }),
+            ("current", |dataset| dataset.schema.operation),
             ("connect-types", |dataset| dataset.schema.connect_types),
         ]
     }

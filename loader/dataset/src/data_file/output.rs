@@ -45,6 +45,7 @@ pub struct FileOutput {
     writer: Box<dyn FileWriter>,
     encoder: Encoder,
     crc: u32,
+    written_bytes: u64,
 }
 
 impl std::fmt::Debug for FileOutput {
@@ -84,6 +85,7 @@ impl FileOutput {
             writer: store.create(path).await?,
             encoder,
             crc: 0,
+            written_bytes: 0,
         })
     }
 
@@ -106,10 +108,17 @@ impl FileOutput {
             Encoder::Avro(encoder) => encoder.write(rows, &mut bytes).map_err(failed)?,
         }
         self.crc = crc32c::crc32c_append(self.crc, &bytes);
+        self.written_bytes += bytes.len() as u64;
         if !bytes.is_empty() {
             self.writer.write(bytes.into()).await?;
         }
         Ok(())
+    }
+
+    /// The length of the finished row groups.
+    #[must_use]
+    pub const fn written_bytes(&self) -> u64 {
+        self.written_bytes
     }
 
     /// Ends the file, and makes it durable.

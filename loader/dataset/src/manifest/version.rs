@@ -17,6 +17,9 @@ impl Document for Manifest {
             ("owner-rules", |run| {
                 run.table.as_ref().is_some_and(|pin| !pin.owner.is_empty())
             }),
+            ("current", |run| {
+                run.current.is_some() || run.schema.operation
+            }),
             ("retry", |run| run.retry.is_some()),
             ("quarantine", |run| run.alert.is_some()),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),

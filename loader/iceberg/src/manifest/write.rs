@@ -220,7 +220,6 @@ impl ManifestWriter {
                 ("schema-id", table.current_schema_id.to_string()),
                 ("partition-spec", json!(spec.fields).to_string()),
                 ("partition-spec-id", spec_id.to_string()),
-                ("content", "data".to_owned()),
             ],
         })
     }
@@ -240,7 +239,13 @@ impl ManifestWriter {
                 self.data_file(&entry.file),
             ])
         });
-        let bytes = encode(&self.schema, &self.header, &mut records)?;
+        let has_deletes = entries.iter().any(|entry| entry.file.content != 0);
+        let mut header = self.header.clone();
+        header.push((
+            "content",
+            if has_deletes { "deletes" } else { "data" }.to_owned(),
+        ));
+        let bytes = encode(&self.schema, &header, &mut records)?;
         let sums = |count: fn(&Entry) -> i64| {
             [Status::Added, Status::Existing, Status::Deleted].map(|status| {
                 entries
@@ -266,7 +271,7 @@ impl ManifestWriter {
             uri: String::new(),
             length: (bytes.len() as u64).cast_signed(),
             spec_id: self.spec_id,
-            has_deletes: false,
+            has_deletes,
             sequence_number: snapshot.sequence_number,
             min_sequence_number: live
                 .map(|entry| entry.sequence_number)

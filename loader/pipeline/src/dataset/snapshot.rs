@@ -15,9 +15,10 @@ use loader_dataset::removals::{ErasedRows, Removals, is_before};
 
 use super::{OpenDataset, TableContents};
 use crate::error::Error;
-use crate::followers::Access;
+use crate::followers::iceberg::CurrentStatus;
 use crate::followers::iceberg::follower::{TableFollower, TableState};
 use crate::followers::iceberg::position::Position;
+use crate::followers::{Access, DatasetHead};
 
 /// A dataset as one command sees it.
 #[derive(Debug)]
@@ -131,6 +132,27 @@ impl Snapshot<'_> {
         Box::pin(async move {
             match self.table().await?.zip(self.newest.as_ref()) {
                 Some((follower, newest)) => follower.contents(newest).await.map(Some),
+                None => Ok(None),
+            }
+        })
+    }
+
+    /// Reads the state of the job's current-state table, if it has one.
+    pub fn current_status(&self) -> BoxFuture<'_, Result<Option<CurrentStatus>, Error>> {
+        Box::pin(self.dataset.session.iceberg().current_status(
+            DatasetHead::new(&self.dataset.place, self.newest.as_ref(), Access::Read),
+            false,
+        ))
+    }
+
+    /// Like [`Self::table_contents`] for that table.
+    pub fn current_contents(&self) -> BoxFuture<'_, Result<Option<TableContents>, Error>> {
+        Box::pin(async move {
+            let Some((log, newest)) = self.table().await?.zip(self.newest.as_ref()) else {
+                return Ok(None);
+            };
+            match self.dataset.session.iceberg().current(&log)? {
+                Some(current) => current.contents(newest).await.map(Some),
                 None => Ok(None),
             }
         })

@@ -46,7 +46,10 @@ pub(super) fn remedy(reason: &str, record: &str) -> String {
     let skip = format!(
         "to leave out only this record and keep the finished tasks, load once with --skip {record}; nothing was published"
     );
-    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to the job. Under `[privacy]` they would keep no bytes, so there only \
+    if reason.contains("`[current]`") {
+        return format!("if other columns identify a row, name them in `current.key`\n     {skip}");
+    }
+    let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to a job without `[current]`. Under `[privacy]` they would keep no bytes, so there only \
                  `records.bad_records = \"reject\"` gives them up, within `limits.max_rejected_percent`";
     crate::joined(
         correction(reason)

@@ -4,7 +4,8 @@
 //! context ─► follower: read the table, check its identity and position, decide, commit, and read again
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
 //!               ├─ lost_runs                      ├─ rollback ─► rewound
-//!               └─ rewrite ─► rows ─► run_column  └─ contents: for queries
+//!               └─ rewrite ─► rows ─► run_column  ├─ contents: for queries
+//!                                                 └─ current: one row for each key
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
 
@@ -13,6 +14,8 @@ pub(crate) mod checksums;
 mod columns;
 mod contents;
 mod context;
+mod create;
+pub(crate) mod current;
 pub(crate) mod followed_erasures;
 mod followed_rewinds;
 pub(crate) mod follower;
@@ -35,6 +38,7 @@ use serde::Serialize;
 
 pub use self::contents::{TableContents, TableEntry};
 pub use self::context::IcebergContext;
+pub use self::current::CurrentStatus;
 use self::rewound::RewoundRows;
 pub use self::rows::TableFile;
 use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
@@ -70,6 +74,13 @@ impl Follower for &IcebergContext {
         if let Some(follower) = self.follower(at).await? {
             let (table, run) = (follower.name(), follower.catch_up().await?.position.run);
             updates.iceberg = Some(Followed { table, run });
+            if let Some(current) = self.current(&follower)? {
+                let run = current.catch_up(false).await?;
+                updates.current = Some(Followed {
+                    table: current.table.name(),
+                    run,
+                });
+            }
         }
         Ok(())
     }

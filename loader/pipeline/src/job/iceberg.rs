@@ -164,7 +164,7 @@ impl IcebergConfig {
         ])
     }
 
-    fn catalog_problems(&self, job: &JobConfig) -> Vec<String> {
+    pub(super) fn catalog_problems(&self, job: &JobConfig) -> Vec<String> {
         let (catalog, is_rest) = (self.catalog.as_deref(), self.has_rest_catalog());
         let is_hive = catalog.is_some_and(|address| address.starts_with("thrift://"));
         let has_token = self.token_file.is_some() || self.token_env.is_some();
@@ -242,7 +242,7 @@ impl IcebergConfig {
     }
 }
 
-fn broken<const N: usize>(rules: [(bool, &str); N]) -> Vec<String> {
+pub(super) fn broken<const N: usize>(rules: [(bool, &str); N]) -> Vec<String> {
     rules
         .into_iter()
         .filter(|(is_broken, _)| *is_broken)

@@ -11,7 +11,7 @@ impl JobConfig {
 
     /// Returns the policy of `[records]`, with `reject` in place of `fail`.
     pub(crate) fn rejecting_policy(&self) -> RecordPolicy {
-        let tombstones = match self.records.policy().tombstones {
+        let tombstones = match self.record_policy().tombstones {
             TombstonePolicy::Fail => TombstonePolicy::Reject,
             stated => stated,
         };

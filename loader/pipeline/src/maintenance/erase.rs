@@ -5,6 +5,7 @@
 //! ```
 //! The offsets of the rows are recorded before any file changes. The values are never stored.
 
+mod keys;
 mod runs;
 mod search;
 mod table;
@@ -32,6 +33,7 @@ use super::stray_rejects;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::Access;
+use crate::followers::iceberg::follower::TableFollower;
 use crate::run::load::{LoadFailure, lease_timeout};
 
 /// Marks the staging directory of an erasure.
@@ -200,7 +202,16 @@ impl Erasure {
             return Ok(search.into_report(&self.values));
         };
         let columns = follower.open().await?.metadata().schema()?.to_arrow();
-        let mut search = Search::new(self, dataset, &newest, columns.fields().clone()).await?;
+        let current = dataset.session.iceberg().current(follower)?;
+        if current.is_none() {
+            Box::pin(warn_of_abandoned_current(dataset, follower, &newest)).await;
+        }
+        let whole_keys = Self {
+            fields: keys::fields_of_key(dataset.session.job(), &newest.schema, &self.fields)?,
+            ..self.clone()
+        };
+        let mut search =
+            Search::new(&whole_keys, dataset, &newest, columns.fields().clone()).await?;
         search.report.unfinished_loads = unfinished_loads;
         if let Some(staging) = staging {
             Box::pin(close_next_number(dataset, staging, &newest)).await?;
@@ -210,20 +221,12 @@ impl Erasure {
         let position = Box::pin(table::erase(dataset, follower, &mut search, staging)).await?;
         // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
         let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));
-        let before = search.report.clone();
-        if let Err(error) = Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await {
-            if !matches!(
-                error,
-                Error::Table {
-                    exit: crate::error::Exit::Fenced,
-                    ..
-                }
-            ) {
-                return Err(error);
+        Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
+        if let Some(current) = current.filter(|_| !self.dry_run) {
+            current.catch_up(false).await?;
+            if let Some(retained) = &mut search.report.table {
+                retained.include(current.table.open().await?.metadata());
             }
-            // Another command has claimed the number of the removal record, so the replacements are outdated.
-            search.report = before;
-            Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
         }
         if let Some(bucket) = place.store.as_bucket() {
             if staging.is_some() {
@@ -325,5 +328,13 @@ async fn exclude_others(
             );
         }
         tokio::time::sleep(pause).await;
+    }
+}
+
+async fn warn_of_abandoned_current(dataset: &OpenDataset, log: &TableFollower, newest: &Manifest) {
+    if newest.current.is_some() || dataset.session.iceberg().has_abandoned_current(log).await {
+        tracing::warn!(
+            "the current-state table keeps its rows, because the job lacks `[current]`; put that back, or delete the table with its files"
+        );
     }
 }

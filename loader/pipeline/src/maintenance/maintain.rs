@@ -5,6 +5,7 @@
 //! ```
 //! Each step is one or more commits that stand by themselves, so it can be killed, repeated and run twice at once.
 
+mod current;
 mod expiry;
 mod merge;
 mod sort;
@@ -36,6 +37,8 @@ pub struct Maintenance {
     pub min_age: Option<Period>,
     /// Also rewrites the files of version 0.8.0 that some readers refuse.
     pub upgrades_files: bool,
+    /// Computes the current-state table again from its change log.
+    pub rebuilds_current: bool,
 }
 
 /// The effect of a maintenance.
@@ -60,6 +63,9 @@ pub struct MaintenanceReport {
     pub expired_snapshots: usize,
     /// The files that were deleted because no snapshot has them. A dry run does not count them.
     pub deleted_files: usize,
+    /// The same for the current-state table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current: Option<Box<Self>>,
 }
 
 impl Maintenance {
@@ -117,6 +123,20 @@ impl Maintenance {
         let mut manifests = merge::MergeManifests::new(self.dry_run);
         follower.apply(&mut manifests).await?;
         report.merged_manifests = manifests.merged;
+        // That table must pass the snapshots of its log before they expire.
+        let current = match dataset.session.iceberg().current(follower)? {
+            Some(table) => Some(
+                Box::pin(current::maintain(&table, self))
+                    .await
+                    .map(Box::new),
+            ),
+            None => self.rebuilds_current.then(|| {
+                Err(refused(
+                    "the job has no `[current]`",
+                    "leave out --rebuild-current",
+                ))
+            }),
+        };
         let mut snapshots = expiry::ExpireSnapshots::new(self);
         follower.apply(&mut snapshots).await?;
         report.expired_snapshots = snapshots.expired;
@@ -133,6 +153,7 @@ impl Maintenance {
             }
             write_number(place, &place.layout.maintained(), started_ms).await;
         }
+        report.current = current.transpose()?;
         merged.map(|()| report)
     }
 }

@@ -19,6 +19,7 @@ use serde::Serialize;
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, chain};
+pub use crate::followers::iceberg::CurrentStatus;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
 use crate::run::load::LoadFailure;
@@ -84,6 +85,9 @@ pub struct Status {
     /// The dataset's Iceberg table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<TableStatus>,
+    /// The state of the current-state table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentStatus>,
 }
 
 /// Position of one partition.
@@ -189,6 +193,7 @@ impl OpenDataset {
                 source_error: source.as_ref().err().map(|error| chain(error)),
                 run_limit: RunLimit::if_near(self, held.newest.as_ref()).await,
                 small_files: files::small_files(&held).await,
+                current: held.current_status().await?,
                 table: Box::pin(TableStatus::of(&mut held)).await?,
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
                 ..Status::default()

@@ -39,8 +39,9 @@ use self::chain::check_chain;
 use self::run::{RunRemovals, RunState};
 pub use self::table::TableReport;
 use crate::error::Error;
-use crate::followers::iceberg::IcebergContext;
 use crate::followers::iceberg::identity::{REGISTER_NEWEST, USE_FIRST_PATH};
+use crate::followers::iceberg::{CurrentStatus, IcebergContext};
+use crate::followers::{Access, DatasetHead};
 use crate::untaken::Untaken;
 
 /// The scope of a verification.
@@ -75,6 +76,7 @@ impl Problem {
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
         [
+            crate::followers::iceberg::current::REBUILD,
             offsets::NOT_ERASED,
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
@@ -123,6 +125,9 @@ pub struct VerifyReport {
     /// Set if the dataset's files belong to an Iceberg table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub table: Option<TableReport>,
+    /// The state of the current-state table.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current: Option<CurrentStatus>,
     /// All problems; empty for a healthy dataset.
     pub problems: Vec<Problem>,
 }
@@ -194,7 +199,25 @@ pub fn verify_with<'a>(
             before = Some(manifest);
         }
         Box::pin(audit.check_table(context, before.as_ref())).await?;
-        Ok(audit.report)
+        let compares_rows = !options.newest_only && !options.without_data;
+        let current = Box::pin(context.current_status(
+            DatasetHead::new(place, before.as_ref(), Access::Read),
+            compares_rows,
+        ))
+        .await?;
+        audit
+            .report
+            .problems
+            .extend(current.clone().and_then(|table| {
+                Some(Problem {
+                    path: table.name,
+                    problem: table.error?,
+                })
+            }));
+        Ok(VerifyReport {
+            current,
+            ..audit.report
+        })
     })
 }
 

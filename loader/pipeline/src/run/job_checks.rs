@@ -61,8 +61,12 @@ pub(crate) async fn set_columns(
 /// Checks the schema against the job and reports every problem.
 pub(crate) fn check_schema(job: &JobConfig, schema: &TableSchema) -> Result<(), Error> {
     let mut problems = shape_problems(job, schema);
-    if let Err(problem) = job.records.validate(schema) {
-        problems.push(problem.to_string());
+    if let Err(problem) = job.record_policy().check(schema) {
+        let cause = job
+            .current
+            .as_ref()
+            .map_or("", |_| "`[current]` stores tombstones, and ");
+        problems.push(format!("{cause}{problem}"));
     }
     if let Err(problem) = job.output.parquet.validate() {
         problems.push(problem.to_string());

@@ -4,6 +4,7 @@
 //! dataset.json ─► staging ─► (take over a dead run | plan, write, read again) ─► tasks ─► assemble ─► publish
 //! ```
 
+mod change_log;
 mod failure;
 mod planning;
 mod single_task;
@@ -343,7 +344,9 @@ impl Load {
         };
         let outcome = match planned {
             Ok((plan, _)) if !plan.is_worth_publishing() => {
-                markers::write_last_checked(&driver.place, self.now_ms).await;
+                if plan.current.iter().all(|current| !current.is_behind) {
+                    markers::write_last_checked(&driver.place, self.now_ms).await;
+                }
                 Ok(Outcome::Nothing(plan.left_out))
             }
             Ok((plan, newest)) => {
@@ -468,6 +471,7 @@ impl Load {
         let changes =
             pins.and_then(|run| check_change_ignoring_case(&run.schema, &plan.schema).ok());
         let mut plan = Plan::clone(&plan);
+        Box::pin(self.check_deletes(driver, &mut plan, &selection)).await?;
         if !selection.partial
             && newest
                 .as_ref()

@@ -84,7 +84,7 @@ pub(crate) fn settings(
             .and_then(PrivacyConfig::secret)
             .as_ref(),
     )?;
-    plan.policy = job.records.policy();
+    plan.policy = job.record_policy();
     plan.parquet = job.output.parquet.clone();
     plan.avro_files = (job.output.format == FileFormat::Avro).then_some(job.output.avro);
     plan.limits.max_groups = job.limits.max_groups;

@@ -48,6 +48,8 @@ pub struct LogOffsets {
     pub complete_until: Option<i64>,
     /// Set for a mirror's copy, unless the job has reached its `end` there.
     pub freshness: Option<Freshness>,
+    /// The offset up to which the log was restored from a dataset; 0 if it was not.
+    pub restored_end: i64,
     /// Size of the log in bytes, if the broker reports it.
     pub bytes: Option<u64>,
 }
@@ -218,7 +220,9 @@ impl<'a> PositionChecker<'a> {
             }
             false => None,
         };
-        let is_other_log = has_moved || last_record == Some(RecordMatch::Different);
+        // A topic that was restored into its own cluster has lower epochs than before.
+        let is_copied = copied_epoch.is_some() && last_record == Some(RecordMatch::Same);
+        let is_other_log = has_moved || is_copied || last_record == Some(RecordMatch::Different);
         let ask = async || match copied_epoch
             .filter(|_| has_moved)
             .unwrap_or(position.leader_epoch)

@@ -28,6 +28,7 @@ use tokio::sync::OnceCell;
 
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
+pub use self::key::detect_key_format;
 pub(crate) use self::privacy::check_privacy_of_older_runs;
 pub use self::proposal::{JobProposal, propose};
 use self::sample::SampleRange;
@@ -260,6 +261,7 @@ impl<'a> InferenceInput<'a> {
             base.headers = records.has_headers();
         }
         base.connect_types = self.has_connect_types();
+        base.operation |= self.job.current.is_some() && !self.job.has_change_events();
         base.key = records.key.unwrap_or(base.key);
         let names = base
             .columns

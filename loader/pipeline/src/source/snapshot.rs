@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::protocol::copies::Freshness;
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::topic_settings::RESTORED_ENDS;
 use broker_client::selection::Selection;
 use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -281,9 +282,10 @@ impl OffsetLookup<'_> {
             self.check_positions(metadata).map(Ok).boxed(),
         )?;
         let settings = settings.unwrap_or_default();
-        let policy = settings
-            .iter()
-            .find(|setting| setting.name == "cleanup.policy");
+        let setting = |name| TopicSetting::value_in(&settings, name).unwrap_or_default();
+        let restored: BTreeMap<_, _> = (0..)
+            .zip(setting(RESTORED_ENDS).split(',').flat_map(str::parse))
+            .collect();
 
         let mut partitions = Vec::with_capacity(all.len());
         for &partition in &all {
@@ -301,7 +303,10 @@ impl OffsetLookup<'_> {
                         complete_until: complete.remove(&partition).transpose(),
                     };
                     match answers.offsets(sizes.get(&partition).copied()) {
-                        Ok(offsets) => Ok(offsets),
+                        Ok(offsets) => Ok(LogOffsets {
+                            restored_end: restored.get(&partition).copied().unwrap_or(0),
+                            ..offsets
+                        }),
                         Err(error) => Err(unplannable(error)?),
                     }
                 }
@@ -316,9 +321,7 @@ impl OffsetLookup<'_> {
         Ok(TopicSnapshot {
             topic: topic.clone(),
             topic_id: metadata.topic_id,
-            compacted: policy
-                .and_then(|policy| policy.value.as_ref())
-                .is_some_and(|policy| policy.contains("compact")),
+            compacted: setting("cleanup.policy").contains("compact"),
             origin: TopicOrigin::of_copy(topic, &settings),
             partitions,
         })

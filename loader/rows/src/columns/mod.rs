@@ -58,6 +58,8 @@ pub const KEY: &str = "_key";
 pub const HEADERS: &str = "_headers";
 /// The cluster that the record's topic belongs to, a string.
 pub const CLUSTER: &str = "_cluster";
+/// The kind of change that a row stands for, a string.
+pub const OPERATION: &str = "_op";
 /// The field that stands for a whole value that has no fields: text, raw bytes, or an Avro value other than a record.
 pub const VALUE: &str = "value";
 /// The coordinate columns, in the order in which they follow the job's columns.
@@ -118,6 +120,9 @@ pub struct TableSchema {
     /// them keeps its decimals in base64 and its times as numbers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub connect_types: bool,
+    /// Append the column [`OPERATION`]: `d` for a tombstone, and `u` for any other record. `[current]` sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub operation: bool,
 }
 
 /// One column.
@@ -226,6 +231,7 @@ impl Default for TableSchema {
             privacy: None,
             aliases: PathAliases::default(),
             connect_types: false,
+            operation: false,
         }
     }
 }
@@ -262,7 +268,7 @@ impl TableSchema {
         self.coordinates && self.key
     }
 
-    /// The fields in the order in which a transform builds them: columns, rest column, coordinates, headers, cluster.
+    /// The fields in the order in which a transform builds them: columns, rest column, coordinates, headers, cluster, operation.
     pub(crate) fn decoded_fields(&self) -> Vec<Field> {
         let mut fields: Vec<Field> = self.columns.iter().map(Column::to_arrow).collect();
         if let Some(rest) = &self.rest_column {
@@ -288,6 +294,9 @@ impl TableSchema {
             // Runs from before the column was added read as null.
             fields.push(Field::new(CLUSTER, DataType::Utf8, true));
         }
+        if self.operation {
+            fields.push(Field::new(OPERATION, DataType::Utf8, true));
+        }
         fields
     }
 
@@ -296,6 +305,7 @@ impl TableSchema {
         [
             self.headers.then_some(HEADERS),
             self.cluster.then_some(CLUSTER),
+            self.operation.then_some(OPERATION),
         ]
         .into_iter()
         .flatten()

@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use self::connect::ConnectReader;
 pub use self::converters::needs_envelope;
 use self::debezium::ChangeReader;
-pub(super) use self::debezium::{SOURCE_TIME, read_variable_decimal};
+pub(super) use self::debezium::read_variable_decimal;
+pub(crate) use self::debezium::{SOURCE, SOURCE_TIME, is_change_field, is_variable_decimal};
 pub use self::debezium::{change_columns, source_example};
-pub(crate) use self::debezium::{is_change_field, is_variable_decimal};
-pub(crate) use self::placeholders::count_placeholders;
+pub(crate) use self::placeholders::{count_placeholders, is_placeholder, restore_placeholders};
 use super::content::Content;
 use super::json::{FieldLookup, lookup, members};
 

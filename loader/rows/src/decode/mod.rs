@@ -54,7 +54,10 @@ pub use broker_schema::{Language, ParsedSchema, SchemaBundle};
 pub use self::appearance::Appearance;
 pub use self::content::{Payload, RecordPart, RowSchema};
 pub use self::envelope::{Envelope, change_columns};
-pub(crate) use self::envelope::{count_placeholders, is_change_field, is_variable_decimal};
+pub(crate) use self::envelope::{
+    SOURCE, SOURCE_TIME, count_placeholders, is_change_field, is_placeholder, is_variable_decimal,
+    restore_placeholders,
+};
 #[doc(hidden)]
 pub use self::envelope::{needs_envelope, source_example};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
@@ -213,6 +216,12 @@ impl Decoder {
     pub(crate) const fn with_owner(mut self, rules: &crate::partitioner::OwnerRules) -> Self {
         self.rows.scratch.has_epoch_millis = rules.has_epoch_millis;
         self.rows.scratch.has_lenient_text = rules.has_lenient_text;
+        self
+    }
+
+    /// Makes a record bad if its decoded key has anything that the key's column cannot hold.
+    pub(crate) const fn with_exact_keys(mut self, has_exact_keys: bool) -> Self {
+        self.rows.has_exact_keys = has_exact_keys;
         self
     }
 

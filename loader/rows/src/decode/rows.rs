@@ -24,6 +24,7 @@ pub(super) struct RowBuilder {
     key: Option<(usize, String)>,
     /// True if a null key makes its record bad.
     needs_key: bool,
+    pub(super) has_exact_keys: bool,
 }
 
 impl RowBuilder {
@@ -36,6 +37,7 @@ impl RowBuilder {
             rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
             scratch: Scratch::new(rest.is_some()),
             key: None,
+            has_exact_keys: false,
             needs_key,
         }
     }
@@ -74,12 +76,17 @@ impl RowBuilder {
         };
         let scratch = &mut self.scratch;
         scratch.rest.text.pop();
-        let leftover = scratch.rest.len();
+        let (leftover, unknown_fields) = (scratch.rest.len(), scratch.unknown_fields);
         field.column.truncate(field.column.len() - 1);
         decode_json_text(&mut field.column, !self.needs_key, json, scratch).map_err(|fault| {
             scratch.path.push(KEY_FIELD.to_owned());
             json::describe(fault, json.as_bytes(), &scratch.path)
         })?;
+        if self.has_exact_keys
+            && (scratch.rest.len() > leftover || scratch.unknown_fields > unknown_fields)
+        {
+            return Err("the key has other fields or types than its column, so `[current]` cannot compare it".to_owned());
+        }
         field.count_rounded(scratch);
         scratch.rest.name(0, leftover, KEY_FIELD);
         scratch.rest.close(0, '}');

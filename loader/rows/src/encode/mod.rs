@@ -12,6 +12,8 @@ pub mod avro;
 mod dictionary;
 mod direct;
 mod hive3;
+#[doc(hidden)]
+pub mod json;
 mod leaves;
 mod nan;
 pub mod parquet;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::columns::TableSchema;
+use crate::columns::{TableSchema, is_of_key};
 
 /// A record without a value (null). A value of 0 bytes is a bad record, not a tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -65,7 +65,11 @@ impl RecordPolicy {
         if self.tombstones != TombstonePolicy::Write {
             return Ok(());
         }
-        if !schema.stores_key() {
+        let has_decoded_key = schema
+            .columns
+            .iter()
+            .any(|column| is_of_key(column.json_key()));
+        if !(schema.stores_key() || has_decoded_key) {
             return Err(PolicyProblem::NoCoordinates);
         }
         match schema.columns.iter().find(|column| !column.nullable) {

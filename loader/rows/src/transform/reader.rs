@@ -8,9 +8,10 @@ use jiff::tz::TimeZone;
 
 use super::{TransformError, TransformSettings};
 use crate::aliases::{AliasSources, PathAliases};
-use crate::columns::{Column, TableSchema};
+use crate::columns::{Column, TableSchema, is_of_key};
 use crate::decode::{
     Decoder, FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, count_placeholders,
+    restore_placeholders,
 };
 use crate::filter::Filter;
 use crate::privacy::Redactor;
@@ -24,6 +25,8 @@ pub(super) struct RecordReader {
     filter: Option<Filter>,
     pub(super) redactor: Option<Redactor>,
     has_envelope: bool,
+    /// True if a current-state table needs the placeholders, and the truncates, which have no key.
+    is_change_log: bool,
     /// The placeholders and the unopened values in the finished rows.
     findings: Untaken,
     aliases: PathAliases,
@@ -52,6 +55,9 @@ impl RecordReader {
             values: Decoder::for_format(format, &schema.before_redaction())?
                 .in_zone(zone)
                 .with_owner(&settings.owner)
+                .with_exact_keys(schema.columns.iter().any(|column| {
+                    is_of_key(column.json_key()) && settings.row_key.contains(&column.name)
+                }))
                 .withholding(is_private),
             keys: keys.map(|keys| Box::new(keys.withholding(is_private))),
             filter: filter.transpose()?,
@@ -59,6 +65,7 @@ impl RecordReader {
                 .privacy
                 .clone()
                 .map(|privacy| Redactor::new(privacy, format)),
+            is_change_log: !settings.row_key.is_empty(),
             has_envelope: format.has_envelope(),
             findings: Untaken::default(),
             aliases: schema.aliases.clone(),
@@ -101,7 +108,9 @@ impl RecordReader {
         })?;
         let key = key.as_deref().unwrap_or("null");
         self.values.set_key(key);
-        filter.map_or(Ok(true), |filter| filter.takes_key(key))
+        filter
+            .filter(|_| !self.is_change_log || record.key.is_some())
+            .map_or(Ok(true), |filter| filter.takes_key(key))
     }
 
     pub(super) fn learn(&mut self, id: SchemaId, schema: FoundSchema) {
@@ -148,10 +157,17 @@ impl RecordReader {
         if self.has_envelope {
             count_placeholders(columns, &arrays, &mut self.findings);
         }
-        match &self.redactor {
-            Some(redactor) => redactor.rows(columns, &arrays, &mut self.findings),
-            None => Ok(arrays),
+        let Some(redactor) = &self.redactor else {
+            return Ok(arrays);
+        };
+        let mut redacted = redactor.rows(columns, &arrays, &mut self.findings)?;
+        if self.is_change_log {
+            arrays
+                .iter()
+                .zip(&mut redacted)
+                .for_each(|(plain, masked)| restore_placeholders(plain, masked));
         }
+        Ok(redacted)
     }
 
     /// Adds the leftovers to an account, except the excluded fields and those inside masked ones.

@@ -37,6 +37,9 @@ pub struct TransformSettings {
     /// True if an event time outside the window falls through to the next source, and does not make its record bad.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_bad_times: bool,
+    /// The columns that identify a row of a current-state table; empty without one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_key: Vec<String>,
     /// Asks for [`OrderedRows::values`], unless the schema has privacy rules.
     #[serde(skip)]
     pub keeps_values: bool,
@@ -56,6 +59,7 @@ impl TransformSettings {
             field_ids: None,
             owner: OwnerRules::default(),
             keeps_bad_times: false,
+            row_key: Vec::new(),
             keeps_values: false,
         }
     }

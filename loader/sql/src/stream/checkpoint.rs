@@ -1,10 +1,9 @@
 //! The state from which a statement continues, and the compacted topic that holds it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use broker_client::protocol::ErrorCode;
-use broker_client::protocol::ids::TopicName;
-use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, ProducerRecord};
+use broker_client::checkpoints::CheckpointTopic;
+use broker_client::{Client, IsolationLevel, ProducerRecord};
 use loader_dataset::envelope::{self, Document};
 use loader_pipeline::error::Exit;
 use serde::{Deserialize, Serialize};
@@ -14,10 +13,6 @@ use super::schedule::Schedule;
 use crate::error::Error;
 use crate::settings::Destination;
 
-/// Small segments let compaction keep the topic quick to read.
-const TOPIC_SETTINGS: [(&str, &str); 2] =
-    [("cleanup.policy", "compact"), ("segment.bytes", "8388608")];
-const MAX_BATCH_BYTES: usize = 64 << 20;
 pub(super) const START_OVER: &str =
     "to start over, give another --name; --from sets the first window";
 
@@ -88,8 +83,7 @@ impl Checkpoint {
 /// The checkpoints of one instance of a statement, in the topic `RESULTS.checkpoints`.
 #[derive(Debug)]
 pub(super) struct CheckpointStore {
-    client: Client,
-    topic: TopicName,
+    topic: CheckpointTopic,
     name: String,
     /// The name, then the selected partitions.
     pub(super) key: String,
@@ -103,39 +97,25 @@ impl CheckpointStore {
         partitions: &BTreeSet<i32>,
     ) -> Result<Self, Error> {
         let Destination { topic, name, .. } = destination;
-        let topic: TopicName = format!("{topic}.checkpoints").parse().map_err(|error| {
+        let topic = CheckpointTopic::of(client, topic).map_err(|error| {
             Error::refused(
                 format!("{topic} can have no topic for its checkpoints"),
                 "choose a shorter name",
             )
             .caused_by(error)
         })?;
-        let failed = |error: broker_client::Error| {
-            let remedy = format!(
-                "have it created: logferry topics create {topic} --partitions 1 --config cleanup.policy=compact"
-            );
+        topic.create_if_missing().await.map_err(|error| {
             Error::new(
                 Exit::Unavailable,
-                format!("cannot create the topic {topic}"),
-                remedy,
+                format!("cannot create the topic {}", topic.name),
+                topic.remedy(),
             )
             .caused_by(error)
-        };
-        let found = client.topics(Some(std::slice::from_ref(&topic))).await?;
-        if found
-            .iter()
-            .any(|found| found.error == Some(ErrorCode::UnknownTopicOrPartition))
-        {
-            match client.create_topic(&topic, 1, -1, &TOPIC_SETTINGS).await {
-                Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
-                created => created.map_err(failed)?,
-            }
-        }
+        })?;
         let key = partitions
             .iter()
             .fold(name.clone(), |key, partition| format!("{key}/{partition}"));
         Ok(Self {
-            client: client.clone(),
             name: name.clone(),
             topic,
             key,
@@ -143,10 +123,7 @@ impl CheckpointStore {
     }
 
     pub(super) fn record(&self, checkpoint: &Checkpoint) -> Result<ProducerRecord, Error> {
-        let value = envelope::encode(checkpoint)?;
-        Ok(ProducerRecord::new(self.topic.clone(), value)
-            .with_partition(0)
-            .with_key(self.key.clone()))
+        Ok(self.topic.record(&self.key, envelope::encode(checkpoint)?))
     }
 
     /// Returns the last committed checkpoint, if a statement with the initial state `wanted` may continue from it.
@@ -159,8 +136,12 @@ impl CheckpointStore {
         up_to: IsolationLevel,
     ) -> Result<Option<Checkpoint>, Error> {
         let mut own = None;
-        for (key, value) in self.newest_values(up_to).await? {
-            let about = format!("the checkpoint `{key}` in {}", self.topic);
+        for (key, value) in self
+            .topic
+            .newest_values(up_to, &|key| key.split('/').next() == Some(&self.name))
+            .await?
+        {
+            let about = format!("the checkpoint `{key}` in {}", self.topic.name);
             let stored: Checkpoint = envelope::decode(&value).map_err(|damage| {
                 let remedy = format!("use the build that wrote it or a newer one; {START_OVER}");
                 Error::new(Exit::Failed, format!("{about} cannot be read"), remedy)
@@ -183,44 +164,6 @@ impl CheckpointStore {
             }
         }
         Ok(own)
-    }
-
-    /// Returns the newest value of each instance with this name.
-    async fn newest_values(
-        &self,
-        up_to: IsolationLevel,
-    ) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let mut logs = self.client.log_ranges(&self.topic, &[0], up_to).await?;
-        let offsets = logs
-            .remove(&0)
-            .ok_or_else(|| Error::internal("the end of the checkpoints is unknown"))??;
-        let mut fetch =
-            self.client
-                .fetch_range(self.topic.clone(), 0, offsets, FetchOptions::default());
-        let damaged = |error| {
-            Error::new(
-                Exit::Data,
-                format!("a batch in {} is damaged", self.topic),
-                "repair the log, or delete the topic to start over",
-            )
-            .caused_by(error)
-        };
-        let mut newest = BTreeMap::new();
-        while let Some(fetched) = fetch.next().await? {
-            if fetched.kind != BatchKind::Data {
-                continue;
-            }
-            for record in &fetched.batch.records(MAX_BATCH_BYTES).map_err(damaged)? {
-                let record = record.map_err(damaged)?;
-                let key = String::from_utf8_lossy(record.key.unwrap_or_default()).into_owned();
-                match record.value {
-                    _ if key.split('/').next() != Some(&self.name) => None,
-                    Some(value) => newest.insert(key, value.to_vec()),
-                    None => newest.remove(&key),
-                };
-            }
-        }
-        Ok(newest)
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct Archive {
     pub(super) summary: RunSummary,
     pub(super) removals: Removals,
     is_table: bool,
+    /// True for a current-state table, which has no directories.
+    is_current: bool,
 }
 
 /// The things that the runs have no rows for.
@@ -106,6 +108,7 @@ impl Archive {
             summary: RunSummary::default(),
             removals: Removals::default(),
             is_table: false,
+            is_current: false,
         };
         let snapshot = match dataset.snapshot().await {
             Err(loader_pipeline::error::Error::NoDataset { .. }) => return Ok(archive),
@@ -134,6 +137,41 @@ impl Archive {
         if let Some(contents) = contents {
             archive.take_table(contents);
         }
+        Ok(archive)
+    }
+
+    /// Reads the dataset's current-state table, and warns of the changes that it lacks.
+    pub(crate) async fn open_current(
+        table: &str,
+        dataset: &OpenDataset,
+        omissions: &Omissions,
+    ) -> Result<Self, Error> {
+        let snapshot = dataset.snapshot().await?;
+        let contents = snapshot.current_contents().await?.ok_or_else(|| {
+            Error::refused(
+                format!("{table} does not exist yet"),
+                "run `logferry load JOB`",
+            )
+        })?;
+        for warning in snapshot
+            .current_status()
+            .await?
+            .iter()
+            .flat_map(|status| status.warnings())
+        {
+            omissions.observer.warn(&format!("{table}: {warning}"));
+        }
+        let (summary, _) = snapshot.summarize(|_| {}).await?;
+        let mut archive = Self {
+            place: dataset.place.clone(),
+            newest: None,
+            files: Vec::new(),
+            summary,
+            removals: Removals::default(),
+            is_table: true,
+            is_current: true,
+        };
+        archive.take_table(contents);
         Ok(archive)
     }
 
@@ -203,9 +241,11 @@ impl Archive {
         let shape =
             planned.or_else(|| self.newest.as_ref().map(|run| (&run.grouping, &run.schema)));
         let has_runs = !self.is_table && next.is_none_or(|plan| plan.table.is_none());
-        shape.map_or_else(DirectoryKeys::default, |(grouping, schema)| {
-            DirectoryKeys::new(grouping, schema, has_runs)
-        })
+        shape
+            .filter(|_| !self.is_current)
+            .map_or_else(DirectoryKeys::default, |(grouping, schema)| {
+                DirectoryKeys::new(grouping, schema, has_runs)
+            })
     }
 
     /// Returns the files that may hold matching rows.

@@ -202,19 +202,28 @@ impl TableScan {
                     .await)
             }
         });
+        let remedy = "a column of this run has another type in later runs; select the runs with `where run …`";
         let conformed = stored.map(move |rows| {
             let rows = rows?;
-            self.table.omissions.observer.advanced(rows.num_rows() as u64);
+            self.table
+                .omissions
+                .observer
+                .advanced(rows.num_rows() as u64);
             let key = |field: &Field| {
-if let Some(source) = file.key_sources().iter().find(|source| source.column.name() == field.name()) { return source.values(&rows, field); }
+                if let Some(source) = file
+                    .key_sources()
+                    .iter()
+                    .find(|source| source.column.name() == field.name())
+                {
+                    return source.values(&rows, field);
+                }
                 let value = keys::values(field, [file.path.as_str()].into_iter())?;
                 take(&value, &UInt32Array::from_value(0, rows.num_rows()), None)
             };
             let inputs = columns::conform(&rows, &self.inputs, &self.table.keys, key);
-            inputs.and_then(|inputs| self.table.fields.assemble(&inputs, &self.columns)).map_err(|error| {
-                let remedy = "a column of this run has another type in later runs; select the runs with `where run …`";
-                file.unreadable(&archive.place, error).with_remedy(remedy)
-            })
+            inputs
+                .and_then(|inputs| self.table.fields.assemble(&inputs, &self.columns))
+                .map_err(|error| file.unreadable(&archive.place, error).with_remedy(remedy))
         });
         Ok(conformed.boxed())
     }

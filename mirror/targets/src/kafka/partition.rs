@@ -316,16 +316,32 @@ impl PartitionWriter {
     /// Returns true if the partition never held a record. Markers do not count: Kafka writes them by topic
     /// name, so the marker of a transaction into a deleted copy can land in the recreated one.
     async fn is_fresh(&self) -> Result<bool, TargetError> {
+        self.has_no_records_from(0, IsolationLevel::ReadUncommitted)
+            .await
+    }
+
+    pub(super) async fn has_foreign_records(&self) -> Result<bool, TargetError> {
+        let end = self.translate(self.look().await?.offset).unwrap_or(0);
+        Ok(!self
+            .has_no_records_from(end, IsolationLevel::ReadCommitted)
+            .await?)
+    }
+
+    async fn has_no_records_from(
+        &self,
+        start: i64,
+        isolation: IsolationLevel,
+    ) -> Result<bool, TargetError> {
         let options = FetchOptions {
-            isolation: IsolationLevel::ReadUncommitted,
+            isolation,
             prefetch_bytes: None,
         };
-        let (topic, all) = (self.topic.clone(), 0..self.log_end().await?);
+        let (topic, all) = (self.topic.clone(), start..self.log_end().await?);
         let mut range = self.client.fetch_range(topic, self.partition, all, options);
         loop {
             match range.next().await {
                 Ok(None) => return Ok(true),
-                Ok(Some(fetched)) if fetched.kind == BatchKind::Control => {}
+                Ok(Some(fetched)) if fetched.kind != BatchKind::Data => {}
                 Ok(Some(_)) | Err(Error::OffsetOutOfRange { .. }) => return Ok(false),
                 Err(error) => return Err(write_error(&error)),
             }

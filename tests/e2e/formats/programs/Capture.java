@@ -55,6 +55,7 @@ public final class Capture {
         settings.put("database.dbname", "postgres");
         settings.put("table.include.list", "public.items");
         settings.put("signal.data.collection", "public.signals");
+        settings.put("skipped.operations", "none");
         return settings;
     }
 

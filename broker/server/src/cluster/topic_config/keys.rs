@@ -4,7 +4,8 @@
 use broker_client::TopicOrigin;
 use broker_common::quantity::millis;
 use broker_protocol::topic_settings::{
-    CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION, VISIBILITY,
+    CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
+    RESTORED_ENDS, RESTORED_FIRST_RUN, VISIBILITY,
 };
 use bytesize::ByteSize;
 
@@ -68,6 +69,8 @@ enum Allowed {
     Retention,
     /// A cluster id and a topic name.
     Origin,
+    /// Offsets, separated by commas.
+    Offsets,
 }
 
 /// One row of the table.
@@ -94,7 +97,7 @@ impl ConfigKey {
     pub(crate) fn kind(&self) -> ConfigType {
         match self.allowed {
             Allowed::Words(_) | Allowed::Retention | Allowed::Origin => ConfigType::Text,
-            Allowed::WordList(_) | Allowed::Replicas => ConfigType::List,
+            Allowed::WordList(_) | Allowed::Replicas | Allowed::Offsets => ConfigType::List,
             Allowed::Int(..) => ConfigType::Int,
             Allowed::LongAtLeast(_) => ConfigType::Long,
             Allowed::Ratio => ConfigType::Double,
@@ -163,6 +166,14 @@ impl ConfigKey {
             ),
             Allowed::Origin if value.is_empty() || TopicOrigin::parse(value).is_some() => Ok(()),
             Allowed::Origin => refuse("must have the form CLUSTER_ID/TOPIC".to_owned()),
+            Allowed::Offsets
+                if value
+                    .split_terminator(',')
+                    .all(|offset| offset.parse::<u64>().is_ok()) =>
+            {
+                Ok(())
+            }
+            Allowed::Offsets => refuse("must be offsets, separated by commas".to_owned()),
             Allowed::Boolean if matches!(value, "true" | "false") => Ok(()),
             Allowed::Boolean => refuse("must be true or false".to_owned()),
         }
@@ -328,6 +339,18 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         Allowed::Retention,
         "",
         "logferry only: the retention settings of the source topic, as last seen before any promotion.",
+    ),
+    kept(
+        RESTORED_ENDS,
+        Allowed::Offsets,
+        "",
+        "logferry only: the offset up to which `logferry restore` has filled each partition.",
+    ),
+    kept(
+        RESTORED_FIRST_RUN,
+        Allowed::LongAtLeast(0),
+        "1",
+        "logferry only: the first run that `logferry restore` has read.",
     ),
     enforced(
         VISIBILITY,

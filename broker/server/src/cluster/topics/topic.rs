@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_protocol::topic_settings::RESTORE_SOURCE_PREFIX;
 use broker_protocol::{ErrorCode, TopicName};
 use uuid::Uuid;
 
@@ -130,6 +131,10 @@ impl Topic {
     pub(crate) fn check_own(&self) -> Result<(), String> {
         match &self.mirror {
             None => Ok(()),
+            Some(source) if source.cluster_id.starts_with(RESTORE_SOURCE_PREFIX) => Err(format!(
+                "topic {} is being restored; wait for `logferry restore`, or repeat it",
+                self.name
+            )),
             Some(MirrorOf { cluster_id, .. }) => Err(format!(
                 "topic {} is a mirror of a topic in cluster {cluster_id}; \
                  write to its source, or promote it with `logferry mirror promote`, which deletes its setting {MIRROR}",

@@ -1,15 +1,11 @@
 //! Prepares a table for the next run: creates it, commits new columns, and finds the ids that the run's files carry.
 
-use std::collections::BTreeMap;
-
-use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_number;
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::manifest::{FileKind, Manifest, TablePin};
 use loader_dataset::plan::Plan;
-use loader_iceberg::catalog::CommitOutcome;
-use loader_iceberg::commit::{Commit, NewTable};
+use loader_iceberg::commit::Commit;
 use loader_iceberg::evolution::{FittedColumns, fit};
 use loader_iceberg::schema::{Field, Schema, Type};
 use loader_rows::columns::ColumnType;
@@ -20,14 +16,9 @@ use super::context::IcebergContext;
 use super::follower::{TableChange, TableFollower, TableState};
 use super::owner::{self, ADOPTED_KEY};
 use super::partitions::PartitionLayout;
-use super::position::Position;
 use crate::columns::TableSchema;
 use crate::error::{Error, Exit, chain, refused};
 use crate::followers::{Access, DatasetHead, Planning};
-use crate::now_ms;
-
-/// The earlier metadata files that a new table keeps. Each repeats all snapshots.
-const METADATA_VERSIONS: (&str, &str) = ("write.metadata.previous-versions-max", "10");
 
 /// Lets the table catch up, gives it the plan's columns, and returns the plan's pin. If the table cannot be reached, a
 /// run with the same columns as the last can still be planned, unless there is a change to accept.
@@ -131,6 +122,9 @@ pub(super) async fn check(
 ) -> Result<String, Error> {
     let dataset = Dataset::read(at.place).await?.map(|dataset| dataset.uuid);
     let follower = context.follower_of(at, dataset.unwrap_or_default()).await?;
+    if let Some(current) = context.current(&follower)? {
+        current.table.open_if_any().await?;
+    }
     let state = match at.pin() {
         Some(_) => Some(follower.open().await?),
         None => follower.open_if_any().await?,
@@ -234,54 +228,7 @@ impl<'a> FitColumns<'a> {
         .map_err(|problem| misfit(follower, &problem))?;
         let layout =
             PartitionLayout::new(&self.plan.grouping, &self.schema, &ids_of(&fitted.written));
-        let DatasetLocation {
-            store,
-            layout: paths,
-        } = &follower.place;
-        let (table_store, path) = match &follower.config.location {
-            Some(location) => follower.io.locate(location).await?,
-            None => (std::sync::Arc::clone(store), paths.iceberg()),
-        };
-        if paths.root().starts_with(&path) {
-            let problem = "the dataset lies inside `iceberg.location`, where other tools delete unknown files";
-            return Err(refused(
-                problem,
-                "choose another location, or leave the key out",
-            ));
-        }
-        let mut properties = BTreeMap::from([
-            (
-                METADATA_VERSIONS.0.to_owned(),
-                METADATA_VERSIONS.1.to_owned(),
-            ),
-            Position::before_first_run(paths.root().to_string()).property(follower.dataset),
-        ]);
-        properties.extend(follower.config.properties.clone());
-        // A REST catalog chooses the place in a bucket, unless it demands one.
-        let may_choose = follower.place.is_in_bucket()
-            && follower.config.has_rest_catalog()
-            && follower.config.location.is_none();
-        let mut created = Ok(());
-        for location in may_choose
-            .then(String::new)
-            .into_iter()
-            .chain([table_store.uri(&path)])
-        {
-            let table = NewTable::new(
-                location,
-                fitted.table.clone(),
-                &layout.fields,
-                properties.clone(),
-                now_ms(),
-            );
-            match follower.entry.create(&table).await? {
-                CommitOutcome::Unknown(error) if follower.open_if_any().await?.is_none() => {
-                    created = Err(error.into());
-                }
-                _ => return Ok(()),
-            }
-        }
-        created
+        follower.create(&fitted.table, &layout.fields, None).await
     }
 
     fn is_adopted(&self, state: &TableState) -> bool {

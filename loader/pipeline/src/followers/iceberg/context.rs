@@ -14,7 +14,7 @@ use loader_iceberg::catalog::{
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::FileLister;
 use loader_rows::partitioner::EventTimeSource;
-use loader_store::Stores;
+use loader_store::{StorePath, Stores};
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead};
 use crate::job::clients::metastore_at;
 use crate::job::placeholders::{name_in, placeholder};
-use crate::job::{IcebergConfig, JobConfig};
+use crate::job::{CurrentConfig, IcebergConfig, JobConfig};
 
 /// The means to reach the tables of a job's datasets.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub struct IcebergContext {
     pub(super) job: Option<JobConfig>,
     stores: Arc<Stores>,
     catalog: OnceCell<Catalog>,
+    /// Held during a step of a current-state table, which may take all of `engine.memory`.
+    pub(super) memory: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Clone)]
@@ -49,6 +51,7 @@ impl IcebergContext {
             job: job.cloned(),
             stores,
             catalog: OnceCell::new(),
+            memory: tokio::sync::Mutex::default(),
         }
     }
 
@@ -106,7 +109,7 @@ impl IcebergContext {
         at: DatasetHead<'_>,
         dataset: Uuid,
     ) -> Result<TableFollower, Error> {
-        let (place, pin, access) = (at.place, at.pin(), at.access);
+        let (place, pin) = (at.place, at.pin());
         let (config, catalog) = if let Some(config) = self.settings(place) {
             let catalog = self
                 .catalog
@@ -126,13 +129,43 @@ impl IcebergContext {
         if pin.is_none() {
             refuse_uri_delimiters(place, &config)?;
         }
+        self.follower_in(at, dataset, (config, catalog), place.layout.iceberg())
+    }
+
+    /// Returns the follower of the current-state table that belongs to the table of `log`.
+    pub(super) fn follower_of_current(
+        &self,
+        log: &TableFollower,
+        current: &CurrentConfig,
+    ) -> Result<TableFollower, Error> {
+        let mut config = log.config.clone();
+        let beside = |name: String| format!("{}_current", name.trim_end_matches('/'));
+        config.table = current.table.clone().or_else(|| config.table.map(beside));
+        config.location = config.location.map(beside);
+        let catalog = self.catalog.get().cloned().unwrap_or(Catalog::None);
+        self.follower_in(
+            DatasetHead::new(&log.place, None, log.access),
+            log.dataset,
+            (self.with_topic(config, &log.place), catalog),
+            log.place.layout.current(),
+        )
+    }
+
+    fn follower_in(
+        &self,
+        at: DatasetHead<'_>,
+        dataset: Uuid,
+        (config, catalog): (IcebergConfig, Catalog),
+        home: StorePath,
+    ) -> Result<TableFollower, Error> {
+        let (place, pin, access) = (at.place, at.pin(), at.access);
         let io = FileIo::new(Arc::clone(&place.store), Arc::clone(&self.stores));
         let name = config.table.as_deref().unwrap_or_default();
         let entry: Box<dyn CatalogEntry> = match catalog {
             Catalog::None => Box::new(PathEntry::new(
                 io.clone(),
                 Arc::clone(&place.store),
-                place.layout.iceberg(),
+                home.clone(),
                 access == Access::Read,
             )),
             Catalog::Rest(catalog) => {
@@ -155,6 +188,7 @@ impl IcebergContext {
             dataset,
             pinned: pin.cloned(),
             is_original: OnceCell::new(),
+            home,
             access,
             entry,
             lister: FileLister::new(io.clone(), event_time_id),
@@ -179,9 +213,15 @@ impl IcebergContext {
 
     /// Returns the job's `[iceberg]` with the dataset's topic in place of the placeholder.
     fn settings(&self, place: &DatasetLocation) -> Option<IcebergConfig> {
-        let job = self.job.as_ref()?;
-        let mut config = job.table()?.clone();
-        if let Some((placeholder, topic)) = placeholder(job).zip(name_in(job, &place.uri())) {
+        Some(self.with_topic(self.job.as_ref()?.table()?.clone(), place))
+    }
+
+    fn with_topic(&self, mut config: IcebergConfig, place: &DatasetLocation) -> IcebergConfig {
+        if let Some((placeholder, topic)) = self
+            .job
+            .as_ref()
+            .and_then(|job| placeholder(job).zip(name_in(job, &place.uri())))
+        {
             config.table = config
                 .table
                 .map(|name| name.replace(placeholder, &loader_hive::escape(topic.as_str())));
@@ -189,7 +229,7 @@ impl IcebergContext {
                 .location
                 .map(|uri| uri.replace(placeholder, topic.as_str()));
         }
-        Some(config)
+        config
     }
 
     async fn connect(

@@ -16,6 +16,7 @@ use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
 use loader_iceberg::listing::{FileLister, LiveFile, LiveFiles};
 use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_store::StorePath;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
 
@@ -41,6 +42,8 @@ pub(crate) const ACCEPT_ROLLBACK: &str = "to go on from its present state, witho
 pub(crate) struct TableFollower {
     pub(crate) place: DatasetLocation,
     pub(super) dataset: Uuid,
+    /// The table's location, unless the job or a catalog chooses another.
+    pub(super) home: StorePath,
     /// The table that the dataset's runs belong to; `None` before the first.
     pub(crate) pinned: Option<TablePin>,
     /// False for a copy of the dataset on another file system.
@@ -116,6 +119,11 @@ impl TableFollower {
         self.entry.name()
     }
 
+    /// Returns true for a current-state table.
+    pub(crate) fn is_current(&self) -> bool {
+        self.home == self.place.layout.current()
+    }
+
     /// The directory below which rewritten files lie, and the files of runs that write in place.
     pub(crate) fn data_directory(&self, state: &TableState) -> String {
         state
@@ -182,7 +190,7 @@ impl TableFollower {
         listed.is_ok_and(|(_, live)| files.iter().any(|file| !live.data.contains_key(&file.uri)))
     }
 
-    pub(super) async fn open_if_any(&self) -> Result<Option<TableState>, Error> {
+    pub(crate) async fn open_if_any(&self) -> Result<Option<TableState>, Error> {
         let last_commit = match &self.pinned {
             Some(pin) => Some(LastCommit::read(&self.place, pin).await?),
             None => None,
@@ -196,6 +204,19 @@ impl TableFollower {
             .await?;
         if let Some(last) = &last_commit {
             self.refuse_outdated_entry(metadata, &position, last)?;
+        }
+        if let Some(current) = &mut position.current {
+            if !metadata.follows_only_by(position.snapshot_id, &["replace"]) {
+                current.demand_rebuild();
+            }
+            return Ok(Some(TableState {
+                table,
+                position,
+                has_position,
+                expired: Vec::new(),
+                descent: Descent::Proven,
+                last_commit,
+            }));
         }
         // The walk needs a snapshot that names its last run, because that shows the table's runs after a rollback.
         let ends_walk = |snapshot: &Snapshot| {
@@ -279,6 +300,16 @@ impl TableFollower {
             )
         };
         let mut positions = Position::all_of(metadata).map_err(unreadable)?;
+        if self.is_current()
+            && !positions
+                .iter()
+                .any(|(dataset, position)| *dataset == self.dataset && position.current.is_some())
+        {
+            return Err(refused(
+                format!("the table {name} exists, and is not this dataset's current-state table"),
+                "choose another `current.table`, or drop that table",
+            ));
+        }
         if let Some((_, other)) = positions
             .iter()
             .find(|(dataset, _)| *dataset != self.dataset)

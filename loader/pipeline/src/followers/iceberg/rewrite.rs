@@ -116,10 +116,15 @@ impl<'a> Rewriter<'a> {
         state: &TableState,
         writer: Uuid,
     ) -> Result<Self, Error> {
+        let columns = state.metadata().schema()?.to_arrow();
         Ok(Self {
             follower,
             directory: format!("{}/{writer}", follower.data_directory(state)),
-            schema: run_column::append_to(state.metadata().schema()?.to_arrow().fields()),
+            schema: if follower.is_current() {
+                columns
+            } else {
+                run_column::append_to(columns.fields())
+            },
             started_ms: now_ms(),
             parquet: owner::with_codec(&follower.parquet, state.metadata()),
             unsent: Vec::new(),
@@ -161,6 +166,26 @@ impl<'a> Rewriter<'a> {
         input: &LiveFile,
         rows: u64,
     ) -> Result<(i32, DataFile), Error> {
+        let mut file = self.close_unpartitioned(output).await?;
+        if file.rows != rows {
+            let problem = format!(
+                "has {} rows, but the table counts {rows} for the files that it replaces, such as {}",
+                file.rows, input.uri
+            );
+            return Err(Error::Inconsistent {
+                path: self.follower.io.locate(&file.uri).await?.1,
+                problem,
+            });
+        }
+        file.partition.clone_from(&input.partition);
+        Ok((input.spec_id, file))
+    }
+
+    /// Ends the last file.
+    pub(super) async fn close_unpartitioned(
+        &mut self,
+        output: FileOutput,
+    ) -> Result<DataFile, Error> {
         let (store, part) = self
             .follower
             .io
@@ -181,22 +206,14 @@ impl<'a> Rewriter<'a> {
             PendingFile::at(&*store, part).put_if_absent(&path).await?;
         }
         failpoint!("rewrite.written");
-        let opened = ParquetFile::open(StoredFile::new(store, path.clone(), bytes)).await?;
-        let file = DataFile::of_parquet(
+        let opened = ParquetFile::open(StoredFile::new(store, path, bytes)).await?;
+        Ok(DataFile::of_parquet(
             uri,
             bytes,
-            input.partition.clone(),
+            Vec::new(),
             opened.footer(),
             &self.follower.time_paths,
-        );
-        if file.rows != rows {
-            let problem = format!(
-                "has {} rows, but the table counts {rows} for the files that it replaces, such as {}",
-                file.rows, input.uri
-            );
-            return Err(Error::Inconsistent { path, problem });
-        }
-        Ok((input.spec_id, file))
+        ))
     }
 
     /// Copies a file without the rows at these positions, and without those that were already hidden. The caller has checked
@@ -309,6 +326,16 @@ impl TableChange for Replace<'_> {
         }
         if change.removed.is_empty() {
             return Ok(None);
+        }
+        if follower.is_current() {
+            let deletes = Vec::from_iter(
+                change
+                    .removed
+                    .iter()
+                    .flat_map(|file| files.own_deletes(file))
+                    .cloned(),
+            );
+            change.removed.extend(deletes);
         }
         // A sweep that finds the directory gone after this check makes the commit fail before it deletes the outputs.
         if !self.staging.exists().await? {

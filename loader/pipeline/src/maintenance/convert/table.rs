@@ -49,7 +49,8 @@ pub(super) struct SpanRows<'a> {
 /// The run and the task that have retried some offsets, by topic and partition.
 type RetriedOffsets = BTreeMap<(String, i32), Vec<((RunNumber, u32), OffsetSet)>>;
 
-/// Fails unless each row can be assigned to one run. Rows that another writer has rewritten have only their offsets.
+/// Returns the offsets that retries have loaded, since rows that another writer has rewritten have only their offsets.
+/// It fails unless each row can be assigned to one run.
 async fn trace_runs(old: &OpenDataset, position: &Position) -> Result<RetriedOffsets, Error> {
     let advice = "copy the table with that writer, and let a new job adopt the copy, with `source.start = \"offsets:FILE\"`";
     let (mut runs, mut retried) = (Runs::of(&old.place).await?, RetriedOffsets::new());

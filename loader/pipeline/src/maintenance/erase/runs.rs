@@ -41,6 +41,25 @@ pub(super) async fn erase(
     search: &mut Search,
     staging: Option<&Staging>,
 ) -> Result<(), Error> {
+    let before = search.report.clone();
+    match Box::pin(search_once(dataset, in_table, search, staging)).await {
+        // Another command has claimed the number of the removal record, so the replacements are outdated.
+        Err(Error::Table {
+            exit: Exit::Fenced, ..
+        }) => {
+            search.report = before;
+            Box::pin(search_once(dataset, in_table, search, staging)).await
+        }
+        searched => searched,
+    }
+}
+
+async fn search_once(
+    dataset: &OpenDataset,
+    in_table: RunNumber,
+    search: &mut Search,
+    staging: Option<&Staging>,
+) -> Result<(), Error> {
     let (place, mut snapshot) = (&dataset.place, dataset.snapshot().await?);
     if let Some(newest) = snapshot.newest.as_ref().filter(|_| staging.is_some()) {
         rewind_cleanup::finish(place, newest).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use loader_dataset::commit::staging::Staging;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFile, LiveFiles, manifests};
-use loader_iceberg::metadata::MAIN;
+use loader_iceberg::metadata::{MAIN, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
 use loader_rows::partitioner::reveals_values;
 
@@ -74,17 +74,7 @@ pub(super) async fn erase(
             eraser.search.add_lost_rules(&state.position.masks);
             let with_offsets: u64 = eraser.counted.values().map(ErasedOffsets::rows).sum();
             eraser.search.report.rows += with_offsets + eraser.rows_without_offsets;
-            eraser.search.report.table = Some(RetainedFiles {
-                until_ms: table
-                    .collects_garbage()
-                    .then(|| now_ms().saturating_add(table.max_snapshot_age_ms())),
-                refs: table
-                    .refs
-                    .keys()
-                    .filter(|name| *name != MAIN)
-                    .cloned()
-                    .collect(),
-            });
+            eraser.search.report.table = Some(RetainedFiles::of(table));
             return Ok(state.position);
         }
     }
@@ -96,6 +86,32 @@ pub(super) async fn erase(
         ),
         remedy: "erase again while no compaction is running".to_owned(),
     })
+}
+
+impl RetainedFiles {
+    fn of(table: &TableMetadata) -> Self {
+        Self {
+            until_ms: table
+                .collects_garbage()
+                .then(|| now_ms().saturating_add(table.max_snapshot_age_ms())),
+            refs: table
+                .refs
+                .keys()
+                .filter(|name| *name != MAIN)
+                .cloned()
+                .collect(),
+        }
+    }
+
+    /// Adds a second table that has had the rows.
+    pub(super) fn include(&mut self, table: &TableMetadata) {
+        let other = Self::of(table);
+        self.until_ms = self
+            .until_ms
+            .zip(other.until_ms)
+            .map(|(own, other)| own.max(other));
+        self.refs.extend(other.refs);
+    }
 }
 
 /// Records that the user has repeated the erasures that a rollback may have undone. Returns false if the table's erasures

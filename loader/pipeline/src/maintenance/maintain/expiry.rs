@@ -118,7 +118,7 @@ impl TableChange for ExpireSnapshots {
         let needed = follower.lister.reachable(table, &kept).await?;
         let mut files = follower.lister.reachable(table, &gone).await?;
         files.retain(|path, _| !needed.contains_key(path));
-        sweep::record(&follower.place, files.into_values()).await?;
+        sweep::record(follower, files.into_values()).await?;
         failpoint!("expiry.recorded");
         let mut commit = state.commit();
         commit.expire(table, &expired.refs, expired.snapshots);

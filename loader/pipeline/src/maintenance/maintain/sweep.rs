@@ -11,7 +11,7 @@ mod runs;
 use std::collections::{BTreeSet, HashMap};
 
 use loader_dataset::commit::run_log::list_directories;
-use loader_dataset::{DatasetLocation, failpoint};
+use loader_dataset::failpoint;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::io::{OWN_PREFIX, path_of};
 use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
@@ -22,15 +22,24 @@ use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState
 
 /// Stores the URIs of files that are about to become unreachable, so that a later sweep finds them after a kill.
 pub(super) async fn record(
-    place: &DatasetLocation,
+    follower: &TableFollower,
     uris: impl Iterator<Item = String>,
 ) -> Result<(), Error> {
-    let (store, directory) = (&*place.store, place.layout.expired());
+    let (store, directory) = (&*follower.place.store, records_of(follower));
     let json = serde_json::Value::from_iter(uris).to_string();
     make_all_directories(store, &directory).await?;
     let name = |uuid| format!("new-{uuid}.json");
     write_unique(store, &directory, &name, &json.into()).await?;
     Ok(())
+}
+
+fn records_of(follower: &TableFollower) -> StorePath {
+    let layout = &follower.place.layout;
+    if follower.is_current() {
+        layout.expired_of_current()
+    } else {
+        layout.expired()
+    }
 }
 
 /// Files that may be deleted unless a snapshot reaches them.
@@ -66,6 +75,9 @@ pub(super) async fn sweep(
         }
         swept => swept?,
     };
+    if follower.is_current() {
+        return Ok(deleted);
+    }
     Ok(deleted + Box::pin(runs::sweep(follower, &state, &reachable, expired_before_ms)).await?)
 }
 
@@ -75,7 +87,7 @@ async fn sweep_table(
     state: &TableState,
 ) -> Result<(usize, HashMap<String, String>), Error> {
     let mut candidates = Candidates::default();
-    candidates.add_recorded(&follower.place).await?;
+    candidates.add_recorded(follower).await?;
     candidates.add_own(follower, state).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
@@ -115,8 +127,9 @@ async fn sweep_table(
 }
 
 impl Candidates {
-    async fn add_recorded(&mut self, place: &DatasetLocation) -> Result<(), Error> {
-        for Entry { path, .. } in list_if_any(&*place.store, &place.layout.expired()).await? {
+    async fn add_recorded(&mut self, follower: &TableFollower) -> Result<(), Error> {
+        let place = &follower.place;
+        for Entry { path, .. } in list_if_any(&*place.store, &records_of(follower)).await? {
             let json = match place.store.read(&path).await {
                 // Another sweep has finished it.
                 Err(loader_store::Error::NotFound { .. }) => continue,

@@ -114,6 +114,7 @@ impl Load {
         });
         let input = InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
         set_columns(&mut plan, &input, (&driver.place, &self.location), pins).await?;
+        Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
         let access = Access::Write.or_if(self.accept_table, Access::Accept);
         let planning = Planning {
             at: DatasetHead::new(&driver.place, newest, access),

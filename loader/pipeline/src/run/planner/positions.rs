@@ -235,6 +235,7 @@ impl PartitionPlanner<'_> {
         planned.leader_epoch = self.log.leader_epoch;
         // A mirror's copy has a hole where its operator has accepted a gap.
         planned.holes_allowed = self.topic.compacted
+            || start < self.log.restored_end
             || self.request.job.source.allow_holes
             || (self.request.accept_gap && self.topic.origin.is_some());
         planned

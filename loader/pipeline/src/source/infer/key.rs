@@ -1,12 +1,66 @@
 //! The column for the decoded key.
 
+use broker_client::Client;
+use broker_client::protocol::TopicName;
+use broker_client::protocol::record::Record;
+use futures::future::BoxFuture;
+use loader_rows::decode::json::is_json;
+
 use super::{InferenceInput, RowFormat};
 use crate::columns::{Column, ColumnType, KEY_FIELD, Sampler, is_of_key, with_key};
 use crate::decode::{RecordPart, ValueFormat};
 use crate::error::{Error, config};
+use crate::job::{JobConfig, RecordFormat};
+use crate::source::snapshot;
 
 /// The name of the inferred column for the decoded key.
 const KEY_COLUMN: &str = "key";
+
+/// Returns the job's format of keys, or else the one that all sampled keys have; `None` if they are just bytes.
+///
+/// # Errors
+/// The topics cannot be sampled.
+#[doc(hidden)]
+pub fn detect_key_format<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<Option<RecordFormat>, Error>> {
+    Box::pin(async move {
+        let source = snapshot::take(client, job, topics, None, None)
+            .await?
+            .without_missing()?;
+        let format_of = |key: &[u8]| match key {
+            [0, _, _, _, _, _, ..] if job.source.registry.is_some() => Some(job.records.format),
+            [b'{', ..] if is_json(key) => Some(RecordFormat::Json),
+            _ => str::from_utf8(key)
+                .ok()
+                .filter(|text| !text.contains('\0'))
+                .map(|_| RecordFormat::Text),
+        };
+        let mut formats = Vec::new();
+        let mut note = |_: &TopicName, record: &Record<'_>| {
+            formats.extend(
+                record
+                    .key
+                    .map(format_of)
+                    .filter(|format| !formats.contains(format)),
+            );
+        };
+        InferenceInput::of_new_dataset(client, job, &source)?
+            .sample(&mut note)
+            .await?;
+        if formats.is_empty() {
+            tracing::warn!(
+                "no sampled record has a key; name the columns that identify a row in `current.key`"
+            );
+        }
+        Ok(job
+            .records
+            .key_format
+            .or_else(|| formats.pop()?.filter(|_| formats.is_empty())))
+    })
+}
 
 impl InferenceInput<'_> {
     /// Adds the column for the decoded key, unless the job declares its columns.

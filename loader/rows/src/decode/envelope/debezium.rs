@@ -9,13 +9,12 @@ use broker_avro::logical::{AnyDecimal, Logical, Unit};
 use broker_avro::schema::{Field, Kind, Name, Schema, Type, TypeId};
 use broker_avro::to_json::{self, quote};
 
-use crate::columns::{Column, ColumnType};
+use crate::columns::{Column, ColumnType, OPERATION};
 use crate::decode::content::{AvroDatum, Content};
 use crate::decode::json::{FieldLookup, checked, lookup, members};
 
-const OPERATION: &str = "_op";
 pub(crate) const SOURCE_TIME: &str = "_source_time";
-const SOURCE: &str = "_source";
+pub(crate) const SOURCE: &str = "_source";
 
 /// The short name of the struct in which Debezium writes a `numeric` without a fixed scale.
 pub(super) const VARIABLE_DECIMAL: &str = "VariableScaleDecimal";

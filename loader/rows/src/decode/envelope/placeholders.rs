@@ -1,7 +1,9 @@
-//! Counts the placeholders that Debezium writes for the large values that an update has not changed.
+//! Finds the placeholders that Debezium writes for the large values that an update has not changed.
+
+use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
-use arrow_array::{Array, ArrayRef};
+use arrow_array::{Array, ArrayRef, StringArray};
 use arrow_schema::DataType;
 
 use crate::columns::Column;
@@ -41,7 +43,21 @@ pub(crate) fn count_placeholders(columns: &[Column], arrays: &[ArrayRef], accoun
     }
 }
 
-fn is_placeholder(array: &dyn Array, row: usize) -> bool {
+/// Puts the placeholders of a column back after it was masked.
+pub(crate) fn restore_placeholders(plain: &ArrayRef, masked: &mut ArrayRef) {
+    if let Some(hashes) = masked
+        .as_string_opt::<i32>()
+        .filter(|_| !Arc::ptr_eq(plain, masked))
+    {
+        let texts = hashes
+            .iter()
+            .enumerate()
+            .map(|(row, hash)| is_placeholder(plain, row).then_some(PLACEHOLDER).or(hash));
+        *masked = Arc::new(StringArray::from_iter(texts));
+    }
+}
+
+pub(crate) fn is_placeholder(array: &dyn Array, row: usize) -> bool {
     match array.data_type() {
         _ if array.is_null(row) => false,
         DataType::Utf8 => is_placeholder_text(array.as_string::<i32>().value(row)),

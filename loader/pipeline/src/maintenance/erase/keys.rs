@@ -1,0 +1,60 @@
+//! Restricts an erasure to whole keys. Erasing only some events of a key would make an older one current.
+
+use loader_rows::columns::{ColumnType, KEY, TableSchema};
+
+use crate::error::{Error, refused};
+use crate::job::JobConfig;
+
+/// Returns the fields to search. A field of the decoded key is added to its namesake, which a tombstone lacks.
+pub(super) fn fields_of_key(
+    job: &JobConfig,
+    schema: &TableSchema,
+    named: &[String],
+) -> Result<Vec<String>, Error> {
+    let mut fields = named.to_vec();
+    let Some(current) = &job.current else {
+        return Ok(fields);
+    };
+    let paths = |name: String| match schema
+        .columns
+        .iter()
+        .find(|column| column.name == name)
+        .map(|column| &column.column_type)
+    {
+        Some(ColumnType::Struct(members)) => members
+            .iter()
+            .map(|member| format!("{name}.{}", member.name))
+            .collect(),
+        _ => vec![name],
+    };
+    let allowed = Vec::from_iter(current.key_in(schema).into_iter().flat_map(paths));
+    for field in named
+        .iter()
+        .filter(|field| *field != KEY && !allowed.contains(field))
+    {
+        let is_namesake = |path: &&String| {
+            job.has_change_events()
+                && path
+                    .split_once('.')
+                    .is_some_and(|(_, member)| member == field)
+        };
+        let path = allowed
+            .iter()
+            .find(is_namesake)
+            .ok_or_else(|| outside_key(field, &allowed))?;
+        fields.push(path.clone());
+    }
+    Ok(fields)
+}
+
+fn outside_key(field: &str, allowed: &[String]) -> Error {
+    refused(
+        format!(
+            "`{field}` is not in the key of `[current]`, and erasing single events would bring older ones back"
+        ),
+        format!(
+            "find the keys of these rows with `logferry sql`, and erase by `{}`",
+            allowed.join("` or `")
+        ),
+    )
+}

@@ -1,0 +1,119 @@
+//! Maintains a current-state table: rewrites its small files and those with deletes, and expires its snapshots.
+
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use loader_dataset::commit::staging::Staging;
+use loader_iceberg::listing::{LiveFile, LiveFiles};
+
+use super::{Maintenance, MaintenanceReport, expiry, sweep};
+use crate::error::{Error, Exit};
+use crate::followers::iceberg::TableFile;
+use crate::followers::iceberg::current::{CurrentTable, REBUILD};
+use crate::followers::iceberg::follower::TableFollower;
+use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+
+pub(super) async fn maintain(
+    current: &CurrentTable<'_>,
+    maintenance: Maintenance,
+) -> Result<MaintenanceReport, Error> {
+    let follower = &current.table;
+    let mut report = MaintenanceReport {
+        table: Some(follower.name()),
+        ..MaintenanceReport::default()
+    };
+    if !maintenance.dry_run {
+        current.catch_up(maintenance.rebuilds_current).await?;
+    } else if follower.open_if_any().await?.is_none() {
+        return Ok(report);
+    }
+    let (state, files) = follower.open_listed().await?;
+    let groups = groups(&files, follower.config.file_bytes.0);
+    (report.merged_files, report.written_files) = (groups.iter().map(Vec::len).sum(), groups.len());
+    if !maintenance.dry_run && !groups.is_empty() {
+        let staging =
+            Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration())
+                .await?;
+        let mut rewriter = Rewriter::new(follower, &state, staging.run())?;
+        let merged = async {
+            (report.merged_files, report.written_files) = (0, 0);
+            // Each load changes the deletes of most files, so one commit for all would seldom succeed.
+            for group in &groups {
+                let (_, files) = follower.open_listed().await?;
+                let replacement = merge(follower, &files, group, &mut rewriter).await?;
+                for committed in rewriter.commit(&staging, vec![replacement]).await? {
+                    report.merged_files += committed.input_files();
+                    report.written_files += 1;
+                }
+            }
+            Ok(())
+        };
+        let merged = Box::pin(merged).await;
+        rewriter.discard().await;
+        staging.discard().await;
+        merged.map_err(|error| match error {
+            Error::Table {
+                exit: exit @ Exit::Data,
+                problem,
+                ..
+            } => Error::Table {
+                exit,
+                problem,
+                remedy: REBUILD.to_owned(),
+            },
+            other => other,
+        })?;
+    }
+    let mut snapshots = expiry::ExpireSnapshots::new(maintenance);
+    follower.apply(&mut snapshots).await?;
+    report.expired_snapshots = snapshots.expired;
+    if !maintenance.dry_run {
+        report.deleted_files = Box::pin(sweep::sweep(follower, None)).await?;
+    }
+    Ok(report)
+}
+
+/// Returns the files that become one file each.
+fn groups(files: &LiveFiles, max_bytes: u64) -> Vec<Vec<Arc<LiveFile>>> {
+    let has_deletes = |file: &Arc<LiveFile>| files.deletes_for(file).next().is_some();
+    let (mut groups, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    for file in files.data.values().filter(|file| {
+        file.partition.is_empty() && (has_deletes(file) || file.bytes < max_bytes / 2)
+    }) {
+        bytes += file.bytes;
+        match groups.last_mut() {
+            Some(group) if bytes <= max_bytes => group.push(Arc::clone(file)),
+            _ => {
+                groups.push(vec![Arc::clone(file)]);
+                bytes = file.bytes;
+            }
+        }
+    }
+    groups.retain(|group| group.len() > 1 || group.iter().any(has_deletes));
+    groups
+}
+
+async fn merge(
+    follower: &TableFollower,
+    files: &LiveFiles,
+    group: &[Arc<LiveFile>],
+    rewriter: &mut Rewriter<'_>,
+) -> Result<Replacement, Error> {
+    let (mut output, mut inputs, mut count) = (rewriter.create().await?, Vec::new(), 0);
+    for live in group {
+        let file = TableFile::of(follower, files, live).await?;
+        rewriter.require_intact(&file).await?;
+        let hidden = file.deleted().await?;
+        count += live.rows.saturating_sub(hidden.len());
+        let mut batches = file.rows_without(&rewriter.schema, hidden).await?;
+        while let Some(rows) = batches.try_next().await? {
+            output.write(&rows).await?;
+        }
+        inputs.push(file);
+    }
+    let written = match group.first() {
+        Some(first) => Some(rewriter.close(output, first, count).await?),
+        None => None,
+    };
+    Ok(Replacement::new(files, &inputs, written))
+}

@@ -1,0 +1,61 @@
+//! Reads a raw dataset as the record batches of its topics, for `logferry restore`. It is internal to logferry.
+//!
+//! ```text
+//! backup: runs and table ─► files, by their first offsets ─► reader: rows ─► reorder: offset order ─► batches
+//! ```
+
+mod backup;
+mod batches;
+mod file;
+mod reader;
+mod reorder;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use broker_client::protocol::ids::{TopicId, TopicName};
+use loader_dataset::layout::RunNumber;
+
+pub use self::backup::{Backup, MissingRecords};
+
+/// The part of a dataset to restore.
+#[derive(Debug, Clone, Default)]
+pub struct RecordSelection {
+    /// Older runs are ignored.
+    pub first_run: RunNumber,
+    /// Newer runs are ignored.
+    pub last_run: Option<RunNumber>,
+    /// The timestamps of the records.
+    pub times_ms: Option<Range<i64>>,
+}
+
+impl RecordSelection {
+    fn has_run(&self, run: RunNumber) -> bool {
+        self.first_run <= run && self.last_run.is_none_or(|last| run <= last)
+    }
+}
+
+/// A topic as the last selected run knows it.
+#[derive(Debug, Clone)]
+pub struct ArchivedTopic {
+    pub name: TopicName,
+    pub topic_id: TopicId,
+    pub cluster_id: String,
+    /// The end offset of each partition.
+    pub ends: Vec<i64>,
+    /// Its names in all runs.
+    names: BTreeSet<String>,
+    /// The run and the last leader epoch of each loaded range, by its partition and its end.
+    ranges: BTreeMap<(i32, i64), (RunNumber, i32)>,
+}
+
+impl ArchivedTopic {
+    /// Returns the end, the run and the leader epoch of the range that has an offset.
+    fn range_at(&self, partition: i32, offset: i64) -> Option<(i64, RunNumber, i32)> {
+        let ((_, end), (run, epoch)) = self
+            .ranges
+            .range((partition, offset.saturating_add(1))..=(partition, i64::MAX))
+            .next()?;
+        Some((*end, *run, *epoch))
+    }
+}
