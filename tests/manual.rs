@@ -153,6 +153,7 @@ fn the_page_of_the_job_file_names_every_key() {
         "file_order",
         "inferred_despite_table",
         "connect_types",
+        "operation",
         "paths",
         "privacy",
         "record_types",

@@ -5,6 +5,7 @@
 //! | `campaign` | seeded faults under load lose, double and disorder nothing, and the cluster heals by itself |
 //! | `failover` | the write gap after `kill -9` of a leader; a rolling restart without a failed delivery |
 //! | `partitions` | the time to move a third of 10,000 leaderships, and the load on ZooKeeper |
+//! | `restore` | a deleted topic returns from its dataset, and its job continues |
 //! | `transactions` | kills of brokers and producers leave each transaction whole or unseen, also on one broker |
 //!
 //! The checks name the invariants of replication:
@@ -31,6 +32,7 @@ mod network;
 mod partitions;
 mod proof;
 mod reader;
+mod restore;
 #[path = "../e2e/rng.rs"]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod rng;

@@ -353,3 +353,45 @@ impl<'a> Changes<'a> {
         RecordBatch::try_new(Arc::clone(&self.columns.all), arrays)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use arrow_array::{Int64Array, StringArray};
+
+    use super::*;
+    use crate::columns::{Column, ColumnType, KEY, OFFSET, TableSchema};
+
+    #[test]
+    fn a_busy_key_keeps_only_its_last_event_and_the_one_with_its_large_value() {
+        let mut run = TableSchema::default();
+        run.columns.push(Column::new("text", ColumnType::String));
+        let ids = Vec::from_iter(1..99);
+        let all = Arc::new(Schema::new(Fields::from_iter(
+            run.table_arrow(&ids)
+                .fields()
+                .iter()
+                .map(|field| Field::clone(field).with_nullable(true)),
+        )));
+        let texts = (0..100).map(|n| {
+            if n < 2 {
+                "large"
+            } else {
+                "__debezium_unavailable_value"
+            }
+        });
+        let arrays = all
+            .fields()
+            .iter()
+            .map(|field| match field.name().as_str() {
+                "text" => Arc::new(StringArray::from_iter_values(texts.clone())) as ArrayRef,
+                OFFSET => Arc::new(Int64Array::from_iter_values(0..100)),
+                _ => new_null_array(field.data_type(), 100),
+            });
+        let rows = RecordBatch::try_new(Arc::clone(&all), arrays.collect()).unwrap();
+        let columns = ChangeColumns::new(all, (&run, &ids), &[KEY.to_owned()]).unwrap();
+        let events =
+            EventOrigin::attach(&columns, &rows, &[Some(EventOrigin::default()); 100]).unwrap();
+        let kept = without_superseded(&columns, &[events]).unwrap();
+        assert_eq!(kept[OFFSET].as_primitive(), &Int64Array::from(vec![99, 1]));
+    }
+}
