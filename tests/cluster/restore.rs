@@ -46,7 +46,9 @@ async fn a_restored_topic_survives_a_failover_and_its_job_continues() -> Result<
     shell("seq 1 | $0 produce t; $0 init t --format raw")?;
     load_around_a_failover().await?;
     let before = shell(RECORDS)?;
-    shell("$0 topics delete t; $0 restore t.toml")?;
+    shell("$0 topics delete t")?;
+    view::healed(&addresses).await?;
+    shell("$0 restore t.toml")?;
     ensure!(before.lines().count() == 601 && shell(RECORDS)? == before);
     load_around_a_failover().await?;
     let report: serde_json::Value = shell("$0 verify t.toml --json")?.parse()?;
