@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_pipeline::joined;
 use loader_pipeline::maintenance::maintain::{Maintenance, MaintenanceReport};
 use loader_pipeline::quantity::Period;
 
@@ -45,36 +44,26 @@ impl Maintain {
         maintenance.upgrades_files = self.upgrade_files;
         maintenance.rebuilds_current = self.rebuild_current;
         let text = |location: &str, report: &MaintenanceReport| {
-            let mut steps = steps(report, dry_run).unwrap_or_else(|| "nothing to do".to_owned());
-            if report.young_files > 0 {
-                let files = counted(report.young_files, "file");
-                steps += &format!("; skipped {files} younger than `iceberg.min_age`");
-            }
-            let name = report.table.as_deref().unwrap_or(location);
-            out::line(&format!("{name}: {steps}"))?;
-            out::lines(report.current.iter().map(|current| {
-                let rebuilt = self.rebuild_current.then_some(if dry_run {
-                    "would rebuild"
-                } else {
-                    "rebuilt"
-                });
-                let done = joined(
-                    rebuilt
-                        .map(str::to_owned)
-                        .into_iter()
-                        .chain(self::steps(current, dry_run)),
-                    ", ",
-                );
-                format!(
-                    "{}: {}",
-                    current.table.as_deref().unwrap_or(location),
-                    if done.is_empty() {
-                        "nothing to do"
-                    } else {
-                        &done
-                    }
-                )
-            }))
+            let print = |report: &MaintenanceReport, is_rebuilt: bool| {
+                let rebuilt = if dry_run { "would rebuild" } else { "rebuilt" };
+                let mut done = match (is_rebuilt, steps(report, dry_run)) {
+                    (true, Some(steps)) => format!("{rebuilt}, {steps}"),
+                    (true, None) => rebuilt.to_owned(),
+                    (false, Some(steps)) => steps,
+                    (false, None) => "nothing to do".to_owned(),
+                };
+                if report.young_files > 0 {
+                    let files = counted(report.young_files, "file");
+                    done += &format!("; skipped {files} younger than `iceberg.min_age`");
+                }
+                let name = report.table.as_deref().unwrap_or(location);
+                out::line(&format!("{name}: {done}"))
+            };
+            print(report, false)?;
+            report
+                .current
+                .iter()
+                .try_for_each(|current| print(current, self.rebuild_current))
         };
         out::reports(job.maintain(maintenance), (self.json, Some(dry_run)), text).await
     }

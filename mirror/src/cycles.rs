@@ -23,14 +23,11 @@ const OFFSETS: &str = "__consumer_offsets";
 
 /// Returns true if a topic in logferry is a copy from this cluster, directly or through renames, and not promoted.
 pub(crate) fn is_copy_from(topic: &TopicName, settings: &[TopicSetting], cluster_id: &str) -> bool {
-    let source = settings.iter().find(|setting| setting.name == MIRROR);
-    source
-        .and_then(|source| source.value.as_deref())
-        .is_some_and(|source| {
-            source == cluster_id
-                || TopicOrigin::of_copy(topic, settings)
-                    .is_some_and(|origin| origin.cluster_id == cluster_id)
-        })
+    TopicSetting::value_in(settings, MIRROR).is_some_and(|source| {
+        source == cluster_id
+            || TopicOrigin::of_copy(topic, settings)
+                .is_some_and(|origin| origin.cluster_id == cluster_id)
+    })
 }
 
 /// Refuses a topic of the source that was copied from the cluster `target_id`.

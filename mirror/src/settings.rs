@@ -64,23 +64,17 @@ pub(crate) fn of_copy(
 
 /// Returns true if the topic's `cleanup.policy` is empty, by its own setting or by its cluster's default.
 fn keeps_for_ever(source: &[TopicSetting]) -> bool {
-    let policy = source
-        .iter()
-        .find(|setting| setting.name == "cleanup.policy");
-    let policy = policy.and_then(|policy| policy.value.as_ref());
-    policy.is_some_and(|policy| policy.trim().is_empty())
+    TopicSetting::value_in(source, "cleanup.policy").is_some_and(|policy| policy.trim().is_empty())
 }
 
 /// Formats the source's effective retention, such as `retention.bytes=-1,retention.ms=604800000`.
 fn retention(source: &[TopicSetting]) -> String {
-    let of = |name| source.iter().find(|setting| setting.name == name);
+    let of = |name| TopicSetting::value_in(source, name);
     if Retention::of(source).follows_source {
-        return of(MIRROR_RETENTION)
-            .and_then(|noted| noted.value.clone())
-            .unwrap_or_default();
+        return of(MIRROR_RETENTION).unwrap_or_default().to_owned();
     }
     let retention_pairs = RETENTION.iter().filter_map(|name| {
-        let value: i64 = of(*name)?.value.as_ref()?.trim().parse().ok()?;
+        let value: i64 = of(name)?.trim().parse().ok()?;
         let value = if keeps_for_ever(source) { -1 } else { value };
         Some(format!("{name}={value}"))
     });
@@ -89,10 +83,9 @@ fn retention(source: &[TopicSetting]) -> String {
 
 /// Returns the source's batch size limit if it exceeds `largest`.
 pub(crate) fn limit_above(source: &[TopicSetting], largest: usize) -> Option<u64> {
-    let limit = source
-        .iter()
-        .find(|setting| setting.name == "max.message.bytes");
-    let limit: u64 = limit?.value.as_ref()?.parse().ok()?;
+    let limit: u64 = TopicSetting::value_in(source, "max.message.bytes")?
+        .parse()
+        .ok()?;
     (limit > largest as u64).then_some(limit)
 }
 

@@ -20,13 +20,7 @@ impl Retention {
     /// Reads it from a topic's settings.
     #[must_use]
     pub fn of(settings: &[TopicSetting]) -> Self {
-        let value = |name: &str| {
-            settings
-                .iter()
-                .find(|setting| setting.name == name)?
-                .value
-                .as_deref()
-        };
+        let value = |name: &str| TopicSetting::value_in(settings, name);
         let has_no_own =
             value("retention.ms") == Some("-1") && value("retention.bytes") == Some("-1");
         let of_source = value(MIRROR)

@@ -3,7 +3,7 @@
 use broker_client::manage::Listing;
 use broker_client::protocol::copies::Freshness;
 use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED};
-use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicMetadata};
+use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicMetadata, TopicSetting};
 use broker_common::quantity::Period;
 use bytesize::ByteSize;
 use clap::Args;
@@ -92,13 +92,7 @@ impl CopyRow {
     /// Returns `None` for a topic that is no copy.
     async fn read(client: &Client, topic: &TopicMetadata) -> Result<Option<Self>, Failure> {
         let settings = client.topic_settings(&topic.name).await?;
-        let value = |name| {
-            settings
-                .iter()
-                .find(|setting| setting.name == name)?
-                .value
-                .as_deref()
-        };
+        let value = |name| TopicSetting::value_in(&settings, name);
         let Some(source) = value(MIRROR) else {
             return Ok(None);
         };

@@ -40,9 +40,8 @@ impl Promote {
         let mut worst = Worst::default();
         for topic in &topics {
             let settings = client.topic_settings(topic).await?;
-            if TopicSetting::value_in(&settings, MIRROR)
-                .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
-            {
+            let value = |name| TopicSetting::value_in(&settings, name);
+            if value(MIRROR).is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX)) {
                 worst.add(Err(Failure::usage(format!(
                     "{topic} is only partly restored"
                 ))
@@ -53,19 +52,12 @@ impl Promote {
             client.alter_topic_config(topic, &[(MIRROR, None)]).await?;
             out::line(&format!("{topic} now accepts producers"))?;
             ends.print(topic, &self.copies.brokers())?;
-            let paused = settings
-                .iter()
-                .find(|setting| setting.name == MIRROR_PAUSED);
-            if paused.is_some_and(|paused| paused.value.as_deref() == Some("true")) {
+            if value(MIRROR_PAUSED) == Some("true") {
                 warn(&format!(
                     "{topic} was paused, so it lacks all that its source has taken since"
                 ));
             }
-            let noted = settings
-                .iter()
-                .find(|setting| setting.name == MIRROR_RETENTION);
-            let noted = noted.and_then(|noted| noted.value.as_deref());
-            let Some(retention) = retention(noted.unwrap_or_default()) else {
+            let Some(retention) = retention(value(MIRROR_RETENTION).unwrap_or_default()) else {
                 warn(&format!(
                     "{topic} keeps its records for ever, and its setting {MIRROR_RETENTION} is not valid: \
                      set retention.ms and retention.bytes with `logferry topics config`"

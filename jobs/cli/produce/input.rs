@@ -144,7 +144,7 @@ impl Input {
         Ok(())
     }
 
-    /// Adds the first rows of a table to those of its other parts.
+    /// Adds this file's first rows to the sample that decides the column types.
     pub(super) async fn sample_csv(
         mut self,
         arguments: &CsvArguments,

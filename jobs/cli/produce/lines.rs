@@ -210,7 +210,7 @@ impl Lines {
         Ok(false)
     }
 
-    /// Adds those that a JSON object does not have itself.
+    /// Adds the fields from the file's directories to a JSON object, unless it has them itself.
     fn add_directory_fields(&self, line: &mut Vec<u8>) {
         let Some(file) = self
             .file()

@@ -64,12 +64,7 @@ fn member(field: &Field, values: &dyn Array, row: usize, out: &mut String) -> Op
 }
 
 fn value(field: &Field, values: &dyn Array, row: usize, out: &mut String) -> Option<()> {
-    let is_uuid = || {
-        field
-            .metadata()
-            .get(UUID_MARK.0)
-            .is_some_and(|name| name == UUID_MARK.1)
-    };
+    let is_uuid = || field.extension_type_name() == Some(UUID_MARK.1);
     match values.data_type() {
         kind if kind.is_null() || values.is_null(row) => out.push_str("null"),
         DataType::Utf8 => quote(values.as_string::<i32>().value(row), out),

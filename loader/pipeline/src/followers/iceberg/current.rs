@@ -243,10 +243,7 @@ impl FollowLog<'_> {
         }
         let staging = match &mut self.staging {
             Some(staging) => staging,
-            none => none.insert(
-                Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration())
-                    .await?,
-            ),
+            none => none.insert(follower.begin_staging().await?),
         };
         let (files, none) = (follower.list(state).await?, LiveFiles::default());
         let mut events = Events::read(log, steps, position.truncates.clone()).await?;

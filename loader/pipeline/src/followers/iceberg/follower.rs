@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, TablePin};
 use loader_dataset::{DatasetLocation, failpoint};
@@ -117,6 +118,11 @@ pub(crate) trait TableChange: Send {
 impl TableFollower {
     pub(crate) fn name(&self) -> String {
         self.entry.name()
+    }
+
+    /// Begins a staging area, which keeps the sweep away from the files that are written under its uuid.
+    pub(crate) async fn begin_staging(&self) -> Result<Staging, Error> {
+        Ok(Staging::without_plan(&self.place, self.engine.lease_timeout.as_duration()).await?)
     }
 
     /// Returns true for a current-state table.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures::TryStreamExt;
-use loader_dataset::commit::staging::Staging;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 
 use super::{Maintenance, MaintenanceReport, expiry, sweep};
@@ -31,9 +30,7 @@ pub(super) async fn maintain(
     let groups = groups(&files, follower.config.file_bytes.0);
     (report.merged_files, report.written_files) = (groups.iter().map(Vec::len).sum(), groups.len());
     if !maintenance.dry_run && !groups.is_empty() {
-        let staging =
-            Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration())
-                .await?;
+        let staging = follower.begin_staging().await?;
         let mut rewriter = Rewriter::new(follower, &state, staging.run())?;
         let merged = async {
             (report.merged_files, report.written_files) = (0, 0);

@@ -89,8 +89,7 @@ pub(super) async fn merge_files(
         return Ok(());
     }
     // This also removes the staging directories of dead commands, whose files the sweep may then delete.
-    let staging =
-        Staging::without_plan(&follower.place, follower.engine.lease_timeout.as_duration()).await?;
+    let staging = follower.begin_staging().await?;
     progress.begin(
         "merging",
         groups.iter().flatten().map(|file| file.bytes).sum(),

@@ -21,7 +21,7 @@ pub(super) struct PartitionBatches<'a> {
     partition: i32,
     compression: Compression,
     /// The offset after the last record, at first the target's position.
-    pub(super) next_offset: i64,
+    next_offset: i64,
     open: Option<OpenBatch>,
     finished: Vec<RecordBatch>,
 }
