@@ -4,7 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::envelope::{Document, decode, encode};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::report::AttemptReport;
 use serde_json::{Value, json};
@@ -340,8 +342,45 @@ fn plans_and_attempts_of_0_8_are_read_without_loss() {
 #[test]
 fn a_manifest_with_the_rules_of_a_tables_owner_opens() {
     let stored = fs::read("tests/samples/owner-rules-manifest.json").unwrap();
-    let run: loader_dataset::manifest::Manifest = decode(&stored).unwrap();
+    let run: Manifest = decode(&stored).unwrap();
     let rules = run.table.unwrap().owner;
     assert_eq!(rules.uuid_ids, [3]);
     assert_eq!(rules.partitioning.unwrap()[1].transform, "bucket[4]");
+}
+
+#[test]
+fn every_feature_of_a_document_has_a_sample_that_is_read_without_loss() {
+    fn reopen_all<D: Document>() {
+        let start = format!(r#"{{"format":"{}","version":100,"#, D::FORMAT);
+        let mut unsampled = D::features();
+        for path in files_below(Path::new("tests/samples")) {
+            let stored = fs::read(&path).unwrap();
+            if !stored.starts_with(start.as_bytes()) {
+                continue;
+            }
+            let document: D = decode(&stored).unwrap();
+            unsampled.retain(|(_, is_used)| !is_used(&document));
+            if path.starts_with("tests/samples/0.9.0") {
+                assert_eq!(encode(&document).unwrap(), stored, "{path:?}");
+            }
+        }
+        assert!(unsampled.is_empty(), "{}: {unsampled:?}", D::FORMAT);
+    }
+    reopen_all::<Dataset>();
+    reopen_all::<Plan>();
+    reopen_all::<AttemptReport>();
+    reopen_all::<Manifest>();
+}
+
+#[test]
+fn a_dataset_with_the_features_of_0_9_opens() {
+    let job = copy_of("0.9.0/features", &OurBroker::start());
+    assert_eq!(
+        job.verify()["untaken"]["unopened_values"]["link"]["count"],
+        3
+    );
+    assert_eq!(
+        job.select("id, name"),
+        json!([[1, "n1"], [2, "n2"], [3, null]])
+    );
 }

@@ -48,10 +48,10 @@ FOREIGN_CRATES = {
 IGNORED_TRAITS = {"StructuralPartialEq", "TrivialClone", "Freeze", "UnsafeUnpin", "UnwindSafe", "RefUnwindSafe", "Drop"}
 # This trait of ours is hidden.
 IGNORED_TRAITS.add("Released")
-# Release 0.8.0 declares these internal in comments only. Their items count where another path exports them.
+# Releases declare these internal in comments only. Their items count where another path exports them.
 INTERNAL = re.compile(
-    r"broker_common|broker_schema|loader_iceberg"
-    r"|loader_dataset::(cached_file|commit|data_file|envelope|failpoint|removals|report|store_ops)"
+    r"broker_common|broker_schema|loader_iceberg|logferry_common|logferry_features|logferry_fuzz"
+    r"|loader_dataset::(cached_file|commit|data_file|envelope|failpoint|removals|report|run_files|store_ops)"
     r"|loader_pipeline::(tail|followers::iceberg|maintenance::(convert|erase|maintain|missing_runs|prune_days|steps))"
 )
 
@@ -73,6 +73,21 @@ def is_exhaustive(item: Json) -> bool:
     return "non_exhaustive" not in item["attrs"]
 
 
+def unlink_hidden(crate: Json) -> None:
+    """Takes hidden items out of their parents. Unlike rustdoc, this keeps those that another crate exports."""
+    hidden = {item["id"] for item in crate["index"].values() if {"other": "#[doc(hidden)]"} in item["attrs"]}
+    for item in crate["index"].values():
+        kind, inner = tagged(item["inner"])
+        if kind not in ("module", "impl", "trait", "struct", "enum"):
+            continue
+        shape, content = tagged(inner["kind"]) if kind == "struct" else (None, None)
+        for parent in [inner, content] if shape == "plain" else [inner]:
+            for members in parent.keys() & {"items", "impls", "fields", "variants"}:
+                if hidden.intersection(parent[members]):
+                    parent[members] = [number for number in parent[members] if number not in hidden]
+                    parent[f"has_stripped_{members}"] = True
+
+
 class Release:
     """The crates of a release, and every public path into them."""
 
@@ -81,6 +96,7 @@ class Release:
         self.crates: dict[str, Json] = {file.stem: json.loads(file.read_text()) for file in files}
         self.defined: dict[Key, tuple[Json, Json]] = {}
         for crate in self.crates.values():
+            unlink_hidden(crate)
             for number, item in crate["index"].items():
                 if item["crate_id"] == 0 and number in crate["paths"]:
                     self.defined[self.key(crate, number)] = crate, item
@@ -381,11 +397,14 @@ class Uses:
 
     def trait(self, syntax: Syntax, name: str, trait: Json) -> None:
         """Implements the trait twice: a new required item breaks one, and a changed provided item the other."""
+        try:
+            bounds = syntax.bounds(trait["bounds"]) or "Sized"
+        except UnnameableError:
+            return  # No program can implement a trait with a hidden supertrait.
         members = [self.member(syntax, syntax.item(number)) for number in trait["items"]]
         for implementor in ("RequiredItems", "AllItems"):
             chosen = [text for text, is_provided in members if implementor == "AllItems" or not is_provided]
             self.lines += [f"impl {name} for {implementor} {{", *(f"    {text}" for text in chosen), "}"]
-        bounds = syntax.bounds(trait["bounds"]) or "Sized"
         body = f"fn f<T: {name}>() -> PhantomData<impl {bounds}> {{ PhantomData::<T> }}"
         self.add("trait", body + (f" fn g(_: &dyn {name}) {{}}" if trait["is_dyn_compatible"] else ""))
 

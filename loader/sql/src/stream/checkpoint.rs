@@ -179,4 +179,12 @@ mod tests {
         assert_eq!((position.resume, position.seen), (0, 5));
         assert_eq!(envelope::encode(&stored).unwrap(), sample[..]);
     }
+
+    #[test]
+    fn a_checkpoint_with_a_time_zone_opens_whole() {
+        let sample =
+            include_bytes!("../../../../tests/samples/0.9.0/documents/checkpoint-time-zone.json");
+        let stored: Checkpoint = envelope::decode(sample).unwrap();
+        assert_eq!(envelope::encode(&stored).unwrap(), sample[..]);
+    }
 }
