@@ -28,6 +28,7 @@ use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
 use crate::in_subqueries::NULL_AWARE_IN_SUBQUERIES;
+use crate::intervals::INTERVAL_LENGTHS;
 use crate::json::{JSON, JSON_MARK};
 use crate::overflow::OVERFLOW_CHECKS;
 use crate::planner::{TypedPlanner, json_in_node};
@@ -81,6 +82,7 @@ impl Context {
             .with_expr_planners(vec![Arc::new(planner)])
             .with_default_features()
             .with_analyzer_rule(Arc::new(OVERFLOW_CHECKS))
+            .with_analyzer_rule(Arc::new(INTERVAL_LENGTHS))
             .with_analyzer_rule(Arc::new(PRESERVED_CASES))
             .with_analyzer_rule(Arc::new(NULL_AWARE_IN_SUBQUERIES))
             .build();

@@ -23,6 +23,7 @@ mod engine;
 mod error;
 mod expressions;
 mod in_subqueries;
+mod intervals;
 pub mod json;
 mod observer;
 mod overflow;

@@ -4,6 +4,7 @@ mod examples;
 mod fields;
 mod flights;
 mod generated;
+mod intervals;
 mod kills;
 mod live;
 mod queries;

@@ -1,0 +1,304 @@
+//! Makes intervals and differences of times compare and split as in Postgres and `DuckDB`.
+//!
+//! Arrow compares an interval's months, then its days, then its time. A difference of times has only a time, so it would
+//! be shorter than any interval with a day. Here a difference is split into days and a time, and intervals compare by their
+//! length, with 24 hours to a day and 30 days to a month.
+
+use std::sync::Arc;
+
+use datafusion::arrow::array::{ArrayRef, AsArray as _};
+use datafusion::arrow::compute;
+use datafusion::arrow::datatypes::{
+    DataType, Field, FieldRef, Int64Type, IntervalMonthDayNano, IntervalMonthDayNanoType,
+    IntervalUnit, TimeUnit,
+};
+use datafusion::arrow::error::ArrowError;
+use datafusion::common::tree_node::{Transformed, TreeNode as _};
+use datafusion::common::{DFSchema, internal_err};
+use datafusion::error::Result as EngineResult;
+use datafusion::functions::expr_fn::date_part;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::{
+    ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Operator, ReturnFieldArgs,
+    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, binary_expr,
+    cast, lit, when,
+};
+
+use crate::expressions::{self, NodeRule};
+
+const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const NANOS_PER_DAY: i128 = 86_400_000_000_000;
+const DAYS_PER_MONTH: i128 = 30;
+/// The seconds by which the `epoch` of a year, 365.25 days, exceeds that of twelve months.
+const YEAR_SURPLUS_SECONDS: f64 = 5.25 * 86_400.0;
+
+/// It must follow type coercion, which casts a difference that meets an interval.
+pub(crate) const INTERVAL_LENGTHS: NodeRule = NodeRule {
+    name: "interval_lengths",
+    rewrite: rewrite_node,
+};
+
+fn rewrite_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    let mut rewritten = expressions::rewrite_node(node, rewrite)?;
+    if let LogicalPlan::Sort(sort) = &mut rewritten.data {
+        rewritten.transformed |= sort_by_length(&mut sort.expr, sort.input.schema());
+    }
+    Ok(rewritten)
+}
+
+fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
+    if let Expr::Cast(conversion) = &expression
+        && is_difference(&conversion.expr, input)
+        && is_interval(&expression, input)
+    {
+        return Ok(Transformed::yes(
+            Carry::Hours.call(*conversion.expr.clone()),
+        ));
+    }
+    if compares_intervals(&expression, input) {
+        return expression.map_children(|operand| Ok(Transformed::yes(length(operand))));
+    }
+
+    let is_changed = match &mut expression {
+        Expr::ScalarFunction(call) if let Some(replaced) = rewrite_call(call, input)? => {
+            return Ok(Transformed::yes(replaced));
+        }
+        Expr::Case(case) if case.expr.iter().any(|value| is_interval(value, input)) => {
+            let choices = case.when_then_expr.iter_mut().map(|(choice, _)| choice);
+            for operand in choices.chain(&mut case.expr) {
+                **operand = length(*operand.clone());
+            }
+            true
+        }
+        Expr::AggregateFunction(call) => {
+            order_extremes(call.func.name(), &mut call.params.args, input)
+                | sort_by_length(&mut call.params.order_by, input)
+        }
+        Expr::WindowFunction(call) => {
+            order_extremes(call.fun.name(), &mut call.params.args, input)
+                | sort_by_length(&mut call.params.order_by, input)
+        }
+        _ => false,
+    };
+    Ok(Transformed::new_transformed(expression, is_changed))
+}
+
+fn is_interval(value: &Expr, input: &DFSchema) -> bool {
+    matches!(value.get_type(input), Ok(INTERVAL))
+}
+
+fn is_difference(value: &Expr, input: &DFSchema) -> bool {
+    matches!(value.get_type(input), Ok(DataType::Duration(_)))
+}
+
+fn compares_intervals(expression: &Expr, input: &DFSchema) -> bool {
+    use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
+    let first = match expression {
+        Expr::BinaryExpr(binary)
+            if matches!(
+                binary.op,
+                Eq | NotEq | Lt | LtEq | Gt | GtEq | IsDistinctFrom | IsNotDistinctFrom
+            ) =>
+        {
+            &binary.left
+        }
+        Expr::Between(between) => &between.expr,
+        Expr::InList(list) => &list.expr,
+        _ => return false,
+    };
+    is_interval(first, input)
+}
+
+/// Returns an interval of the same length, in a form that Arrow orders correctly.
+fn length(interval: Expr) -> Expr {
+    Carry::HoursAndMonths.call(interval)
+}
+
+/// Returns true if a key has changed.
+fn sort_by_length(keys: &mut [SortExpr], input: &DFSchema) -> bool {
+    let mut is_changed = false;
+    for key in keys.iter_mut().filter(|key| is_interval(&key.expr, input)) {
+        key.expr = length(key.expr.clone());
+        is_changed = true;
+    }
+    is_changed
+}
+
+/// Lets `min` and `max` compare days with hours, and returns true if it did. The result keeps its months.
+fn order_extremes(function: &str, arguments: &mut [Expr], input: &DFSchema) -> bool {
+    match (function, arguments) {
+        ("min" | "max", [value]) if is_interval(value, input) => {
+            *value = Carry::Hours.call(value.clone());
+            true
+        }
+        _ => false,
+    }
+}
+
+fn rewrite_call(call: &ScalarFunction, input: &DFSchema) -> EngineResult<Option<Expr>> {
+    Ok(Some(match (call.name(), &call.args[..]) {
+        ("date_part", [part, value]) if is_difference(value, input) => {
+            date_part(part.clone(), Carry::Hours.call(value.clone()))
+        }
+        ("date_part", [part, value]) if is_epoch(part) && is_interval(value, input) => {
+            let years = cast(date_part(lit("year"), value.clone()), DataType::Float64);
+            date_part(part.clone(), value.clone()) + years * lit(YEAR_SURPLUS_SECONDS)
+        }
+        ("nullif", [value, other]) if is_interval(value, input) => {
+            let differs = binary_expr(
+                length(value.clone()),
+                Operator::IsDistinctFrom,
+                length(other.clone()),
+            );
+            when(differs, value.clone()).end()?
+        }
+        ("greatest" | "least", [first, others @ ..]) if is_interval(first, input) => {
+            let extreme = call
+                .func
+                .call(call.args.iter().cloned().map(length).collect());
+            let mut choice =
+                datafusion::logical_expr::case(extreme).when(length(first.clone()), first.clone());
+            for other in others {
+                choice = choice.when(length(other.clone()), other.clone());
+            }
+            choice.end()?
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn is_epoch(part: &Expr) -> bool {
+    let name = part.as_literal().and_then(|part| part.try_as_str()?);
+    name.is_some_and(|name| name.trim_matches(['\'', '"']).eq_ignore_ascii_case("epoch"))
+}
+
+/// The parts of an interval that are carried into its days.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Carry {
+    Hours,
+    HoursAndMonths,
+}
+
+impl Carry {
+    fn call(self, value: Expr) -> Expr {
+        let function = CarryIntoDays {
+            carry: self,
+            signature: Signature::any(1, Volatility::Immutable),
+        };
+        ScalarUDF::from(function).call(vec![value])
+    }
+
+    fn apply(self, interval: IntervalMonthDayNano) -> Result<IntervalMonthDayNano, ArrowError> {
+        let nanos = i128::from(interval.days) * NANOS_PER_DAY + i128::from(interval.nanoseconds);
+        match self {
+            Self::Hours => split(interval.months, nanos),
+            Self::HoursAndMonths => split(
+                0,
+                nanos + i128::from(interval.months) * DAYS_PER_MONTH * NANOS_PER_DAY,
+            ),
+        }
+    }
+}
+
+/// Splits a time into days and a rest with the same sign.
+fn split(months: i32, nanos: i128) -> Result<IntervalMonthDayNano, ArrowError> {
+    match (
+        (nanos / NANOS_PER_DAY).try_into(),
+        (nanos % NANOS_PER_DAY).try_into(),
+    ) {
+        (Ok(days), Ok(rest)) => Ok(IntervalMonthDayNano::new(months, days, rest)),
+        _ => Err(ArrowError::ArithmeticOverflow(
+            "an interval has more than 2^31 days".to_owned(),
+        )),
+    }
+}
+
+/// Takes an interval or a difference of times, and returns an interval whose time is less than a day.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct CarryIntoDays {
+    carry: Carry,
+    signature: Signature,
+}
+
+impl ScalarUDFImpl for CarryIntoDays {
+    fn name(&self) -> &'static str {
+        match self.carry {
+            Carry::Hours => "justify_hours",
+            Carry::HoursAndMonths => "interval_length",
+        }
+    }
+
+    fn signature(&self) -> &Signature {
+        &self.signature
+    }
+
+    fn return_type(&self, _: &[DataType]) -> EngineResult<DataType> {
+        Ok(INTERVAL)
+    }
+
+    fn return_field_from_args(&self, call: ReturnFieldArgs<'_>) -> EngineResult<FieldRef> {
+        let is_nullable = call.arg_fields.iter().any(|field| field.is_nullable());
+        Ok(Arc::new(Field::new(self.name(), INTERVAL, is_nullable)))
+    }
+
+    fn invoke_with_args(&self, call: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
+        let [value] = &call.args[..] else {
+            return internal_err!("{} takes one value", self.name());
+        };
+        let values = value.to_array(call.number_rows)?;
+        let carried: ArrayRef = if let DataType::Duration(unit) = values.data_type() {
+            let nanos_per_unit = match unit {
+                TimeUnit::Second => 1_000_000_000,
+                TimeUnit::Millisecond => 1_000_000,
+                TimeUnit::Microsecond => 1_000,
+                TimeUnit::Nanosecond => 1,
+            };
+            let counts = compute::cast(&values, &DataType::Int64)?;
+            let as_interval = |count| split(0, i128::from(count) * nanos_per_unit);
+            Arc::new(
+                counts
+                    .as_primitive::<Int64Type>()
+                    .try_unary::<_, IntervalMonthDayNanoType, _>(as_interval)?,
+            )
+        } else {
+            let intervals = compute::cast(&values, &INTERVAL)?;
+            let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
+            Arc::new(
+                intervals.try_unary::<_, IntervalMonthDayNanoType, _>(|interval| {
+                    self.carry.apply(interval)
+                })?,
+            )
+        };
+        Ok(ColumnarValue::Array(carried))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lengths_are_ordered_whatever_their_parts_and_signs() {
+        let ascending = [
+            (0, -31, 0),
+            (-1, 0, 0),
+            (0, 0, -25),
+            (0, -1, 1),
+            (0, 1, -25),
+            (0, 1, 0),
+            (0, 0, 25),
+            (1, 0, 0),
+            (0, 31, 0),
+        ];
+        let lengths = ascending.map(|(months, days, hours)| {
+            let interval = IntervalMonthDayNano::new(months, days, hours * 3_600_000_000_000);
+            Carry::HoursAndMonths.apply(interval).unwrap()
+        });
+        assert!(lengths.is_sorted_by(|one, next| one < next), "{lengths:?}");
+        assert!(
+            Carry::HoursAndMonths
+                .apply(IntervalMonthDayNano::MAX)
+                .is_err()
+        );
+    }
+}

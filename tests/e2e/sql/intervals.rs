@@ -1,0 +1,87 @@
+//! Differences of times and intervals, against `DuckDB`.
+
+use serde_json::{Value, json};
+
+use super::{is_same, rows, sql};
+use crate::harness::OurBroker;
+
+const START: &str = "2026-03-01 00:00:00";
+const ENDS: [Option<&str>; 9] = [
+    Some("2026-03-01 00:00:02.9"),
+    Some("2026-02-28 23:59:57.1"),
+    Some("2026-03-02 00:00:00"),
+    Some("2026-03-03 01:02:03.5"),
+    Some("2026-02-26 22:57:56.5"),
+    Some("2026-03-31 00:00:00"),
+    Some("2027-04-15 12:00:00"),
+    Some("2025-12-01 00:00:00"),
+    None,
+];
+
+const COLUMNS: [&str; 27] = [
+    "b - a > interval '1 day'",
+    "b - a = interval '1 day'",
+    "b - a < interval '-1 day'",
+    "b - a > interval '25 hours'",
+    "b - a >= interval '1 month'",
+    "b - a < interval '-2 months'",
+    "interval '1 year' < b - a",
+    "b - a between interval '1 day' and interval '1 month'",
+    "b - a in (interval '1 month', interval '24 hours')",
+    "(b - a) is distinct from interval '1 day'",
+    "b - a + interval '23 hours' > interval '3 days'",
+    "interval '36 hours' > interval '1 day'",
+    "case b - a when interval '1 month' then 1 else 0 end",
+    "nullif(b - a, interval '1 month') is null",
+    "extract(epoch from b - a)",
+    "extract(day from b - a)",
+    "extract(hour from b - a)",
+    "extract(minute from b - a)",
+    "extract(second from b - a)",
+    "extract(millisecond from b - a)",
+    "extract(month from b - a)",
+    "extract(epoch from interval '14 months')",
+    "extract(epoch from least(b - a, interval '1 month'))",
+    "extract(epoch from greatest(b - a, interval '30 hours'))",
+    "extract(epoch from max(coalesce(b - a, interval '20000 hours')) over ())",
+    "rank() over (order by coalesce(b - a, interval '30 hours'))",
+    "count(*) filter (where b - a > interval '1 day') over ()",
+];
+
+const DUCKDB: &str = "
+import sys, json, duckdb, pyarrow
+t = pyarrow.Table.from_pylist(json.loads(sys.argv[1]))
+print(json.dumps(duckdb.sql(sys.argv[2]).fetchall()))";
+
+#[test]
+fn differences_of_times_compare_and_split_as_in_duckdb() {
+    let records = ENDS.map(|end| json!({"began": START, "ended": end}));
+    let broker = OurBroker::holding(&records);
+    let columns: Vec<_> = COLUMNS
+        .iter()
+        .enumerate()
+        .map(|(index, column)| format!("{column} as c{index}"))
+        .collect();
+    let statement = format!(
+        "select {} from (select cast(began as timestamp) as a, cast(ended as timestamp) as b from t) \
+         order by coalesce(b - a, interval '2 months')",
+        columns.join(", ")
+    );
+
+    let ours = rows(sql(&broker.address, &["--strict"], &statement));
+    let theirs = test_support::python().run(DUCKDB, &[&json!(records).to_string(), &statement]);
+    let theirs: Value = serde_json::from_str(&theirs.unwrap()).unwrap();
+
+    let mut differences = Vec::new();
+    for (index, column) in COLUMNS.iter().enumerate() {
+        let [ours, theirs] = [&ours, &theirs].map(|rows| {
+            (0..ENDS.len())
+                .map(|row| rows[row][index].clone())
+                .collect::<Value>()
+        });
+        if !is_same(&ours, &theirs) {
+            differences.push(format!("{column}: {ours}, not {theirs}"));
+        }
+    }
+    assert!(differences.is_empty(), "{differences:#?}");
+}
