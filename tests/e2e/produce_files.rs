@@ -229,3 +229,20 @@ fn long_spark_output_on_hdfs_is_produced_once() {
         assert!(found.into_iter().eq((0..350_000).map(row)));
     }
 }
+
+#[test]
+fn a_parquet_file_whose_footer_counts_no_rows_gives_those_of_its_row_groups() {
+    let program = r"
+import sys, pyarrow as pa, pyarrow.parquet as pq
+path = sys.argv[1] + '/part.parquet'
+pq.write_table(pa.table({'n': range(6)}), path, row_group_size=3)
+# The field num_rows, and the start of the list of two row groups.
+before, after = open(path, 'rb').read().split(b'\x16\x0c\x19\x2c')
+open(path, 'wb').write(before + b'\x16\x00\x19\x2c' + after)
+print(pq.read_metadata(path).num_rows)";
+    let output = JobOutput::new(&[("_SUCCESS", "")]);
+    let counted = test_support::python().run(program, &[output.dir.path().to_str().unwrap()]);
+    assert_eq!(counted.unwrap().trim(), "0");
+    output.produce(&[]).expect(0);
+    assert_eq!(output.values().matches("\"n\"").count(), 6);
+}

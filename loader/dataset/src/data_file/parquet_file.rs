@@ -13,7 +13,9 @@ use parquet::DecodeResult;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
 use parquet::arrow::push_decoder::{ParquetPushDecoder, ParquetPushDecoderBuilder};
-use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataPushDecoder};
+use parquet::file::metadata::{
+    FileMetaData, PageIndexPolicy, ParquetMetaData, ParquetMetaDataPushDecoder,
+};
 
 use super::{FileRows, Projection, StoredFile};
 use crate::Error;
@@ -44,7 +46,7 @@ impl ParquetFile {
         let suffix_start = source.file.bytes.saturating_sub(SUFFIX_BYTES);
         source.suffix = source.read(suffix_start..source.file.bytes).await?;
         source.suffix_start = suffix_start;
-        let footer = Arc::new(source.footer().await?);
+        let footer = Arc::new(with_counted_rows(source.footer().await?));
         Ok(Self { source, footer })
     }
 
@@ -97,6 +99,28 @@ impl ParquetFile {
         });
         Ok(batches.boxed())
     }
+}
+
+/// Gives a footer the number of rows that its row groups have. Some writers leave the total at 0, and the decoder would
+/// then return no rows.
+fn with_counted_rows(footer: ParquetMetaData) -> ParquetMetaData {
+    let groups = footer.row_groups();
+    let rows = groups
+        .iter()
+        .fold(0_i64, |sum, group| sum.saturating_add(group.num_rows()));
+    let file = footer.file_metadata();
+    if file.num_rows() == rows {
+        return footer;
+    }
+    let counted = FileMetaData::new(
+        file.version(),
+        rows,
+        file.created_by().map(str::to_owned),
+        file.key_value_metadata().cloned(),
+        file.schema_descr_ptr(),
+        file.column_orders().cloned(),
+    );
+    ParquetMetaData::new(counted, groups.to_vec())
 }
 
 /// A file in a store, with its end in memory.
