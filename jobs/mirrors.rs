@@ -7,7 +7,9 @@
 
 mod in_broker;
 mod pages;
+mod peers;
 mod process;
+mod report;
 mod section;
 mod standby;
 
@@ -18,16 +20,16 @@ use broker_client::Client;
 use broker_common::causes::in_full;
 use broker_common::quantity::Period;
 use broker_common::sync::Mutex;
-use broker_server::{MirrorReport, MirrorStatus};
 use mirror::{Board, Error, Mirror, MirrorConfig, Target};
-use mirror_targets::Naming as _;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 pub use self::in_broker::run_in_broker;
 pub use self::pages::MirrorPages;
+pub(crate) use self::peers::differing_file;
 pub use self::process::{run_into_kafka, run_into_logferry};
+pub(crate) use self::report::ALERT_STATES;
 pub(crate) use self::section::mistakes;
 pub use self::section::{AdminSection, MirrorSettings, TargetSection};
 pub(crate) use self::standby::election_group;
@@ -48,6 +50,8 @@ struct ConfiguredMirror {
     board: Arc<Board>,
     /// The time since which it is meant to copy; `None` while it stands by.
     active_since: Mutex<Option<Instant>>,
+    /// Describes another process of this table whose retention differs.
+    differing_file: Mutex<Option<String>>,
 }
 
 impl ConfiguredMirror {
@@ -60,6 +64,7 @@ impl ConfiguredMirror {
             section,
             board: Arc::new(board),
             active_since: Mutex::new(Some(Instant::now())),
+            differing_file: Mutex::default(),
         })
     }
 
@@ -90,7 +95,7 @@ impl ConfiguredMirror {
         let config = MirrorConfig {
             selection,
             refresh_interval: Duration::from_secs(10),
-            follow_log_start: section.follow_log_start && section.retention.is_none(),
+            follow_log_start: section.follows_source(),
             sync_configs: section.sync_configs,
             start: section.start(),
             max_bytes_per_second: section.max_bytes_per_second(),
@@ -109,7 +114,12 @@ impl ConfiguredMirror {
                 Ok(mirror) => {
                     board.set_source_error(None);
                     info!(mirror = name, "mirror started");
-                    return Some(mirror.with_retention(section.retention.map(Period::as_duration)));
+                    let retention = section.retention.map(Period::as_duration);
+                    return Some(
+                        mirror
+                            .with_retention(retention)
+                            .with_standby(section.standby),
+                    );
                 }
                 Err(error) => error,
             };
@@ -126,46 +136,6 @@ impl ConfiguredMirror {
 
     fn is_standing_by(&self) -> bool {
         self.active_since.lock().is_none()
-    }
-
-    /// Time since the consumer groups were last in step, or since the start; `None` without `sync_groups`.
-    fn group_sync_age(&self) -> Option<Duration> {
-        let since = self
-            .board
-            .groups_synced_at()
-            .max(*self.active_since.lock())?;
-        (!self.section.sync_groups.is_empty()).then(|| since.elapsed())
-    }
-
-    /// Builds the operator's report from the board, under the names of the copies. `now_ms` is the wall
-    /// clock.
-    fn report(&self, now_ms: i64) -> MirrorReport {
-        let partitions = self.board.all().into_iter();
-        MirrorReport {
-            name: self.name.clone(),
-            source_error: self.board.source_error(),
-            unmet: self.board.unmet(),
-            copied_bytes: self.board.copied_bytes(),
-            group_sync_age: self.group_sync_age(),
-            partitions: partitions
-                .map(|((topic, partition), status)| MirrorStatus {
-                    topic: self.section.name_of_copy(&topic).unwrap_or(topic),
-                    partition,
-                    state: status.state.word(),
-                    log_end_offset: status.end(),
-                    lag_records: status.lag(),
-                    lag_bytes: status.lag_bytes(),
-                    lag: status
-                        .lag_ms(now_ms)
-                        .map(|ms| Duration::from_millis(ms.unsigned_abs())),
-                    silent: status.answered_at.map(|at| at.elapsed()),
-                    copied_bytes: status.copied_bytes,
-                    last_error: status
-                        .last_error
-                        .map(|(reason, since)| (reason, since.elapsed())),
-                })
-                .collect(),
-        }
     }
 }
 

@@ -297,8 +297,8 @@ async fn join(file: Option<PathBuf>, rebuild: bool) -> Result<(), Failure> {
         joined.cluster_id
     ))?;
     Ok(out::line(if joined.rebuilt {
-        "do the same on every other broker before any starts; then set the topics' settings again, which now keep all \
-         records and need one replica for acks=all"
+        "do the same on every other broker before any starts; then set the settings of the topics again that are no \
+         mirror's copies, which now keep all records and need one replica for acks=all"
     } else {
         "start this broker, then the others with empty directories; `logferry cluster reassign` adds replicas"
     })?)

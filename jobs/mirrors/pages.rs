@@ -115,7 +115,10 @@ impl Pages for MirrorPages {
         mirrors
             .iter()
             .filter(|mirror| mirror.is_standing_by())
-            .map(|mirror| mirror.name.clone())
+            .map(|mirror| match &*mirror.differing_file.lock() {
+                Some(difference) => format!("{} ({difference})", mirror.name),
+                None => mirror.name.clone(),
+            })
             .collect()
     }
 

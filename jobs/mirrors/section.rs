@@ -81,6 +81,15 @@ impl Naming for MirrorSettings {
             Some(Err(_)) | None => Ok(topic.clone()),
         }
     }
+
+    fn name_at_source(&self, copy: &TopicName) -> Option<TopicName> {
+        let rule = self
+            .rename
+            .as_ref()
+            .and_then(|rule| rule.parse::<Rename>().ok());
+        let reverted = rule.and_then(|rule| rule.revert(copy));
+        reverted.or_else(|| self.name_of_copy(copy).ok().filter(|name| name == copy))
+    }
 }
 
 impl MirrorSettings {
@@ -154,6 +163,11 @@ impl MirrorSettings {
             problems.push(("start", what.to_owned()));
         }
         problems
+    }
+
+    /// Returns true if copies delete records when their sources do.
+    pub(crate) const fn follows_source(&self) -> bool {
+        self.follow_log_start && self.retention.is_none()
     }
 
     pub(super) fn max_bytes_per_second(&self) -> Option<NonZeroU64> {

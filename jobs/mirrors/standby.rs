@@ -8,6 +8,7 @@
 //! The election only avoids needless takeovers. The target's fencing keeps two mirrors from writing at once.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use broker_client::Client;
@@ -19,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{ConfiguredMirror, MirrorSettings, RETRY};
+use super::{ConfiguredMirror, MirrorSettings, RETRY, peers};
 
 /// The pause between two checks that the elected mirror can copy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -36,15 +37,13 @@ pub(super) async fn run<T: Target>(
     let mut logged = None;
     while let Some(Some(mirror)) = stop.run_until_cancelled(table.begin(&target)).await {
         let group = election_group(mirror.source_id(), &table.section);
-        let mut candidate = Candidate::join(coordinator, &group);
+
         table.board.set_source_error(Some(
             logged
                 .clone()
                 .unwrap_or_else(|| "waiting for the election at the target".to_owned()),
         ));
-        let served = Box::pin(serve(table, mirror, &mut candidate, &stop)).await;
-        table.active_since.lock().get_or_insert_with(Instant::now);
-        candidate.withdraw().await;
+        let served = Box::pin(take_part(table, mirror, coordinator, &group, &stop)).await;
         let failure = served.err().map(|error| {
             format!(
                 "the election in the target's group {group} has failed: {}; {}",
@@ -63,6 +62,41 @@ pub(super) async fn run<T: Target>(
             stop.run_until_cancelled(sleep(RETRY)).await;
         }
         logged = failure;
+    }
+}
+
+/// Joins the election, serves at most one term, and withdraws.
+async fn take_part<T: Target>(
+    table: &ConfiguredMirror,
+    mirror: Mirror<T>,
+    coordinator: &Client,
+    group: &str,
+    stop: &CancellationToken,
+) -> broker_client::Result<()> {
+    let connecting = coordinator.connect_as(peers::client_id(&table.section));
+    let Some(client) = stop.run_until_cancelled(connecting).await.transpose()? else {
+        return Ok(());
+    };
+    let mut candidate = Candidate::join(&client, group);
+
+    let served = tokio::select! {
+        served = serve(table, mirror, &mut candidate, stop) => served,
+        never = compare_files(table, coordinator, group) => match never {},
+    };
+
+    table.active_since.lock().get_or_insert_with(Instant::now);
+    candidate.withdraw().await;
+    client.close().await;
+    served
+}
+
+async fn compare_files(table: &ConfiguredMirror, coordinator: &Client, group: &str) -> Infallible {
+    loop {
+        // The election itself reports a coordinator that fails.
+        if let Ok(difference) = peers::differing_file(coordinator, group, &table.section).await {
+            *table.differing_file.lock() = difference;
+        }
+        sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -5,6 +5,7 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
+use broker_client::TopicSetting;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use futures::future::BoxFuture;
@@ -22,6 +23,11 @@ pub(crate) trait AnyTarget: Send + Sync {
     fn keeps_offsets(&self) -> bool;
     fn cluster_id(&self) -> String;
     fn is_fenced(&self) -> bool;
+    fn settings_of_copy<'a>(
+        &'a self,
+        topic: &'a TopicName,
+    ) -> TargetFuture<'a, Option<Vec<TopicSetting>>>;
+    fn possible_copies(&self) -> TargetFuture<'_, Vec<(TopicName, usize)>>;
     fn note_source_ends<'a>(
         &'a self,
         topic: &'a TopicName,
@@ -71,6 +77,17 @@ impl<T: Target> AnyTarget for Arc<T> {
 
     fn is_fenced(&self) -> bool {
         T::is_fenced(self)
+    }
+
+    fn settings_of_copy<'a>(
+        &'a self,
+        topic: &'a TopicName,
+    ) -> TargetFuture<'a, Option<Vec<TopicSetting>>> {
+        Box::pin(T::settings_of_copy(self, topic))
+    }
+
+    fn possible_copies(&self) -> TargetFuture<'_, Vec<(TopicName, usize)>> {
+        Box::pin(T::possible_copies(self))
     }
 
     fn note_source_ends<'a>(

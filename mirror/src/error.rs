@@ -36,6 +36,9 @@ impl Error {
     }
 }
 
+/// The advice for a copy that its source no longer continues.
+const COPY_AGAIN: &str = "to keep its records and go on copying, load the copy to its end, and then delete it so that the mirror recreates it";
+
 /// The reason that a partition halted.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum PartitionError {
@@ -53,12 +56,12 @@ pub(crate) enum PartitionError {
     #[error(
         "the source's leader epoch {epoch} ends at offset {end}, but the copy has records of that epoch up to \
          {position}: the source has lost records that were copied (an unclean leader election, or a recreated topic); \
-         promote the copy to keep them, or delete it so that the mirror recreates it"
+         {COPY_AGAIN}"
     )]
     OtherLog { epoch: i32, end: i64, position: i64 },
     #[error(
         "the source has another record than the copy at offset {offset}: its topic was deleted and recreated, or \
-         truncated; promote the copy to keep its records, or delete it so that the mirror recreates it"
+         truncated; {COPY_AGAIN}"
     )]
     Recreated { offset: i64 },
     #[error("the batch at offset {offset} has {size} bytes, above the mirror's limit of {largest}")]

@@ -396,16 +396,20 @@ async fn take(
             return None;
         }
     };
-    if context.follow_log_start && !(begins && delivery.is_some()) {
-        follow_log_start(slot, fetched.log_start_offset).await;
+    if !(begins && delivery.is_some()) {
+        follow_log_start(context, slot, fetched.log_start_offset).await;
     }
     delivery
 }
 
-/// Advances the copy's log start to the source's.
-async fn follow_log_start(slot: &mut Slot<MirroredPartition>, start: i64) {
+/// Advances the copy's log start to the source's, unless it has its own retention.
+async fn follow_log_start(context: &MirrorContext, slot: &mut Slot<MirroredPartition>, start: i64) {
     let copy = &mut slot.sink;
     if start <= copy.log_start {
+        return;
+    }
+    let retained = context.board.retained_following(&copy.topic);
+    if !retained.unwrap_or(context.follow_log_start) {
         return;
     }
     match copy.to.advance_log_start(start).await {

@@ -25,6 +25,8 @@
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
 //! - `cycles`: prevents copying a topic back to its origin.
 //! - `freshness`: tells the target up to which time its copies are complete.
+//! - `retention`: keeps a standby from shortening a copy's retention.
+//! - `orphans`: finds the copies whose source topic was deleted.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.
 //! - [`Recovery`]: appends to a promoted copy what only its source has.
@@ -42,17 +44,20 @@ mod error;
 mod fetch_size;
 mod fetcher;
 mod fetcher_manager;
+mod follow;
 mod freshness;
 mod groups;
 mod lag;
 mod mailbox;
 mod mirror;
+mod orphans;
 mod partition;
 mod positions;
 mod rate_limit;
 mod recovery;
 mod recreation;
 mod refill;
+mod retention;
 mod settings;
 mod status;
 mod target;
@@ -67,13 +72,19 @@ pub use config::{MirrorConfig, Start};
 pub use cycles::refuse_circles;
 pub use error::Error;
 pub use fetcher::LARGEST_BATCH;
+#[doc(hidden)]
+pub use follow::unconfirmed_gaps;
 pub use groups::{GroupOffsets, OWN_GROUP};
 pub use lag::noted_lags;
 pub use mirror::Mirror;
 pub use recovery::{Recovered, Recovery, RecoveryError};
 #[doc(hidden)]
 pub use refill::{Refill, RefillError};
+#[doc(hidden)]
+pub use retention::LongerRetention;
 pub use settings::is_clusters_own;
+#[doc(hidden)]
+pub use status::CopyNotes;
 pub use status::{Board, PartitionStatus, State};
 pub use target::{Followed, SourceEnd, SourceTopic, Standing, Target, TargetError};
 pub use verify::{Compared, Difference, PartitionReport, Side, VerifyError, What, verify};

@@ -19,13 +19,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use crate::config::MirrorConfig;
-use crate::cycles::refuse_circles;
 use crate::discovery::SourceMetadata;
 use crate::dyn_target::{AnyTarget, TargetPartition};
 use crate::error::{Error, PartitionError};
 use crate::fetcher::{MirrorContext, RETRY_BACKOFF};
 use crate::fetcher_manager::FetcherManager;
+use crate::follow::FollowRequest;
 use crate::mailbox::Mailbox;
+use crate::orphans::OrphanWatch;
 use crate::partition::ReleaseReason;
 use crate::positions::{self, PositionRequest, ResolvedPosition};
 use crate::rate_limit::RateLimit;
@@ -90,6 +91,13 @@ impl<T: Target> Mirror<T> {
         self
     }
 
+    /// Declares that other mirrors stand by for this one. It then never shortens the retention that it finds on a copy.
+    #[must_use]
+    pub const fn with_standby(mut self, has_standby: bool) -> Self {
+        self.0.has_standby = has_standby;
+        self
+    }
+
     /// Returns the id of the source cluster.
     #[must_use]
     pub fn source_id(&self) -> &str {
@@ -122,6 +130,7 @@ struct ControlLoop {
     context: Arc<MirrorContext>,
     config: MirrorConfig,
     retention: Option<Duration>,
+    has_standby: bool,
     cluster_id: String,
     /// The cluster that is written to.
     target_id: String,
@@ -177,6 +186,7 @@ impl ControlLoop {
             follow_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_TOPICS)),
             lookup_permits: BTreeMap::new(),
             retention: None,
+            has_standby: false,
             generations: 0,
             failing: None,
         })
@@ -193,8 +203,10 @@ impl ControlLoop {
                     freshness::report_source_ends(&context, interval / 2).await;
                 }
             };
+            let orphans = OrphanWatch::new(&context, self.config.clone(), self.cluster_id.clone());
             tokio::join!(
                 self.copy(stop.clone()),
+                stop.run_until_cancelled(orphans.run()),
                 stop.run_until_cancelled(freshness),
                 stop.run_until_cancelled(groups),
                 stop.run_until_cancelled(lag)
@@ -506,12 +518,17 @@ impl ControlLoop {
                 settings: topic.settings.clone(),
             };
             let (context, permits) = (Arc::clone(&self.context), Arc::clone(&self.follow_permits));
-            let cycle_checked = topic.cycle_checked;
+            let topic_id = topic.topic_id;
+            let request = FollowRequest {
+                topic: source,
+                cycle_checked: topic.cycle_checked,
+                is_elected: self.has_standby,
+            };
             self.work.spawn(async move {
                 let _permit = permits.acquire().await;
-                let (topic, topic_id) = (source.name.clone(), source.topic_id);
-                let derived = TopicId::derived(&source.cluster_id, &topic);
-                let outcome = follow(&context, source, cycle_checked).await;
+                let topic = request.topic.name.clone();
+                let derived = TopicId::derived(&request.topic.cluster_id, &topic);
+                let outcome = request.send(&context).await;
                 if matches!(outcome, Err(TargetError::Refused(_)))
                     && topic_id != derived
                     && context.target.id_of_copy(&topic).await == Ok(Some(derived))
@@ -579,19 +596,6 @@ impl ControlLoop {
             });
         }
     }
-}
-
-/// Follows a topic at the target. The first call checks that the topic did not originate there.
-async fn follow(
-    context: &MirrorContext,
-    topic: SourceTopic,
-    cycle_checked: bool,
-) -> Result<Followed<TargetPartition>, TargetError> {
-    if !cycle_checked {
-        let target_id = context.target.cluster_id();
-        refuse_circles(&context.client, &target_id, &topic.name, topic.partitions).await?;
-    }
-    context.target.follow(topic).await
 }
 
 /// Records that a partition has a new copy.

@@ -10,10 +10,12 @@
 //! topic does not delay others.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::{Error, IsolationLevel, OffsetSpec};
+use broker_client::protocol::topic_settings::MIRROR_GAPS;
+use broker_client::{Error, IsolationLevel, OffsetSpec, TopicSetting};
 use futures::future::join_all;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -267,11 +269,15 @@ async fn check_resumable(
 ) -> Result<(), PartitionError> {
     let (position, start) = (copy.position, start?);
     if position < start {
-        return skip(context, copy, start).await;
+        return skip(context, copy, start..log_end?).await;
     }
     if end.as_ref().is_ok_and(|end| *end >= position)
         || last_batch_matches(context, copy, log_end?).await?
     {
+        return Ok(());
+    }
+    // A rebuilt cluster has lost the source's epochs, and a source that begins at the copy's end has no batch to compare.
+    if position == start && context.target.has_own_epochs(&copy.topic).await? {
         return Ok(());
     }
     Err(PartitionError::OtherLog {
@@ -282,12 +288,13 @@ async fn check_resumable(
 }
 
 /// Skips records that the source deleted before they were copied, if the copy accepts gaps. The next batch
-/// determines the exact offset, because it may begin before `start`.
+/// determines the exact offset, because it may begin before the source's log does.
 async fn skip(
     context: &MirrorContext,
     copy: &mut MirroredPartition,
-    start: i64,
+    source: Range<i64>,
 ) -> Result<(), PartitionError> {
+    let start = source.start;
     let (topic, partition, position) = (&copy.topic, copy.partition, copy.position);
     if !context.target.accepts_gaps(topic).await? {
         return Err(PartitionError::Overtaken {
@@ -298,6 +305,21 @@ async fn skip(
     }
     warn!(%topic, partition, position, start, "records were deleted at the source before they were copied; \
             the copy accepts gaps and continues after them");
+    context
+        .board
+        .update_notes(topic, |notes| notes.may_have_gaps = true);
+
+    // An empty source sends no batch, and the copy would stay behind it. A target before 0.10.0 can only wait for one.
+    if source.is_empty() {
+        let settings = context
+            .target
+            .settings_of_copy(topic)
+            .await?
+            .unwrap_or_default();
+        if TopicSetting::value_in(&settings, MIRROR_GAPS).is_some() {
+            copy.to.begin_at(start).await?;
+        }
+    }
     copy.place.note(|status| status.log_end_offset = start);
     (copy.position, copy.skips) = (start, true);
     Ok(())

@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::protocol::topic_settings::{
-    CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
+    CATCH_UP_RATE, MIRROR, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_ORIGIN, MIRROR_PAUSED,
+    MIRROR_RETENTION, MIRROR_WRITER,
 };
 use broker_client::{Retention, TopicSetting};
 
 /// Settings that concern the cluster rather than the topic.
-const CLUSTERS_OWN: [&str; 11] = [
+const CLUSTERS_OWN: [&str; 13] = [
     CATCH_UP_RATE,
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
@@ -27,9 +28,11 @@ const CLUSTERS_OWN: [&str; 11] = [
     // These mark the source topic as a mirror of a third cluster.
     MIRROR,
     MIRROR_ACCEPT_GAPS,
+    MIRROR_ACCEPTED_ENDS,
     MIRROR_ORIGIN,
     MIRROR_PAUSED,
     MIRROR_RETENTION,
+    MIRROR_WRITER,
 ];
 
 /// The retention limits.

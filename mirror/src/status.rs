@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use broker_client::protocol::copies::CopyGap;
 use broker_client::protocol::ids::TopicName;
 use broker_common::sync::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::error::PartitionError;
+use crate::retention::LongerRetention;
 use crate::target::TargetError;
 
 /// Failures shorter than this, such as leader moves and broker restarts, are not logged.
@@ -261,12 +263,26 @@ impl StatusHandle {
     }
 }
 
+/// What a mirror has learnt from the settings of a copy that it writes.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct CopyNotes {
+    /// Set while the copy keeps its retention against this mirror's.
+    pub longer_retention: Option<LongerRetention>,
+    /// The losses that no operator has confirmed.
+    pub unconfirmed_gaps: Vec<CopyGap>,
+    /// True if the copy accepts gaps, so that its settings must be read again.
+    pub(crate) may_have_gaps: bool,
+}
+
 /// The status of a mirror and all its partitions.
 #[derive(Debug, Default)]
 pub struct Board {
     partitions: Mutex<BTreeMap<(TopicName, i32), StatusHandle>>,
     source_error: Mutex<Option<String>>,
     unmet: Mutex<Vec<String>>,
+    notes: Mutex<BTreeMap<TopicName, CopyNotes>>,
+    orphans: Mutex<BTreeMap<TopicName, usize>>,
     groups_synced_at: Mutex<Option<Instant>>,
     /// Bytes copied for partitions whose entries were removed.
     forgotten_bytes: AtomicU64,
@@ -332,6 +348,38 @@ impl Board {
         new
     }
 
+    /// Returns the notes on a topic's copy, once the mirror has begun it.
+    #[doc(hidden)]
+    pub fn notes(&self, topic: &TopicName) -> Option<CopyNotes> {
+        self.notes.lock().get(topic).cloned()
+    }
+
+    pub(crate) fn update_notes(&self, topic: &TopicName, update: impl FnOnce(&mut CopyNotes)) {
+        update(self.notes.lock().entry(topic.clone()).or_default());
+    }
+
+    /// Returns whether a copy that keeps its own retention follows its source's log start; `None` for any other copy.
+    pub(crate) fn retained_following(&self, topic: &TopicName) -> Option<bool> {
+        let notes = self.notes.lock();
+        Some(
+            notes
+                .get(topic)?
+                .longer_retention
+                .as_ref()?
+                .follows_source(),
+        )
+    }
+
+    /// Returns the topics that were deleted at the source but still have a copy, each with its partition count.
+    #[must_use]
+    pub fn orphans(&self) -> BTreeMap<TopicName, usize> {
+        self.orphans.lock().clone()
+    }
+
+    pub(crate) fn set_orphans(&self, orphans: BTreeMap<TopicName, usize>) {
+        *self.orphans.lock() = orphans;
+    }
+
     /// Returns a partition's entry, adding it if needed.
     pub(crate) fn place(&self, topic: &TopicName, partition: i32) -> StatusHandle {
         let mut partitions = self.lock();
@@ -369,6 +417,8 @@ impl Board {
 
     /// Removes all entries, once their mirror has ended.
     pub fn clear(&self) {
+        self.notes.lock().clear();
+        self.orphans.lock().clear();
         let bytes = std::mem::take(&mut *self.lock())
             .values()
             .map(|place| place.lock().copied_bytes)

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 
+use broker_client::TopicSetting;
 use broker_client::protocol::copies::RefusalKind;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
@@ -130,6 +131,27 @@ pub trait Target: Clone + Send + Sync + 'static {
         _topic: &TopicName,
     ) -> impl Future<Output = Result<bool, TargetError>> + Send {
         std::future::ready(Ok(false))
+    }
+
+    /// Returns the settings of a topic's copy; `None` if there is none, or if the target has no settings.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn settings_of_copy(
+        &self,
+        _topic: &TopicName,
+    ) -> impl Future<Output = Result<Option<Vec<TopicSetting>>, TargetError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// Lists the topics that may have a copy here, by their names at the source, each with its partition count.
+    ///
+    /// # Errors
+    /// The request to the target failed.
+    fn possible_copies(
+        &self,
+    ) -> impl Future<Output = Result<Vec<(TopicName, usize)>, TargetError>> + Send {
+        std::future::ready(Ok(Vec::new()))
     }
 
     /// Returns true if the copy's batches have the target's own leader epochs instead of the source's.

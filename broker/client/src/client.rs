@@ -85,6 +85,18 @@ impl Client {
         })
     }
 
+    /// Opens another client of the same cluster, with its own connections and client id.
+    ///
+    /// # Errors
+    /// Those of [`Self::connect`].
+    pub async fn connect_as(&self, client_id: String) -> Result<Self> {
+        Self::connect(ClientConfig {
+            client_id,
+            ..self.inner.config.clone()
+        })
+        .await
+    }
+
     async fn bootstrap(&self) -> Result<()> {
         let limit = self.inner.config.connect_timeout;
         let end = Instant::now() + limit;

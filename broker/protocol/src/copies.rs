@@ -1,5 +1,8 @@
 //! The terms that a mirror and its target share, inside a broker and over the append API.
 
+mod gaps;
+
+pub use self::gaps::{CopyGap, CopyGaps};
 use crate::{ErrorCode, TopicId, TopicName, causes::in_full};
 
 /// A description of a source topic.

@@ -15,6 +15,28 @@ pub const MIRROR_PAUSED: &str = "logferry.mirror.paused";
 /// The switch that lets a copy skip records that its source deleted before they were copied.
 pub const MIRROR_ACCEPT_GAPS: &str = "logferry.mirror.accept.gaps";
 
+/// The end offset of each partition when an operator last accepted gaps, separated by commas.
+pub const MIRROR_ACCEPTED_ENDS: &str = "logferry.mirror.accepted.ends";
+
+/// The [offsets that a copy has skipped](crate::copies::CopyGaps). It outlasts a promotion.
+pub const MIRROR_GAPS: &str = "logferry.mirror.gaps";
+
+/// The kind of mirror that last gave a copy its settings: one of the values in [`mirror_writer`].
+pub const MIRROR_WRITER: &str = "logferry.mirror.writer";
+
+/// The values of [`MIRROR_WRITER`].
+pub mod mirror_writer {
+    /// A mirror without a standby, whose file alone decides the retention.
+    pub const SINGLE: &str = "single";
+    /// One of several mirrors. It has compared its retention with the copy's.
+    pub const ELECTED: &str = "elected";
+    /// A mirror before 0.10.0 that has replaced an elected one. The broker ignores its retention.
+    pub const LEGACY: &str = "legacy";
+}
+
+/// The settings that together decide how long a copy keeps its records.
+pub const COPY_RETENTION: [&str; 3] = [MIRROR_RETENTION, "retention.bytes", "retention.ms"];
+
 /// The retention settings of a copy's source. The copy itself deletes nothing by age or size.
 pub const MIRROR_RETENTION: &str = "logferry.mirror.retention";
 

@@ -17,11 +17,12 @@ use crate::{
     broker::Broker,
     clock::{Clock as _, SystemClock},
     cluster::{
-        file_store::{FILE_NAME, MirrorOf, read_cluster_id},
+        copies_file::{CopiesFile, CopyRecord, unlimited_retention},
+        file_store::{FILE_NAME, read_cluster_id},
         member::MemberFile,
-        topic_config::{CONSUMER_OFFSETS, Overrides, TRANSACTION_STATE},
+        topic_config::{CONSUMER_OFFSETS, TRANSACTION_STATE},
         topics::first_epoch,
-        zookeeper::{NewTopic, StoredState, TopicOrigin, Watches, ZkSession},
+        zookeeper::{NewTopic, StoredState, TopicOrigin, TopicView, Watches, ZkSession},
     },
     config::BrokerConfig,
     coordinator::{state_topic_settings, transactions},
@@ -43,15 +44,14 @@ pub struct Joined {
     pub topics: usize,
     /// The number of partitions that were registered.
     pub partitions: usize,
-    /// True if the directory was a member's, so that the topics' settings could not be restored.
+    /// True if the directory was a member's, so that only the settings of mirrored topics could be restored.
     pub rebuilt: bool,
 }
 
 #[derive(Debug)]
 struct TopicLogs {
     topic_id: Uuid,
-    overrides: Overrides,
-    origin: TopicOrigin,
+    record: CopyRecord,
     /// The last leader epoch of each partition that is here.
     epochs: BTreeMap<i32, i32>,
 }
@@ -109,7 +109,7 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
     let content = if rebuild {
         let opened = OpenedDirs::open(config, LogDirConfig::default())?;
         let logs: Vec<_> = opened.partitions.into_iter().map(|(log, _)| log).collect();
-        let content = of_member(&logs);
+        let content = of_member(&logs, CopiesFile::read(path)?.as_ref());
         enter(&content).await?;
         // Nothing tells which replica was in sync, so none counts as intact and the longest log leads.
         MemberFile::new(path).change(opened.dirs.first(), |record| record.logs = logs.len())?;
@@ -157,19 +157,16 @@ async fn of_single_broker(broker: &Broker) -> Result<DirectoryContent, Error> {
             };
             epochs.insert(index, partition.leader_epoch());
         }
+        let origin = TopicOrigin {
+            mirror: topic.mirror.clone(),
+            ..TopicOrigin::default()
+        };
+        let record = CopyRecord::new(origin, topic.overrides.clone());
         topics.insert(
             name,
             TopicLogs {
                 topic_id,
-                overrides: topic.overrides.clone(),
-                origin: TopicOrigin {
-                    // The cluster counts mirror epochs by itself, so the mirror must begin again.
-                    mirror: topic.mirror.clone().map(|mirror| MirrorOf {
-                        mirror_epoch: MirrorOf::NOT_BEGUN,
-                        ..mirror
-                    }),
-                    ..TopicOrigin::default()
-                },
+                record,
                 epochs,
             },
         );
@@ -181,9 +178,25 @@ async fn of_single_broker(broker: &Broker) -> Result<DirectoryContent, Error> {
     })
 }
 
-/// Describes a member's logs. Their settings were in ZooKeeper, so the topics keep all records until they are set
-/// again.
-fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
+/// Returns what a member knows of a topic. Unless that is or was a copy, its settings were only in ZooKeeper, so it keeps
+/// all records until they are set again.
+fn recovered_record(topic: &TopicName, topic_id: Uuid, copies: Option<&CopiesFile>) -> CopyRecord {
+    if let Some(record) = copies.and_then(|copies| copies.0.get(&topic_id)) {
+        return record.clone();
+    }
+    let settings = match topic.as_str() {
+        CONSUMER_OFFSETS | TRANSACTION_STATE => state_topic_settings(),
+        _ => unlimited_retention(),
+    };
+    let origin = TopicOrigin {
+        is_unknown: copies.is_none(),
+        ..TopicOrigin::default()
+    };
+    CopyRecord::new(origin, settings)
+}
+
+/// Describes a member's logs.
+fn of_member(logs: &[PartitionLog], copies: Option<&CopiesFile>) -> DirectoryContent {
     let mut topics = BTreeMap::new();
     for log in logs {
         let (TopicPartition { topic, partition }, Some(TopicId(topic_id))) =
@@ -193,15 +206,7 @@ fn of_member(logs: &[PartitionLog]) -> DirectoryContent {
         };
         let held = topics.entry(topic.clone()).or_insert_with(|| TopicLogs {
             topic_id,
-            overrides: match topic.as_str() {
-                CONSUMER_OFFSETS | TRANSACTION_STATE => state_topic_settings(),
-                _ => Overrides::of([
-                    ("retention.ms", Some("-1")),
-                    ("retention.bytes", Some("-1")),
-                ])
-                .unwrap_or_default(),
-            },
-            origin: TopicOrigin::default(),
+            record: recovered_record(topic, topic_id, copies),
             epochs: BTreeMap::new(),
         });
         held.epochs
@@ -270,16 +275,28 @@ async fn enter(
             .max();
         replicas.resize(count.unwrap_or(0).max(replicas.len()), Vec::new());
         match old {
-            Some(old) => session.grow_topic(name.as_str(), old, &replicas).await?,
+            Some(old) => {
+                let entered = CopyRecord::new(old.origin.clone(), old.overrides.clone());
+                let CopyRecord { origin, settings } = entered.merge(held.record.clone());
+                session
+                    .configure_topic(name.as_str(), old, &settings)
+                    .await?;
+                let merged = TopicView {
+                    origin,
+                    ..TopicView::clone(old)
+                };
+                session
+                    .grow_topic(name.as_str(), &merged, &replicas)
+                    .await?;
+            }
             None => {
-                let (topic_id, overrides) = (held.topic_id, held.overrides.clone());
                 session
                     .create_topic(&NewTopic {
                         name: name.clone(),
-                        topic_id,
+                        topic_id: held.topic_id,
                         replicas,
-                        overrides,
-                        origin: held.origin.clone(),
+                        overrides: held.record.settings.clone(),
+                        origin: held.record.origin.clone(),
                     })
                     .await?;
             }

@@ -16,6 +16,7 @@
 
 use std::sync::Arc;
 
+use broker_client::TopicSetting;
 use broker_log::ReadLimits;
 use broker_protocol::copies::SourceEnd;
 use broker_protocol::{
@@ -31,12 +32,13 @@ use crate::{
     cluster::{
         file_store::MirrorOf,
         node::Node,
+        topic_config::Overrides,
         topics::{Topic, Topics},
     },
     coordinator::GroupCoordinator,
     error::change::ChangeError,
     pool::JobFailed,
-    replica::partition::{MirrorGrant, Partition, PartitionError, Writer},
+    replica::partition::{MirrorGrant, Partition, Writer},
 };
 pub use broker_protocol::copies::SourceTopic as MirroredTopic;
 
@@ -45,6 +47,7 @@ mod cluster;
 mod error;
 mod groups;
 mod leader;
+mod log_start;
 mod permissions;
 mod promotion;
 mod remote;
@@ -239,6 +242,22 @@ impl MirrorTarget {
         topic.is_some_and(|topic| topic.config.accepts_gaps)
     }
 
+    /// Returns the name and the partition count of each topic.
+    #[must_use]
+    pub fn topics(&self) -> Vec<(TopicName, usize)> {
+        let topics = self.mirrors.topics.all().into_iter();
+        topics
+            .map(|topic| (topic.name.clone(), topic.partitions.len()))
+            .collect()
+    }
+
+    /// Returns a topic's settings as a client would get them; `None` if there is no such topic.
+    #[must_use]
+    pub fn topic_settings(&self, topic: &TopicName) -> Option<Vec<TopicSetting>> {
+        let topic = self.mirrors.topics.get(topic.as_str())?;
+        Some(settings::describe(&topic, &self.mirrors.config))
+    }
+
     /// Notes the ends of a copy's source, by partition.
     pub fn note_source_ends(&self, topic: &TopicName, ends: &[(i32, SourceEnd)]) {
         for &(index, end) in ends {
@@ -337,51 +356,6 @@ impl MirrorTarget {
             .await
     }
 
-    /// Starts an empty copy at `offset`, because the source has nothing earlier. A non-empty copy skips to it
-    /// if it [accepts gaps](Self::accepts_gaps).
-    ///
-    /// # Errors
-    /// See [`Self::append`]. Any other non-empty copy is left unchanged ([`MirrorError::Log`]).
-    pub async fn begin_at(&self, to: &MirroredPartition, offset: i64) -> Result<(), MirrorError> {
-        let (now, may_skip) = (
-            self.mirrors.now(),
-            self.accepts_gaps(&to.partition.id().topic),
-        );
-        self.change(to, move |partition, right| {
-            match partition.begin_at(offset, right) {
-                Err(PartitionError::NotEmpty) if may_skip => partition.skip_to(offset, right, now),
-                begun => begun,
-            }
-        })
-        .await
-    }
-
-    /// Advances the log start offset to the source's.
-    ///
-    /// # Errors
-    /// See [`Self::append`].
-    pub async fn advance_log_start(
-        &self,
-        to: &MirroredPartition,
-        offset: i64,
-    ) -> Result<(), MirrorError> {
-        self.change(to, move |partition, right| {
-            partition.advance_mirrored_start(offset, right)
-        })
-        .await
-    }
-
-    async fn change(
-        &self,
-        to: &MirroredPartition,
-        change: impl FnOnce(&Partition, MirrorGrant) -> Result<(), PartitionError> + Send + 'static,
-    ) -> Result<(), MirrorError> {
-        let to = to.clone();
-        let changed =
-            move || change(&to.partition, to.right).map_err(|error| failed(&to.partition, &error));
-        self.run(changed).await
-    }
-
     /// Runs blocking work on the pool.
     async fn run<T: Send + 'static>(
         &self,
@@ -440,7 +414,7 @@ impl FollowRequest<'_> {
                 &wanted.name,
                 wanted.topic_id.0,
                 wanted.partitions,
-                overrides.clone(),
+                with_own(overrides.clone(), &Overrides::default(), &[]),
                 Some(MirrorOf {
                     cluster_id: wanted.cluster_id.clone(),
                     mirror_epoch: topics.newest_mirror_epoch(),
@@ -460,8 +434,9 @@ impl FollowRequest<'_> {
         }
         if settings.is_some()
             && let Err(error) = topics.configure(&here.name, false, |now| {
-                settings::warn_of_replaced_retention(&here.name, now, &overrides);
-                Ok(with_own(overrides, now, &[]))
+                let merged = with_own(overrides, now, &[]);
+                settings::warn_of_replaced_retention(&here.name, now, &merged);
+                Ok(merged)
             })
         {
             left_out.push(error.to_string());
@@ -645,6 +620,13 @@ fn check_copy<'a>(here: &'a Topic, wanted: &MirroredTopic) -> Result<&'a MirrorO
     let Some(mirror) = &here.mirror else {
         if here.public_id() == wanted.topic_id.0 {
             let topic = here.name.clone();
+            if here
+                .view
+                .as_ref()
+                .is_some_and(|view| view.origin.is_unknown)
+            {
+                return Err(MirrorError::UnknownRole { topic });
+            }
             return Err(MirrorError::Promoted { topic });
         }
         return Err(not_this("not a mirror".to_owned()));

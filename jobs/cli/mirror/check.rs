@@ -6,17 +6,17 @@ use std::path::PathBuf;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::{Client, MirrorTopic, TopicMetadata};
+use broker_common::quantity::Period;
 use clap::Args;
 use loader_pipeline::error::Exit;
-use mirror::{SourceTopic, refuse_circles};
+use mirror::{LongerRetention, SourceTopic, refuse_circles};
 use mirror_targets::{Kafka, Naming as _};
 
 use super::{TargetCluster, connect};
-use crate::cli::out;
+use crate::cli::{out, warn};
 use crate::config::{self, MirrorProcess};
 use crate::failure::{Failure, Outcome};
-use crate::mirrors::MirrorSettings;
-use crate::mirrors::election_group;
+use crate::mirrors::{MirrorSettings, differing_file, election_group};
 use crate::text::counted;
 
 /// List the topics that `logferry mirror FILE` would copy or refuse, without writing anything.
@@ -94,7 +94,11 @@ async fn of_source(
 ) -> Result<usize, Failure> {
     let source = ConnectedSource::reach(section, &target.cluster_id).await?;
     if section.standby {
-        require_election(target, &election_group(&source.cluster_id, section)).await?;
+        let group = election_group(&source.cluster_id, section);
+        require_election(target, &group).await?;
+        if let Some(difference) = differing_file(&target.client, &group, section).await? {
+            warn(&difference);
+        }
     }
     let (chosen, unmet) = source.chosen(section).await?;
     out::line(&format!(
@@ -117,6 +121,9 @@ async fn of_source(
                 None => {
                     let fate = source.fate((&topic, &name), target, section).await?;
                     if let PlannedAction::Copied(_) = fate {
+                        source
+                            .warn_of_shortening(&topic.name, &name, target, section)
+                            .await?;
                         let key = taken.key(&name);
                         taken.by_key.insert(key, (name, source.cluster_id.clone()));
                     }
@@ -181,6 +188,36 @@ impl ConnectedSource {
         topics.retain(|topic| selection.takes(topic));
         topics.sort_by(|one, next| one.name.cmp(&next.name));
         Ok((topics, unmet))
+    }
+
+    /// Warns if the file's retention is shorter than that of an existing copy.
+    async fn warn_of_shortening(
+        &self,
+        topic: &TopicName,
+        copy: &TopicName,
+        target: &TargetCluster,
+        section: &MirrorSettings,
+    ) -> Result<(), Failure> {
+        if !section.standby || !section.sync_configs {
+            return Ok(());
+        }
+        let found = target
+            .client
+            .topics(Some(std::slice::from_ref(copy)))
+            .await?;
+        if found.iter().all(|found| found.error.is_some()) {
+            return Ok(());
+        }
+        let longer = LongerRetention::of_source(
+            &target.client.topic_settings(copy).await?,
+            &self.client.topic_settings(topic).await?,
+            section.follows_source() && target.is_logferry,
+            section.retention.map(Period::as_duration),
+        );
+        if let Some(longer) = longer {
+            warn(&format!("{copy}: {longer}"));
+        }
+        Ok(())
     }
 
     async fn fate(

@@ -1,8 +1,8 @@
 //! `logferry mirror list`
 
 use broker_client::manage::Listing;
-use broker_client::protocol::copies::Freshness;
-use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED};
+use broker_client::protocol::copies::{CopyGaps, Freshness};
+use broker_client::protocol::topic_settings::{MIRROR, MIRROR_GAPS, MIRROR_PAUSED};
 use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicMetadata, TopicSetting};
 use broker_common::quantity::Period;
 use bytesize::ByteSize;
@@ -46,6 +46,8 @@ struct CopyRow {
     retention_ms: Option<i64>,
     retention_bytes: Option<i64>,
     follows_source: bool,
+    /// The offsets that were lost, each as `TOPIC-PARTITION@START..END`.
+    gaps: Vec<String>,
 }
 
 impl MirrorList {
@@ -79,9 +81,12 @@ impl CopyList {
             ]
         });
         out::table(["COPY", "SOURCE", "STATE", "COMPLETE UNTIL", "KEEPS"], rows)?;
+        for gap in self.copies.iter().flat_map(|row| &row.gaps) {
+            out::line(&format!("lost before they were copied: {gap}"))?;
+        }
         if self.copies.iter().any(|row| row.state == "stale") {
             out::line(
-                "check the mirror of each stale copy; if its source is gone for good, run `logferry mirror promote` on it",
+                "`logferry mirror status` says why a copy is stale; run `logferry mirror promote` only if its source is gone for good",
             )?;
         }
         Ok(())
@@ -118,6 +123,11 @@ impl CopyRow {
             of_partitions.min().flatten().unwrap_or_default(),
             Retention::of(&settings),
         );
+        let gaps = CopyGaps::from_setting(value(MIRROR_GAPS));
+        let gaps = gaps
+            .as_slice()
+            .iter()
+            .map(|gap| format!("{}-{gap}", topic.name));
         Ok(Some(Self {
             topic: topic.name.to_string(),
             source_cluster: source.to_owned(),
@@ -130,6 +140,7 @@ impl CopyRow {
             retention_ms: retention.ms,
             retention_bytes: retention.bytes,
             follows_source: retention.follows_source,
+            gaps: gaps.collect(),
         }))
     }
 

@@ -1,12 +1,16 @@
 //! `logferry mirror pause` and `resume`. Both change a topic setting, so they apply to any mirror and survive
 //! restarts.
 
-use broker_client::Retention;
-use broker_client::protocol::topic_settings::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED};
+use broker_client::protocol::ids::TopicName;
+use broker_client::protocol::topic_settings::{
+    MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_PAUSED,
+};
+use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicSetting};
 use clap::Args;
 
 use super::copies::CopyArgs;
 use crate::cli::change::DryRunFlag;
+use crate::cli::topics::existing;
 use crate::cli::{out, warn};
 use crate::failure::{Failure, Outcome};
 
@@ -19,13 +23,13 @@ pub(super) struct Pause {
     copies: CopyArgs,
 }
 
-/// Resume paused topics from the end of each copy.
+/// Resume paused topics from the end of each copy, and confirm the gaps that they have.
 #[derive(Debug, Args)]
 pub(super) struct Resume {
     #[command(flatten)]
     copies: CopyArgs,
     /// Continue even if the source deleted records before they were copied; the copy will lack them. Applies
-    /// until the next `resume` without this flag.
+    /// until the next `resume` without this flag; each later loss raises an alert.
     #[arg(long)]
     accept_gaps: bool,
     #[command(flatten)]
@@ -34,51 +38,88 @@ pub(super) struct Resume {
 
 impl Pause {
     pub(super) async fn run(self) -> Outcome {
-        let changes = [(MIRROR_PAUSED, Some("true"))];
-        set(&self.copies, &changes, "is paused").await
+        let (client, topics) = self.copies.find().await?;
+        for topic in &topics {
+            client
+                .alter_topic_config(topic, &[(MIRROR_PAUSED, Some("true"))])
+                .await?;
+            out::line(&format!("{topic} is paused"))?;
+        }
+        Ok(None)
     }
 }
 
 impl Resume {
     pub(super) async fn run(self) -> Outcome {
-        if self.accept_gaps {
-            warn_of_deletions(&self.copies).await?;
+        let (client, topics) = self.copies.find().await?;
+        for topic in &topics {
+            let settings = client.topic_settings(topic).await?;
+            if self.accept_gaps && Retention::of(&settings).follows_source {
+                warn(&format!(
+                    "{topic} deletes what its source has deleted, so it loses all records before a gap, loaded or not; to keep them, first set `retention` in its [[mirror]] and restart the mirror"
+                ));
+            }
+
+            if self.mode.dry_run {
+                out::line(&format!("{topic} would be resumed"))?;
+            } else {
+                self.resume(&client, topic, &settings).await?;
+            }
+            for gap in mirror::unconfirmed_gaps(&settings) {
+                out::line(&format!("  it has lost {topic}-{gap}"))?;
+            }
         }
-        if self.mode.dry_run {
-            return set(&self.copies, &[], "would be resumed").await;
-        }
-        let accepts = self.accept_gaps.then_some("true");
-        let changes = [(MIRROR_PAUSED, None), (MIRROR_ACCEPT_GAPS, accepts)];
-        let done = if self.accept_gaps {
-            "is resumed, and may have gaps"
-        } else {
-            "is resumed"
+        Ok(None)
+    }
+
+    async fn resume(
+        &self,
+        client: &Client,
+        topic: &TopicName,
+        settings: &[TopicSetting],
+    ) -> Result<(), Failure> {
+        let ends = match self.accept_gaps {
+            true => Some(end_offsets(client, topic).await?),
+            false => None,
         };
-        set(&self.copies, &changes, done).await
+        let mut changes = vec![
+            (MIRROR_PAUSED, None),
+            (MIRROR_ACCEPT_GAPS, self.accept_gaps.then_some("true")),
+        ];
+        // Brokers before 0.10.0 lack this setting.
+        if TopicSetting::value_in(settings, MIRROR_ACCEPTED_ENDS).is_some() {
+            changes.push((MIRROR_ACCEPTED_ENDS, ends.as_deref()));
+        }
+        client.alter_topic_config(topic, &changes).await?;
+
+        let gaps = if self.accept_gaps {
+            ", and may have gaps"
+        } else {
+            ""
+        };
+        Ok(out::line(&format!("{topic} is resumed{gaps}"))?)
     }
 }
 
-/// Warns of the copies that lose their records before a gap, because they follow their source's log start.
-async fn warn_of_deletions(copies: &CopyArgs) -> Result<(), Failure> {
-    let (client, topics) = copies.find().await?;
-    for topic in &topics {
-        if Retention::of(&client.topic_settings(topic).await?).follows_source {
-            warn(&format!(
-                "{topic} deletes what its source has deleted, so it loses all records before a gap, loaded or not; to keep them, first set `retention` in its [[mirror]] and restart the mirror"
-            ));
-        }
-    }
-    Ok(())
-}
+/// Returns the value of [`MIRROR_ACCEPTED_ENDS`]. A partition without a leader gets 0, so its gap raises an alert.
+async fn end_offsets(client: &Client, topic: &TopicName) -> Result<String, Failure> {
+    let partitions = existing(client, topic).await?.partitions;
+    let led = partitions.iter().filter(|one| one.leader.is_some());
+    let led: Vec<i32> = led.map(|one| one.partition).collect();
+    let listed = client
+        .list_offsets(
+            topic,
+            &led,
+            OffsetSpec::Latest,
+            IsolationLevel::ReadUncommitted,
+        )
+        .await?;
 
-/// Resolves all names, then changes the settings of each copy.
-async fn set(copies: &CopyArgs, changes: &[(&str, Option<&str>)], done: &str) -> Outcome {
-    let (client, topics) = copies.find().await?;
-    for topic in &topics {
-        if !changes.is_empty() {
-            client.alter_topic_config(topic, changes).await?;
-        }
-        out::line(&format!("{topic} {done}"))?;
-    }
-    Ok(None)
+    let ends = (0..)
+        .take(partitions.len())
+        .map(|partition| match listed.get(&partition) {
+            Some(Ok(end)) => end.offset.to_string(),
+            Some(Err(_)) | None => "0".to_owned(),
+        });
+    Ok(ends.collect::<Vec<_>>().join(","))
 }

@@ -13,6 +13,7 @@ use crate::cli::out;
 use crate::cli::status::CRITICAL;
 use crate::config;
 use crate::failure::{Failure, Outcome};
+use crate::mirrors::ALERT_STATES;
 
 /// The timeout for the mirror process's response.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct MirrorStatus {
     /// Configuration file of the running process.
     file: PathBuf,
-    /// Print only OK or CRITICAL, and exit with 2 if a partition is not being copied or lags by more than this, such as 5m.
+    /// Print OK or CRITICAL, and exit with 2 if a partition needs attention or lags by more than this, such as 5m.
     #[arg(long, value_name = "PERIOD")]
     max_lag: Option<Period>,
 }
@@ -47,19 +48,22 @@ impl MirrorStatus {
     /// Prints a verdict for Nagios and its relatives.
     async fn judge(&self, limit: Period) -> Outcome {
         // A process that has not reached its target has only empty metrics.
-        let metrics = async {
-            self.page("mirrors").await?;
-            self.page("metrics").await
-        };
-        let problems = match metrics.await {
-            Ok(metrics) => problems(&metrics, limit),
-            Err(failure) => vec![failure.line()],
+        let pages =
+            async { Ok::<_, Failure>((self.page("mirrors").await?, self.page("metrics").await?)) };
+        let (problems, lines) = match pages.await {
+            Ok((lines, metrics)) => (problems(&metrics, limit), lines),
+            Err(failure) => (vec![failure.line()], String::new()),
         };
         if problems.is_empty() {
             out::line("OK: every mirror copies within the limit, or stands by")?;
             return Ok(None);
         }
         out::line(&format!("CRITICAL: {}", problems.join("; ")))?;
+        // The first partition in each state gives the cause and the advice.
+        for state in ALERT_STATES {
+            let has_state = |line: &&str| line.split([' ', ',', ';']).nth(1) == Some(state);
+            out::lines(lines.lines().find(has_state))?;
+        }
         Ok(Some(CRITICAL))
     }
 
@@ -99,7 +103,7 @@ fn problems(metrics: &str, limit: Period) -> Vec<String> {
     };
     let sources = above("failing_sources", 0.0)
         .map(|count| format!("mirrors without their source or their election: {count}"));
-    let halted = ["stopped", "retrying", "paused"].map(|state| {
+    let halted = ALERT_STATES.map(|state| {
         above(&format!("partitions{{state=\"{state}\"}}"), 0.0)
             .map(|count| format!("{state} partitions: {count}"))
     });

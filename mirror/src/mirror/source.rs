@@ -183,7 +183,7 @@ impl ControlLoop {
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
-                warn!(topic = %name, "the topic no longer exists at the source; keeping its copy, which `logferry mirror list` shows as stale");
+                warn!(topic = %name, "the topic no longer exists at the source; keeping its copy");
                 for slot in &topic.slots {
                     fetchers.recall(slot);
                 }

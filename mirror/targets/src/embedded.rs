@@ -1,8 +1,8 @@
 //! The broker in this process as a target.
 
-use broker_client::CommittedOffset;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
+use broker_client::{CommittedOffset, TopicSetting};
 use broker_server::{GroupPosition, MirrorError, MirrorTarget, MirroredAt, MirroredPartition};
 use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
 
@@ -57,6 +57,17 @@ impl Target for Embedded {
 
     async fn accepts_gaps(&self, topic: &TopicName) -> Result<bool, TargetError> {
         std::future::ready(Ok(self.0.accepts_gaps(topic))).await
+    }
+
+    async fn settings_of_copy(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Vec<TopicSetting>>, TargetError> {
+        std::future::ready(Ok(self.0.topic_settings(topic))).await
+    }
+
+    async fn possible_copies(&self) -> Result<Vec<(TopicName, usize)>, TargetError> {
+        std::future::ready(Ok(self.0.topics())).await
     }
 
     async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {

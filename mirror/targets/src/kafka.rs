@@ -391,6 +391,23 @@ impl Target for Kafka {
         to.0.begin_at(offset).await
     }
 
+    async fn settings_of_copy(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Vec<TopicSetting>>, TargetError> {
+        let name = self.name_of_copy(topic)?;
+        if self.find(&name).await?.is_none() {
+            return Ok(None);
+        }
+        let settings = self.inner.client.topic_settings(&name).await;
+        let settings = settings.map_err(|error| write_error(&error))?;
+        // A topic is created before it gets its settings, which always include this one.
+        let is_configured = settings
+            .iter()
+            .any(|setting| setting.set && setting.name == "message.timestamp.type");
+        Ok(is_configured.then_some(settings))
+    }
+
     async fn has_foreign_records(&self, at: &KafkaPartition) -> Result<bool, TargetError> {
         at.0.has_foreign_records().await
     }

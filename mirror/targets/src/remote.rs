@@ -29,6 +29,7 @@ use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_ACCEPT_GAPS;
 use broker_client::{
     Client, MirrorAppend, MirrorBegun, MirrorMove, MirrorRefusal, MirrorRefusalKind, MirrorTopic,
+    TopicSetting,
 };
 use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
@@ -282,7 +283,7 @@ impl Target for Remote {
 
     async fn begin_at(&self, to: &RemotePartition, offset: i64) -> Result<(), TargetError> {
         self.move_start(to, offset, true).await?;
-        // A cluster leaves the log end where it is until the batch after a gap arrives.
+        // A cluster before 0.10.0 leaves the log end where it is until the batch after a gap arrives.
         self.look(to).await.map(drop)
     }
 
@@ -296,6 +297,25 @@ impl Target for Remote {
         mirror::has_own_epochs(&self.inner.client, topic)
             .await
             .map_err(|error| unavailable(&error))
+    }
+
+    async fn settings_of_copy(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Vec<TopicSetting>>, TargetError> {
+        if self.id_of_copy(topic).await?.is_none() {
+            return Ok(None);
+        }
+        let settings = self.inner.client.topic_settings(topic).await;
+        settings.map(Some).map_err(|error| unavailable(&error))
+    }
+
+    async fn possible_copies(&self) -> Result<Vec<(TopicName, usize)>, TargetError> {
+        let topics = self.inner.client.topics(None).await;
+        let topics = topics.map_err(|error| unavailable(&error))?.into_iter();
+        Ok(topics
+            .map(|topic| (topic.name, topic.partitions.len()))
+            .collect())
     }
 
     async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {

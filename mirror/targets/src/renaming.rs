@@ -7,7 +7,7 @@ use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{InvalidTopicName, TopicId, TopicName};
 use broker_client::protocol::record::RecordBatch;
 use broker_client::protocol::topic_settings::MIRROR_ORIGIN;
-use broker_client::{Client, TopicOrigin};
+use broker_client::{Client, TopicOrigin, TopicSetting};
 use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
 use mirror::{Followed, GroupOffsets, SourceEnd, SourceTopic, Standing, Target, TargetError};
@@ -19,6 +19,11 @@ pub trait Naming: std::fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// The result is no valid name.
     fn name_of_copy(&self, topic: &TopicName) -> Result<TopicName, InvalidTopicName>;
+
+    /// Returns the topic whose copy would have this name. The default finds only names that stay as they are.
+    fn name_at_source(&self, copy: &TopicName) -> Option<TopicName> {
+        self.name_of_copy(copy).ok().filter(|name| name == copy)
+    }
 }
 
 pub(crate) fn name_of_copy(
@@ -145,6 +150,21 @@ impl<T: Target> Target for Renaming<T> {
         self.target
             .batch_at(&self.name(topic)?, partition, offset)
             .await
+    }
+
+    async fn settings_of_copy(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Option<Vec<TopicSetting>>, TargetError> {
+        self.target.settings_of_copy(&self.name(topic)?).await
+    }
+
+    async fn possible_copies(&self) -> Result<Vec<(TopicName, usize)>, TargetError> {
+        let copies = self.target.possible_copies().await?.into_iter();
+        let renamed = copies.filter_map(|(copy, partitions)| {
+            Some((self.naming.name_at_source(&copy)?, partitions))
+        });
+        Ok(renamed.collect())
     }
 
     async fn id_of_copy(&self, topic: &TopicName) -> Result<Option<TopicId>, TargetError> {

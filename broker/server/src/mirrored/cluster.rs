@@ -11,15 +11,17 @@ use uuid::Uuid;
 
 use super::{
     BegunCopy, MirrorError, MirroredTopic, Mirrors, NO_MIRROR, check_copy, check_holds,
-    check_paused, check_source, overrides, promotion::set_source,
-    settings::warn_of_replaced_retention, with_own,
+    check_paused, check_source, overrides,
+    promotion::set_source,
+    settings::{MIRROR_CONTROLS, warn_of_replaced_retention},
+    with_own,
 };
 use crate::{
     cluster::{
         changes::{self, MIN_ISR, ReplicaAssignment, TopicSpec},
         file_store::MirrorOf,
         member::{CasRetries, Member},
-        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, Overrides},
+        topic_config::Overrides,
         topics::{Topic, first_epoch},
         zookeeper::{ClusterView, TopicOrigin, TopicView},
     },
@@ -59,7 +61,8 @@ impl BeginRequest<'_> {
             partitions: Vec::new(),
         };
         if mirrors.topics.get(wanted.name.as_str()).is_none() {
-            self.create(settings.clone()).await?;
+            self.create(with_own(settings.clone(), &Overrides::default(), &[]))
+                .await?;
             if self.validate_only {
                 return Ok(begun);
             }
@@ -157,11 +160,12 @@ impl BeginRequest<'_> {
     }
 
     async fn configure(&self, here: &Topic, settings: Overrides) -> Result<(), ChangeError> {
-        warn_of_replaced_retention(&here.name, &here.overrides, &settings);
         let merged = move |now: &Overrides| with_own(settings.clone(), now, &OWN_SETTINGS);
-        if merged(&here.overrides) == here.overrides {
+        let wanted = merged(&here.overrides);
+        if wanted == here.overrides {
             return Ok(());
         }
+        warn_of_replaced_retention(&here.name, &here.overrides, &wanted);
         changes::configure(&self.mirrors.node, here.name.clone(), false, move |now| {
             Ok(merged(now))
         })
@@ -242,8 +246,9 @@ pub(super) async fn promote(
     .await?;
     let without_controls = |now: &Overrides| {
         let mut overrides = now.clone();
-        overrides.remove(MIRROR_PAUSED);
-        overrides.remove(MIRROR_ACCEPT_GAPS);
+        for name in MIRROR_CONTROLS {
+            overrides.remove(name);
+        }
         Ok(overrides)
     };
     changes::configure(&mirrors.node, name.clone(), false, without_controls).await?;
@@ -266,6 +271,7 @@ pub(super) async fn demote(
     change_origin(member, name, |old| {
         let mut origin = old.origin.clone();
         set_source(&mut origin.mirror, name, cluster_id)?;
+        origin.is_unknown = false;
         Ok(origin)
     })
     .await

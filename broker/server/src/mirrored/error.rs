@@ -15,8 +15,9 @@ use crate::{
 pub enum MirrorError {
     /// A topic with this name exists, and is a regular topic or a copy of a different one.
     #[error(
-        "topic {topic} already exists at the target and is {is}; exclude it from the mirror, or delete it, or give \
-         the copy another name with `rename`"
+        "topic {topic} already exists at the target and is {is}; to keep its records and copy the source's, load it \
+         to its end and run `logferry topics delete {topic}`, or exclude the topic and copy it in a further [[mirror]] \
+         with another `rename`"
     )]
     NotThisCopy {
         /// The topic.
@@ -30,6 +31,15 @@ pub enum MirrorError {
          source's topic; `logferry mirror demote` makes it a copy again"
     )]
     Promoted {
+        /// The topic.
+        topic: TopicName,
+    },
+    /// The topic has the source's id, but nothing says whether it was promoted.
+    #[error(
+        "topic {topic} was rebuilt from disks that do not say whether it is a copy; if it is, run `logferry mirror \
+         demote {topic} --source BROKERS`, and otherwise exclude it from the mirror"
+    )]
+    UnknownRole {
         /// The topic.
         topic: TopicName,
     },
@@ -220,6 +230,7 @@ impl MirrorError {
             | Self::NotAuthorized { .. }
             | Self::NoBatches { .. }
             | Self::NotThisCopy { .. }
+            | Self::UnknownRole { .. }
             | Self::MorePartitions { .. }
             | Self::Claimed { .. }
             | Self::Fenced { .. }
@@ -231,9 +242,10 @@ impl MirrorError {
     /// Kafka's code for it.
     pub(crate) fn error_code(&self) -> ErrorCode {
         match self {
-            Self::NotThisCopy { .. } | Self::Promoted { .. } | Self::Claimed { .. } => {
-                ErrorCode::TopicAlreadyExists
-            }
+            Self::NotThisCopy { .. }
+            | Self::UnknownRole { .. }
+            | Self::Promoted { .. }
+            | Self::Claimed { .. } => ErrorCode::TopicAlreadyExists,
             Self::MorePartitions { .. } => ErrorCode::InvalidPartitions,
             Self::Paused { .. } => ErrorCode::PolicyViolation,
             Self::NotAllowed { .. } => ErrorCode::ClusterAuthorizationFailed,

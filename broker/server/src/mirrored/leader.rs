@@ -80,11 +80,11 @@ impl LeaderRequest<'_> {
             .await
     }
 
-    /// Starts an empty copy at `offset`, or prepares a skip to it.
+    /// Starts an empty copy at `offset`, or skips to it.
     pub(super) async fn begin_at(&self, offset: i64) -> Result<(), MirrorError> {
         let mut known = self.to.partition.source_epochs.lock().await;
         let log_end = self.to.partition.reader().offsets().log_end;
-        // A skip appends abort markers, which count as part of the last source epoch.
+        // A skip appends abort markers and an empty batch, which count as part of the last source epoch.
         if let Some(last) = self.source_epoch(&mut known, log_end).await? {
             self.announce(&mut known, &[(last, log_end)]).await?;
         }

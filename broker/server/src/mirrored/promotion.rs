@@ -11,12 +11,12 @@ use std::{fs, path::PathBuf, sync::Arc};
 use broker_common::causes::in_full;
 use broker_protocol::{ErrorCode, TopicId, TopicName};
 
-use super::{MirrorError, Mirrors, check_origin, cluster, failed, run};
+use super::{MirrorError, Mirrors, check_origin, cluster, failed, run, settings::MIRROR_CONTROLS};
 use crate::{
     clock::Clock,
     cluster::{
         file_store::MirrorOf,
-        topic_config::{MIRROR_ACCEPT_GAPS, MIRROR_PAUSED, TRANSACTION_STATE, TopicConfig},
+        topic_config::{TRANSACTION_STATE, TopicConfig},
         topics::{Topic, Topics},
     },
     durable::{replace_file, sync_folder},
@@ -101,7 +101,7 @@ fn release(mirrors: &Mirrors, name: &TopicName) -> Result<(), MirrorError> {
             code: ErrorCode::KafkaStorageError,
         })?;
         topic.mirror = None;
-        for name in [MIRROR_PAUSED, MIRROR_ACCEPT_GAPS] {
+        for name in MIRROR_CONTROLS {
             topic.overrides.remove(name);
         }
         topic.config = TopicConfig::new(&mirrors.config, &topic.overrides);

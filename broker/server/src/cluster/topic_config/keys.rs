@@ -3,9 +3,11 @@
 
 use broker_client::TopicOrigin;
 use broker_common::quantity::millis;
+use broker_protocol::copies::CopyGaps;
 use broker_protocol::topic_settings::{
-    CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_ORIGIN, MIRROR_PAUSED, MIRROR_RETENTION,
-    RESTORED_ENDS, RESTORED_FIRST_RUN, VISIBILITY,
+    CATCH_UP_RATE, MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_GAPS, MIRROR_ORIGIN,
+    MIRROR_PAUSED, MIRROR_RETENTION, MIRROR_WRITER, RESTORED_ENDS, RESTORED_FIRST_RUN, VISIBILITY,
+    mirror_writer,
 };
 use bytesize::ByteSize;
 
@@ -71,6 +73,8 @@ enum Allowed {
     Origin,
     /// Offsets, separated by commas.
     Offsets,
+    /// The text of [`CopyGaps`].
+    Gaps,
 }
 
 /// One row of the table.
@@ -97,7 +101,9 @@ impl ConfigKey {
     pub(crate) fn kind(&self) -> ConfigType {
         match self.allowed {
             Allowed::Words(_) | Allowed::Retention | Allowed::Origin => ConfigType::Text,
-            Allowed::WordList(_) | Allowed::Replicas | Allowed::Offsets => ConfigType::List,
+            Allowed::WordList(_) | Allowed::Replicas | Allowed::Offsets | Allowed::Gaps => {
+                ConfigType::List
+            }
             Allowed::Int(..) => ConfigType::Int,
             Allowed::LongAtLeast(_) => ConfigType::Long,
             Allowed::Ratio => ConfigType::Double,
@@ -174,6 +180,8 @@ impl ConfigKey {
                 Ok(())
             }
             Allowed::Offsets => refuse("must be offsets, separated by commas".to_owned()),
+            Allowed::Gaps if CopyGaps::parse(value).is_some() => Ok(()),
+            Allowed::Gaps => refuse("must be a list of PARTITION@START..END".to_owned()),
             Allowed::Boolean if matches!(value, "true" | "false") => Ok(()),
             Allowed::Boolean => refuse("must be true or false".to_owned()),
         }
@@ -323,6 +331,18 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         "logferry only: lets a copy skip records that its source deleted before they were copied.",
     ),
     kept(
+        MIRROR_ACCEPTED_ENDS,
+        Allowed::Offsets,
+        "",
+        "logferry only: the end of each partition when gaps were last accepted. Mirrors raise an alert for later gaps.",
+    ),
+    kept(
+        MIRROR_GAPS,
+        Allowed::Gaps,
+        "",
+        "logferry only: the offsets that the source deleted before they were copied.",
+    ),
+    kept(
         MIRROR_ORIGIN,
         Allowed::Origin,
         "",
@@ -339,6 +359,16 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         Allowed::Retention,
         "",
         "logferry only: the retention settings of the source topic, as last seen before any promotion.",
+    ),
+    enforced(
+        MIRROR_WRITER,
+        Allowed::Words(&[
+            mirror_writer::SINGLE,
+            mirror_writer::ELECTED,
+            mirror_writer::LEGACY,
+        ]),
+        DefaultValue::Fixed(mirror_writer::SINGLE),
+        "logferry only: the kind of mirror that writes this copy. A legacy standby cannot change its retention.",
     ),
     kept(
         RESTORED_ENDS,

@@ -47,6 +47,14 @@ impl Overrides {
         Ok(())
     }
 
+    /// Gives a setting the value that it has in `other`, which may be the default.
+    pub(crate) fn copy_from(&mut self, other: &Self, name: &str) {
+        match other.get(name) {
+            Some(value) => self.0.insert(name.to_owned(), value.to_owned()),
+            None => self.0.remove(name),
+        };
+    }
+
     /// Reverts a setting to the broker's default.
     pub(crate) fn remove(&mut self, name: &str) {
         self.0.remove(name);

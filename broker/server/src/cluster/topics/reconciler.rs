@@ -21,6 +21,7 @@ use super::{Topic, Topics, partition_id};
 use crate::replica::data_dirs::OpenedDirs;
 use crate::{
     cluster::{
+        copies_file::{CopiesFile, CopyRecord},
         file_store::{MirrorOf, read_cluster_id},
         member::Member,
         topic_config::TopicConfig,
@@ -55,6 +56,8 @@ pub(super) struct UnassignedLogs {
     unsettled: HashSet<TopicName>,
     /// The logs that were reported as no longer belonging here.
     reported: HashSet<TopicPartition>,
+    /// The content of `copies.json`; `None` while it is missing or damaged.
+    copies: Option<CopiesFile>,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +96,7 @@ impl Topics {
         let mut unassigned = topics.unassigned();
         unassigned.first_corrupt_offsets = first_corrupt_offsets;
         unassigned.high_watermarks = HighWatermarks::read(&topics.config.data_dir);
+        unassigned.copies = CopiesFile::read(&topics.config.data_dir).unwrap_or_default();
         unassigned.logs.extend(
             opened
                 .partitions
@@ -161,6 +165,13 @@ impl Topics {
             .unsettled
             .retain(|name| view.topic(name.as_str()).is_some());
         hosted.failed = !pass.unassigned.unsettled.is_empty();
+        if let Err(error) = pass.store_copies(view) {
+            warn_rate_limited!(
+                error = in_full(&error),
+                "cannot record the mirrored topics, retrying"
+            );
+            hosted.failed = true;
+        }
         let changed = pass
             .delete(view, deleted, &mut hosted.unknown)
             .and_then(|()| pass.create());
@@ -273,6 +284,38 @@ impl Reconciler<'_> {
             view: Some(Arc::clone(view)),
             node_id: self.me.broker,
         });
+    }
+
+    /// Brings `copies.json` up to date.
+    fn store_copies(&mut self, view: &ClusterView) -> Result<(), Error> {
+        let mut copies = CopiesFile::default();
+        // A view that lacks a topic may come from a ZooKeeper that is losing its data, so a record lasts as long as its logs.
+        for TopicId(id) in self
+            .unassigned
+            .logs
+            .values()
+            .filter_map(PartitionLog::topic_id)
+        {
+            if let Some(record) = self
+                .unassigned
+                .copies
+                .as_ref()
+                .and_then(|stored| stored.0.get(&id))
+            {
+                copies.0.insert(id, record.clone());
+            }
+        }
+        for (_, topic) in view.live_topics() {
+            if let Some(record) = CopyRecord::of(topic) {
+                copies.0.insert(topic.topic_id, record);
+            }
+        }
+
+        if self.unassigned.copies.as_ref() != Some(&copies) {
+            copies.write(self.topics.dirs.first())?;
+            self.unassigned.copies = Some(copies);
+        }
+        Ok(())
     }
 
     fn take_log(&mut self, id: &TopicPartition, topic_id: Uuid) -> Option<Arc<Partition>> {

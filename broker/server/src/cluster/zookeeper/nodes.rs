@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use broker_log::TopicPartition;
 use broker_protocol::TopicId;
+use broker_protocol::topic_settings::{MIRROR_ACCEPTED_ENDS, MIRROR_GAPS, MIRROR_WRITER};
 use broker_replication::{BrokerId, Life, State};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -231,6 +232,9 @@ pub(crate) struct TopicOrigin {
     /// The first leader epoch after the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) promoted_in: Option<i32>,
+    /// True if the topic was rebuilt from directories that do not say whether it is a copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_unknown: bool,
 }
 
 impl TopicNode {
@@ -254,8 +258,37 @@ impl TopicNode {
 /// `/config/topics/<topic>`
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ConfigNode {
-    pub(super) version: u32,
-    pub(super) config: Overrides,
+    version: u32,
+    config: Overrides,
+    /// The [`LATER_SETTINGS`].
+    #[serde(default, skip_serializing_if = "Overrides::is_empty")]
+    logferry: Overrides,
+}
+
+/// The settings that brokers before 0.10.0 lack. They would refuse a topic with one in `config`, and mirrors may set
+/// them in the middle of a rolling upgrade.
+const LATER_SETTINGS: [&str; 3] = [MIRROR_ACCEPTED_ENDS, MIRROR_GAPS, MIRROR_WRITER];
+
+impl ConfigNode {
+    pub(super) fn new(overrides: &Overrides) -> Self {
+        let mut node = Self {
+            version: 1,
+            config: overrides.clone(),
+            logferry: Overrides::default(),
+        };
+        for name in LATER_SETTINGS {
+            node.logferry.copy_from(overrides, name);
+            node.config.remove(name);
+        }
+        node
+    }
+
+    pub(super) fn into_overrides(mut self) -> Overrides {
+        for name in LATER_SETTINGS {
+            self.config.copy_from(&self.logferry, name);
+        }
+        self.config
+    }
 }
 
 /// `/latest_producer_id_block`

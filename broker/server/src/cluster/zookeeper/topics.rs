@@ -39,10 +39,7 @@ impl NewTopic {
 }
 
 fn config_node(overrides: &Overrides) -> Vec<u8> {
-    encode(&ConfigNode {
-        version: 1,
-        config: overrides.clone(),
-    })
+    encode(&ConfigNode::new(overrides))
 }
 
 impl ZkSession {

@@ -341,7 +341,7 @@ impl ZkSession {
                     deleted: topic.logferry.deleted,
                     origin: topic.logferry.origin.clone(),
                     assigned: topic.into_replicas(),
-                    overrides: config.config,
+                    overrides: config.into_overrides(),
                     config_version: config_stat.version,
                     states: Vec::new(),
                 };

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use broker_log::{ActiveProducer, PartitionLog, Visibility};
 use broker_protocol::copies::SourceEnd;
-use broker_protocol::record::RecordBatch;
+use broker_protocol::record::{self, BatchBuilder, Compression, RecordBatch};
 
 use super::{AppendTime, Partition, PartitionError, Writer};
 
@@ -192,10 +192,17 @@ impl Partition {
         now: AppendTime,
     ) -> Result<(), PartitionError> {
         let moved = self.as_mirror(grant, |log| {
-            match grant.leader_epoch {
-                // Followers copy only records, so in a cluster the next batch makes the gap.
-                Some(epoch) => log.abort_before(offset, epoch, now.wall_ms)?,
-                None => log.skip_to(offset, now.wall_ms)?,
+            let epoch = grant
+                .leader_epoch
+                .or_else(|| log.leader_epoch())
+                .unwrap_or(0);
+            log.abort_before(offset, epoch, now.wall_ms)?;
+
+            // Followers and readers pass a gap only on the way to a batch, and the source may send none for long.
+            if log.log_end_offset() < offset
+                && let Ok(batch) = empty_batch_at(offset - 1, epoch)
+            {
+                log.append_replicated(&[batch], now.wall_ms)?;
             }
             Ok(self.advance(log))
         })?;
@@ -205,4 +212,10 @@ impl Partition {
         }
         Ok(())
     }
+}
+
+fn empty_batch_at(offset: i64, leader_epoch: i32) -> Result<RecordBatch, record::Error> {
+    let mut bytes = Vec::from(BatchBuilder::new(Compression::None).build()?);
+    record::stamp(&mut bytes, offset, leader_epoch)?;
+    RecordBatch::parse(bytes.into())
 }

@@ -410,7 +410,7 @@ async fn followers_take_over_a_late_start_and_an_accepted_gap() {
     );
     assert_eq!(
         stamps(&cluster, 1, 100).await,
-        [100, 101, 102, 103, 500].map(|offset| (offset, 0))
+        [100, 101, 102, 103, 499, 500].map(|offset| (offset, 0))
     );
     cluster.agree(&[1, 2, 3]).await;
 }
