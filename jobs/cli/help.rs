@@ -12,8 +12,21 @@ const TASKS: [(&str, &[&str]); 6] = [
     (
         "Inspect and maintain datasets",
         &[
-            "status", "verify", "audit", "wait", "history", "files", "schema", "maintain",
-            "convert", "erase", "prune", "retry", "rewind", "restore",
+            "status",
+            "verify",
+            "audit",
+            "wait",
+            "history",
+            "files",
+            "locations",
+            "schema",
+            "maintain",
+            "convert",
+            "erase",
+            "prune",
+            "retry",
+            "rewind",
+            "restore",
         ],
     ),
     (

@@ -23,6 +23,7 @@ mod history;
 mod init;
 mod job_bar;
 mod load;
+mod locations;
 mod maintain;
 mod mirror;
 mod omissions;
@@ -88,6 +89,7 @@ enum Command {
     Wait(wait::Wait),
     History(history::History),
     Files(files::Files),
+    Locations(locations::LocationsCommand),
     Schema(schema::Schema),
     Maintain(maintain::Maintain),
     Convert(convert::Convert),
@@ -166,6 +168,7 @@ async fn run(command: Command) -> Outcome {
         Command::Wait(command) => command.run().await,
         Command::History(command) => command.run().await,
         Command::Files(command) => command.run().await,
+        Command::Locations(command) => command.run().await,
         Command::Schema(command) => command.run().await,
         Command::Splits(command) => command.run().await,
         Command::Load(command) => command.run().await,

@@ -1,7 +1,8 @@
 //! `logferry verify`
 
 use clap::Args;
-use loader_pipeline::maintenance::verify::{TableReport, VerifyOptions, VerifyReport};
+use loader_dataset::manifest::{AcceptedGap, GapReason};
+use loader_pipeline::maintenance::verify::{RunGap, TableReport, VerifyOptions, VerifyReport};
 
 use super::dataset::DatasetArgs;
 use super::{columns, out};
@@ -74,6 +75,7 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         .iter()
         .filter(|table| table.error.is_none())
         .try_for_each(super::status::print_current)?;
+    out::lines(report.gaps.iter().map(gap_line))?;
     columns::print_untaken(&report.untaken)?;
     for problem in &report.problems {
         out::line(&format!("{}: {}", problem.path, problem.problem))?;
@@ -82,6 +84,29 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         out::line(&healthy(report, newest_only))?;
     }
     Ok(())
+}
+
+fn gap_line(accepted: &RunGap) -> String {
+    let AcceptedGap {
+        topic,
+        partition,
+        reason,
+        previous_end,
+        start,
+    } = &accepted.gap;
+    let what = match reason {
+        GapReason::Retention => format!("offsets {previous_end}..{start} are lost"),
+        GapReason::Truncation => {
+            format!("its log was truncated from offset {previous_end} to {start}")
+        }
+        GapReason::TopicRecreated => {
+            format!("offset {previous_end} continues at {start} of a new log")
+        }
+    };
+    format!(
+        "{} accepted a gap in {topic}-{partition}: {what}",
+        accepted.run.directory()
+    )
 }
 
 fn table_line(table: &TableReport) -> String {
@@ -145,7 +170,7 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
         (
             report.accepted_gaps as u64,
             "accepted gap",
-            "(see the manifests)",
+            "(listed above)",
         ),
     ];
     for (count, noun, fate) in exceptions.into_iter().filter(|(count, ..)| *count > 0) {

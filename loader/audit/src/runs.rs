@@ -175,7 +175,7 @@ impl DatasetDigest {
                 (known, run.is_pruned) = (index + 1, state == RunState::Pruned);
                 break;
             }
-            is_outdated |= manifest.retry.is_some();
+            is_outdated |= manifest.kind().is_retry();
             if manifest.planned_at_ms < oldest_ms {
                 break;
             }

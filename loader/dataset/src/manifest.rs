@@ -5,6 +5,7 @@
 
 mod alert;
 mod current;
+mod kind;
 mod retry;
 mod version;
 
@@ -23,6 +24,7 @@ use uuid::Uuid;
 
 pub use self::alert::{Alert, QuarantineConfig};
 pub use self::current::{CurrentRun, PlannedCurrent};
+pub use self::kind::RunKind;
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
 use crate::layout::{RunNumber, TABLE};
 use crate::skip::Skip;

@@ -490,7 +490,7 @@ impl Plan {
     /// # Errors
     /// Returns the first partition that has moved, with both offsets.
     pub fn continues(&self, newest: Option<&Manifest>) -> Result<(), Moved> {
-        if newest.is_some_and(|run| run.rewind.is_some() && Some(run.run_ref()) != self.base) {
+        if newest.is_some_and(|run| run.kind().is_rewind() && Some(run.run_ref()) != self.base) {
             return Err(Moved::Rewound);
         }
         // A plan that moves nothing would fit its own published run, and be published twice.

@@ -68,6 +68,19 @@ pub struct LiveFiles {
 }
 
 impl LiveFiles {
+    /// Returns the URIs of the data files and the delete files.
+    pub fn uris(&self) -> impl Iterator<Item = &str> {
+        let deletes = self
+            .deletes
+            .values()
+            .chain(self.own_deletes.values())
+            .flatten();
+        self.data
+            .values()
+            .chain(deletes)
+            .map(|file| file.uri.as_str())
+    }
+
     /// Returns the delete files that concern only this data file.
     #[must_use]
     pub fn own_deletes(&self, file: &LiveFile) -> &[Arc<LiveFile>] {

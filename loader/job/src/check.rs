@@ -180,6 +180,12 @@ async fn plan(
             Ok(CheckResult::Doubtful(format!("{location}: {text}"))),
         );
     }
+    for fault in dataset.tolerated_faults(&plan).await? {
+        findings.add(
+            "dataset",
+            Ok(CheckResult::Doubtful(format!("{location}: {fault}"))),
+        );
+    }
     let client = session.client().await?;
     for warning in dropped_field_warnings_of_plan(&client, job, &dataset.place, &plan).await {
         let text = format!("{location}: {warning}");

@@ -1,5 +1,6 @@
 //! An open dataset: its place, its job's session and its followers. This module is internal to logferry.
 
+mod locations;
 mod snapshot;
 
 use std::sync::Arc;
@@ -10,11 +11,13 @@ use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 
+pub use self::locations::{Locations, TableLocation};
 pub use self::snapshot::{LiveRun, Snapshot};
 use crate::error::Error;
 use crate::followers::iceberg::follower::TableFollower;
 pub use crate::followers::iceberg::{TableContents, TableFile};
-use crate::followers::{Access, DatasetHead, TableCheck};
+use crate::followers::{Access, DatasetHead, TableCheck, hive};
+use crate::job::placeholders::{SPLIT_BY_FIELD, unknown_placeholder};
 use crate::quantity::Period;
 use crate::run::session::Session;
 use crate::scan::progress::Quiet;
@@ -69,6 +72,22 @@ impl OpenDataset {
     /// The age at which the job's table expires rows.
     pub fn keep(&self) -> Option<Period> {
         self.session.job().table()?.keep
+    }
+
+    /// Describes the faults that a new dataset would be refused for, but with which this one goes on.
+    pub async fn tolerated_faults(&self, plan: &Plan) -> Result<Vec<String>, Error> {
+        let job = self.session.job();
+        let mut faults = Vec::new();
+        if let Some(problem) = unknown_placeholder(job) {
+            faults.push(format!("{problem}; {SPLIT_BY_FIELD}"));
+        }
+        if plan.base.is_some() {
+            faults.extend(
+                hive::evolution::earlier_misreading(job, &self.place, &plan.schema, usize::MAX)
+                    .await?,
+            );
+        }
+        Ok(faults)
     }
 
     /// Compares a plan with each kind of table, and changes nothing.

@@ -244,7 +244,7 @@ impl Snapshot<'_> {
             .map(|(ms, keep)| ms.saturating_sub(keep.as_ms()));
         let is_known = !((has_expired && oldest_ms < before_ms)
             || position.has_foreign_deletes
-            || run.given_up
+            || run.kind().is_lost()
             || self.erased.contains_key(&None));
         Ok(is_known.then(|| rows.saturating_sub(erased.map(|count| count.rows).sum())))
     }

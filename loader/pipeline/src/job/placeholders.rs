@@ -29,3 +29,18 @@ pub(crate) fn name_in(job: &JobConfig, uri: &str) -> Option<TopicName> {
         .find(|(template, _)| template.contains(placeholder))?;
     placeholder_value(template, placeholder, name)?.parse().ok()
 }
+
+/// The advice for an [unknown placeholder](unknown_placeholder).
+pub(crate) const SPLIT_BY_FIELD: &str = "for a dataset per value of a field, write one job for each value, with its own \
+    `output.dataset` and a filter (`logferry docs filters`); for a directory per value, add the field to `grouping.keys`";
+
+/// Describes a name in braces in `output.dataset` that stands for nothing, and so would be part of the path.
+pub(crate) fn unknown_placeholder(job: &JobConfig) -> Option<String> {
+    let rest = job.output.dataset.replace(TOPIC, "").replace(ORIGINAL, "");
+    let (_, opened) = rest.split_once('{')?;
+    let (name, _) = opened.split_once('}')?;
+    Some(format!(
+        "`{{{name}}}` in `output.dataset` is no placeholder, so all records go to a directory of that very name; only \
+         {TOPIC} and {ORIGINAL} are replaced"
+    ))
+}

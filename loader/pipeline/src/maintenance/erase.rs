@@ -23,7 +23,7 @@ use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{rewind_cleanup, staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, Rewound};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::ops;
 use serde::Serialize;
@@ -256,17 +256,24 @@ async fn close_next_number(
     staging: &Staging,
     newest: &Manifest,
 ) -> Result<(), Error> {
-    let (place, mut run) = (&dataset.place, newest.successor(staging.run()));
+    let place = &dataset.place;
+    let mut run = if newest.pins() {
+        newest.empty_successor(staging.run())
+    } else {
+        // After a rewind to the start, only another one leaves the columns unpinned.
+        let mut rewind = newest.successor(staging.run());
+        rewind.rewind = Some(Rewound {
+            to: RunNumber(0),
+            taken_back: vec![newest.run_ref()],
+        });
+        rewind
+    };
+    run.planned_at_ms = crate::now_ms();
+
     let places = place.run_files(run.number, newest.table.as_ref());
     for directory in places.data.iter().chain(&places.rejected) {
         if !ops::list_below(&*place.store, directory).await?.is_empty() {
             rewind_cleanup::finish(place, newest).await?;
-            // Like the empty run of a retry, it does not count as a load. After a rewind to the start, it must not pin columns.
-            run.rewind = newest.rewind.clone().filter(|_| !newest.pins());
-            run.rewind
-                .iter_mut()
-                .for_each(|rewind| rewind.taken_back = vec![newest.run_ref()]);
-            (run.retry, run.planned_at_ms) = (newest.pins().then(Vec::new), crate::now_ms());
             publish_as(place, staging, &CompletedTasks::default(), run).await?;
             break;
         }

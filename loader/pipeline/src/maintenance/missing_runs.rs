@@ -213,7 +213,7 @@ async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
         let run = read_manifest(place, number).await?;
         // The pruned runs must stay the oldest ones.
         is_pruned = is_pruned || PrunedRun::read(place, &run).await?.is_some();
-        if run.given_up {
+        if run.kind().is_lost() {
             placeholders.insert(number);
             if is_pruned {
                 mark_pruned(place, &run).await?;

@@ -191,9 +191,10 @@ impl Retry<'_> {
         else {
             return Ok(None);
         };
-        let mut run = self.newest.successor(staging.run());
-        (run.job, run.planned_at_ms) = (self.dataset.session.job().name.clone(), now_ms());
-        (run.retry, run.alert) = (Some(Vec::new()), self.report.alert);
+        let mut run = self.newest.empty_successor(staging.run());
+        run.job.clone_from(&self.dataset.session.job().name);
+        run.planned_at_ms = now_ms();
+        run.alert = self.report.alert;
         self.publish(staging, &CompletedTasks::default(), run)
             .await
             .map(Some)

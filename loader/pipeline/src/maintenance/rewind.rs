@@ -157,7 +157,8 @@ impl Rewind {
         let mut manifest = history.manifest(newest, self.forget);
         (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
         let mut report = report(&history, newest, &manifest);
-        if report.partitions.is_empty() && history.taken_back.iter().all(|run| run.rewind.is_some())
+        if report.partitions.is_empty()
+            && history.taken_back.iter().all(|run| run.kind().is_rewind())
         {
             return Ok(RewindReport::default());
         }

@@ -142,11 +142,10 @@ impl OpenDataset {
         newest: Option<&Manifest>,
     ) -> (Option<i64>, Option<LoadFailure>) {
         let mut run = newest.cloned();
-        while let Some(previous) = run
-            .as_ref()
-            .and_then(|run| run.previous.filter(|_| run.retry.is_some()))
-        {
-            run = read_manifest(&self.place, previous.number).await.ok();
+        while let Some(other) = run.take_if(|run| !run.kind().is_load()) {
+            if let Some(previous) = other.previous {
+                run = read_manifest(&self.place, previous.number).await.ok();
+            }
         }
         let last_ms = read_last_checked(&self.place)
             .await
@@ -283,6 +282,20 @@ fn unavailable(
         let (topic, state) = (&found.topic, known.get(&found.topic, partition));
         if state.is_some_and(|state| log.break_after(state, found.topic_id).is_some()) {
             add(topic, partition, "the log no longer continues the dataset");
+        } else if let Some(gap) = found
+            .gaps_in(
+                partition,
+                log.next_start(state, found.topic_id)..log.job_end(),
+            )
+            .next()
+        {
+            add(
+                topic,
+                partition,
+                &format!(
+                    "offsets {gap:?} were lost before they were copied; load once with --accept-gap"
+                ),
+            );
         }
     }
     all
@@ -391,6 +404,7 @@ mod tests {
         };
         let topic = |name: &str| TopicSnapshot {
             origin: None,
+            gaps: Vec::new(),
             topic: name.parse().unwrap(),
             topic_id: None,
             compacted: false,

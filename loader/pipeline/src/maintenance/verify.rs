@@ -30,7 +30,7 @@ use loader_dataset::commit::latest::{
     RunListing, WITHOUT_BACKUP, invalid_run_name, missing_run_error, read_last, read_manifest,
 };
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, OffsetCounts};
+use loader_dataset::manifest::{AcceptedGap, Manifest, OffsetCounts};
 use loader_store::{StoreConfig, StorePath, Stores};
 use serde::Serialize;
 use uuid::Uuid;
@@ -43,6 +43,8 @@ use crate::followers::iceberg::identity::{REGISTER_NEWEST, USE_FIRST_PATH};
 use crate::followers::iceberg::{CurrentStatus, IcebergContext};
 use crate::followers::{Access, DatasetHead};
 use crate::untaken::Untaken;
+
+const MAX_LISTED_GAPS: usize = 10_000;
 
 /// The scope of a verification.
 #[derive(Debug, Clone, Copy, Default)]
@@ -91,6 +93,17 @@ impl Problem {
     }
 }
 
+/// A gap, and the run that accepted it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RunGap {
+    /// The run.
+    pub run: RunNumber,
+    /// The gap.
+    #[serde(flatten)]
+    pub gap: AcceptedGap,
+}
+
 /// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -111,6 +124,8 @@ pub struct VerifyReport {
     pub counts: OffsetCounts,
     /// Gaps that operators accepted.
     pub accepted_gaps: usize,
+    /// The same gaps, oldest first, up to 10,000.
+    pub gaps: Vec<RunGap>,
     /// The offsets that those gaps went back over. Each may have two rows.
     pub reread_offsets: u64,
     /// True if the offset of every unpruned row was checked. If a run has no coordinate columns or files were
@@ -328,7 +343,7 @@ impl Verifier<'_> {
     async fn run(&mut self, manifest: &Manifest, before: Option<&Manifest>) -> Result<(), Error> {
         let path = self.place.layout.manifest(manifest.number);
         // The offsets of a lost run are unknown, so nothing continues across it.
-        let before = before.filter(|before| !before.given_up && !manifest.given_up);
+        let before = before.filter(|before| !before.kind().is_lost() && !manifest.kind().is_lost());
         for problem in check_chain(manifest, before) {
             self.add(&path, problem);
         }
@@ -339,13 +354,19 @@ impl Verifier<'_> {
             self.report.rewound_runs += 1;
             return Ok(());
         }
-        self.report.given_up_runs += usize::from(manifest.given_up);
+        self.report.given_up_runs += usize::from(manifest.kind().is_lost());
         self.report.counts.add(&manifest.counts());
         if let Err(error) = Box::pin(self.check_retry(manifest)).await {
             self.add_error(error)?;
         }
         self.report.accepted_gaps += manifest.accepted_gaps.len();
         for gap in &manifest.accepted_gaps {
+            if self.report.gaps.len() < MAX_LISTED_GAPS {
+                self.report.gaps.push(RunGap {
+                    run: manifest.number,
+                    gap: gap.clone(),
+                });
+            }
             self.report.reread_offsets = self
                 .report
                 .reread_offsets

@@ -12,6 +12,9 @@ use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::source::infer::{self, InferenceInput};
 
+/// The oldest runs with which a load compares its columns. `check` compares all.
+const MAX_COMPARED_RUNS: usize = 4;
+
 /// Reports everything in which the job contradicts the dataset.
 pub(crate) fn check_job(
     dataset: &Dataset,
@@ -51,6 +54,12 @@ pub(crate) async fn set_columns(
         hive::evolution::check(job, run, &plan.schema)?
             .into_iter()
             .for_each(warn);
+    }
+    if pins.is_some()
+        && let Some(warning) =
+            hive::evolution::earlier_misreading(job, place, &plan.schema, MAX_COMPARED_RUNS).await?
+    {
+        warn(warning);
     }
     if plan.schema.cluster {
         plan.clusters = input.source.clusters(job);

@@ -6,6 +6,7 @@
 
 mod change_log;
 mod failure;
+mod new_cluster;
 mod planning;
 mod single_task;
 
@@ -237,7 +238,7 @@ impl Load {
         place: DatasetLocation,
     ) -> Result<(Driver, Staging), Error> {
         let client = session.client().await?;
-        let dataset = self.dataset(&place, &client).await?;
+        let dataset = self.dataset(session, &place, &client).await?;
         let staging = Staging::create(&place, &self.job.name, lease_timeout(&self.job)).await?;
         let driver = Driver {
             place,
@@ -286,7 +287,7 @@ impl Load {
         let client = session.client().await?;
         let dataset = match Dataset::read(&place).await? {
             Some(dataset) => dataset,
-            None => self.new_dataset(&client).await?,
+            None => self.new_dataset(session, &client).await?,
         };
         let driver = Driver {
             place,

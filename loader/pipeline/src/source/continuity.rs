@@ -66,6 +66,20 @@ impl LogOffsets {
         self.job_end().max(position).min(self.end) - position
     }
 
+    /// Returns the offset at which a load that accepts gaps would begin.
+    pub(crate) fn next_start(
+        &self,
+        position: Option<&PartitionState>,
+        topic_id: Option<TopicId>,
+    ) -> i64 {
+        match position {
+            Some(position) => self
+                .break_after(position, topic_id)
+                .map_or(position.end, |(_, start)| start),
+            None => self.start_at.unwrap_or(self.earliest).max(self.earliest),
+        }
+    }
+
     /// Detects that the log no longer continues a position (I6). Returns the reason, and an offset from which a load
     /// skips no record.
     #[must_use]
@@ -74,7 +88,7 @@ impl LogOffsets {
         position: &PartitionState,
         topic_id: Option<TopicId>,
     ) -> Option<(GapReason, i64)> {
-        if position.is_of_other_topic(topic_id) {
+        if position.is_of_other_topic(topic_id) || self.continue_at.is_some() {
             return Some((
                 GapReason::TopicRecreated,
                 self.continue_at.unwrap_or(self.earliest),

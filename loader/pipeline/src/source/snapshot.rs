@@ -3,6 +3,7 @@
 //! This module only queries; [`crate::run::planner`] decides. An unavailable partition is recorded as such, and its
 //! offsets are never guessed.
 
+mod copy_gaps;
 mod dataset_start;
 mod earlier_positions;
 mod freshness;
@@ -10,10 +11,10 @@ mod replaced_topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::protocol::copies::Freshness;
+use broker_client::protocol::copies::{CopyGap, CopyGaps, Freshness};
 use broker_client::protocol::error_code::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::protocol::topic_settings::RESTORED_ENDS;
+use broker_client::protocol::topic_settings::{MIRROR_GAPS, RESTORED_ENDS};
 use broker_client::selection::Selection;
 use broker_client::{Client, ListedOffset, OffsetSpec, TopicMetadata, TopicOrigin, TopicSetting};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
@@ -130,6 +131,8 @@ pub struct TopicSnapshot {
     pub partitions: Vec<PartitionSnapshot>,
     /// The topic that producers write, if this one is known to be a copy.
     pub origin: Option<TopicOrigin>,
+    /// The offsets that a copy lacks because its source deleted them first.
+    pub gaps: Vec<CopyGap>,
 }
 
 impl TopicSnapshot {
@@ -323,6 +326,9 @@ impl OffsetLookup<'_> {
             topic_id: metadata.topic_id,
             compacted: setting("cleanup.policy").contains("compact"),
             origin: TopicOrigin::of_copy(topic, &settings),
+            gaps: CopyGaps::from_setting(Some(setting(MIRROR_GAPS)))
+                .as_slice()
+                .to_vec(),
             partitions,
         })
     }

@@ -50,7 +50,7 @@ impl ErasedRecords {
             .next_after(RunNumber(oldest.0.saturating_sub(1)))
             .await?
         {
-            if run.retry.is_none() && is_other_cluster(&run.cluster_id) {
+            if !run.kind().is_retry() && is_other_cluster(&run.cluster_id) {
                 continue;
             }
             for rows in by_run.remove(&run.number).unwrap_or_default() {

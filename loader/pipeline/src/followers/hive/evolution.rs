@@ -1,6 +1,10 @@
 //! The changes between runs after which Hive would misread the earlier ones. A table has one type per column, and
 //! Hive converts old files to it.
 
+use loader_dataset::DatasetLocation;
+use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::rewind_cleanup::is_rewound;
+use loader_dataset::history::Runs;
 use loader_dataset::manifest::Manifest;
 
 use crate::columns::{Column, ColumnType, TableSchema};
@@ -20,22 +24,13 @@ pub(crate) fn check(
     if job.hive.is_none() {
         return Ok(warnings);
     }
-    let mut comparison = TypeComparison {
-        is_parquet: newest.file_format.is_parquet(),
-        rounded: Vec::new(),
-        misread: Vec::new(),
-    };
-    comparison.compare_fields(
-        "",
-        &newest.schema.columns,
-        &planned.columns,
-        FieldMatching::ByName,
-    );
     let TypeComparison {
         rounded,
         mut misread,
+        rescaled,
         ..
-    } = comparison;
+    } = TypeComparison::between(newest, planned);
+    misread.extend(rescaled);
     let declared = job.schema.as_ref();
     let is_declared = declared.is_some_and(|schema| !schema.columns.is_empty());
     if is_declared {
@@ -64,6 +59,57 @@ pub(crate) fn check(
         ),
         remedy,
     ))
+}
+
+/// Describes a column that became a decimal before that was refused, or before the job had a table. It reads up to
+/// `max_runs` of the oldest manifests, and one if the columns have not changed since.
+pub(crate) async fn earlier_misreading(
+    job: &JobConfig,
+    place: &DatasetLocation,
+    planned: &TableSchema,
+    max_runs: usize,
+) -> Result<Option<String>, Error> {
+    let decimals = count_decimals(&planned.columns);
+    if job.hive.is_none() || decimals == 0 {
+        return Ok(None);
+    }
+    let runs = Runs::of(place).await?;
+    for number in runs.unread().iter().skip(runs.pruned()).take(max_runs) {
+        // `verify` reports a damaged manifest.
+        let Ok(run) = read_manifest(place, *number).await else {
+            continue;
+        };
+        if run.data_files().next().is_none() || is_rewound(place, *number).await? {
+            continue;
+        }
+        let rescaled = TypeComparison::between(&run, planned).rescaled;
+        if !rescaled.is_empty() {
+            return Ok(Some(format!(
+                "{}, as in {}; rewind those runs and load them again, or copy the dataset into a table with `logferry convert`",
+                rescaled.join("; "),
+                number.directory()
+            )));
+        }
+        if count_decimals(&run.schema.columns) == decimals {
+            break;
+        }
+    }
+    Ok(None)
+}
+
+fn count_decimals(columns: &[Column]) -> usize {
+    columns
+        .iter()
+        .map(|column| decimals_in(&column.column_type))
+        .sum()
+}
+
+fn decimals_in(column_type: &ColumnType) -> usize {
+    match column_type {
+        ColumnType::List(item) | ColumnType::Map(item) => decimals_in(&item.column_type),
+        ColumnType::Struct(fields) | ColumnType::Union(fields) => count_decimals(fields),
+        scalar => usize::from(matches!(scalar, ColumnType::Decimal { .. })),
+    }
 }
 
 fn compatibility_change(job: &JobConfig, newest: &Manifest) -> Option<String> {
@@ -98,9 +144,27 @@ struct TypeComparison {
     rounded: Vec<String>,
     /// The changes after which any value may be wrong or unreadable.
     misread: Vec<String>,
+    /// The changes after which Trino takes an integer for the digits of a decimal.
+    rescaled: Vec<String>,
 }
 
 impl TypeComparison {
+    fn between(earlier: &Manifest, planned: &TableSchema) -> Self {
+        let mut comparison = Self {
+            is_parquet: earlier.file_format.is_parquet(),
+            rounded: Vec::new(),
+            misread: Vec::new(),
+            rescaled: Vec::new(),
+        };
+        comparison.compare_fields(
+            "",
+            &earlier.schema.columns,
+            &planned.columns,
+            FieldMatching::ByName,
+        );
+        comparison
+    }
+
     fn compare_fields(
         &mut self,
         prefix: &str,
@@ -149,6 +213,9 @@ impl TypeComparison {
             )),
             (Int32 | Int64, Decimal { .. }) if !self.is_parquet => self.misread.push(format!(
                 "with `{path}` as a decimal, Hive could not read the Avro files of earlier runs"
+            )),
+            (Int32 | Int64, Decimal { scale: scale @ 1.., .. }) => self.rescaled.push(format!(
+                "with `{path}` as a decimal, Trino reads the integers of earlier runs divided by 10^{scale}"
             )),
             _ => {}
         }

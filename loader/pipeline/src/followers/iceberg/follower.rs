@@ -80,6 +80,10 @@ impl TableState {
         &self.table.metadata
     }
 
+    pub(crate) fn metadata_uri(&self) -> &str {
+        &self.table.metadata_uri
+    }
+
     /// Returns the last run that the current snapshot has. After a rollback, that is not the position's.
     pub(super) fn run_of_snapshot(&self) -> Option<RunNumber> {
         self.own_ancestors().next().map(|(run, _)| run)

@@ -182,7 +182,7 @@ impl RewoundRows {
         rewind: &Manifest,
     ) {
         let (position, known) = (&state.position, self.times.len());
-        let stored = stored.filter(|stored| !stored.given_up);
+        let stored = stored.filter(|stored| !stored.kind().is_lost());
         if let Some(stored) = &stored {
             for (file, path) in data_files(follower, stored) {
                 let times = times_of(file);

@@ -85,7 +85,7 @@ impl Conversion<'_> {
             for file in run
                 .files
                 .iter()
-                .filter(|file| run.retry.is_none() || file.task == task)
+                .filter(|file| !run.kind().is_retry() || file.task == task)
             {
                 if table.is_some() && file.kind == FileKind::Data {
                     self.to.progress.advance(file.bytes);

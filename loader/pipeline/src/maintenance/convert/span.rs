@@ -5,7 +5,7 @@ use std::iter::Peekable;
 
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest};
+use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest, RunKind};
 use uuid::Uuid;
 
 use crate::dataset::Snapshot;
@@ -138,9 +138,9 @@ fn continues(run: &Manifest, before: &Manifest) -> bool {
         .collect();
     run.cluster_id == before.cluster_id
         && run.accepted_gaps.is_empty()
-        && run.retry.is_none()
-        && before.retry.is_none()
-        && !(run.given_up || before.given_up)
+        && [run, before]
+            .iter()
+            .all(|run| run.kind().is_load() || run.kind() == RunKind::Rewind)
         && run.schema == before.schema
         && run.table.as_ref().map(|pin| &pin.field_ids)
             == before.table.as_ref().map(|pin| &pin.field_ids)

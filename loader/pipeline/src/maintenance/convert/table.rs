@@ -148,7 +148,7 @@ impl OldTable {
     ) -> SpanRows<'a> {
         let loaded = Vec::from_iter(span.runs.iter().flat_map(|run| {
             run.data_files()
-                .filter(move |file| run.retry.is_none() || file.task == task)
+                .filter(move |file| !run.kind().is_retry() || file.task == task)
         }));
         let mut offsets = BTreeMap::new();
         for range in loaded.iter().flat_map(|file| &file.ranges) {

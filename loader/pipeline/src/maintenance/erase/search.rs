@@ -249,7 +249,7 @@ impl Search {
         {
             self.known = self.known.max(run.number);
             self.has_rows |= state == RunState::Published && run.counts().rows > 0;
-            if state == RunState::Published && run.given_up {
+            if state == RunState::Published && run.kind().is_lost() {
                 self.lost_runs.insert(run.number, false);
             }
             let columns = columns_of(&run);

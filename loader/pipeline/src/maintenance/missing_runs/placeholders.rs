@@ -54,7 +54,7 @@ impl RunReferences {
                 let previous = RunNumber(number.0.saturating_sub(1));
                 let before = run.rewind.map_or(previous, |rewind| rewind.to);
                 found.targets.entry(by.number).or_insert(before);
-            } else if !run.given_up {
+            } else if !run.kind().is_lost() {
                 found.newest_kept = Some(run);
             }
         }

@@ -152,7 +152,8 @@ impl Backup {
                 .map(|range| range.counts.records())
                 .sum::<u64>();
             self.missing.skipped_offsets += run.counts().skipped;
-            self.missing.accepted_gaps += run.accepted_gaps.len() as u64 + u64::from(run.given_up);
+            self.missing.accepted_gaps +=
+                run.accepted_gaps.len() as u64 + u64::from(run.kind().is_lost());
         }
         Ok(loaded)
     }

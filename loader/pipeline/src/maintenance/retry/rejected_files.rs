@@ -61,7 +61,7 @@ impl RejectedFiles {
             if run.job == job.name && !run.ranges.is_empty() {
                 own_clusters.insert(run.cluster_id.clone());
             }
-            is_before_loss |= run.given_up && snapshot.is_table;
+            is_before_loss |= run.kind().is_lost() && snapshot.is_table;
             for file in live
                 .files
                 .iter()
@@ -163,6 +163,7 @@ fn source_of(run: &Manifest, task: u32, newest: &Manifest) -> SourceSnapshot {
         TopicSnapshot {
             topic: topic.clone(),
             topic_id: None,
+            gaps: Vec::new(),
             compacted: false,
             partitions: Vec::new(),
             origin,

@@ -37,7 +37,7 @@ impl RewindHistory {
                 .as_ref()
                 .map_or(previous, |rewind| rewind.to.min(previous));
             if number == to {
-                if run.rewind.is_none() && !run.given_up {
+                if !run.kind().is_rewind() && !run.kind().is_lost() {
                     history.target = Some(run);
                     break;
                 }
@@ -129,7 +129,7 @@ impl RewindHistory {
                     let mut runs = self.taken_back.iter().enumerate();
                     let (at, first) = runs.find_map(|(at, run)| Some((at, state_in(run)?)))?;
                     let before = at.checked_sub(1).and_then(|at| self.taken_back.get(at));
-                    let is_after_loss = before.is_some_and(|run| run.given_up);
+                    let is_after_loss = before.is_some_and(|run| run.kind().is_lost());
                     PartitionState::new(
                         now.key.clone(),
                         if is_after_loss { 0 } else { first.start },

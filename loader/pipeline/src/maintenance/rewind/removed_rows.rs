@@ -3,7 +3,7 @@
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::run_removal::is_removed;
-use loader_dataset::manifest::{Manifest, SupersededFile};
+use loader_dataset::manifest::{Manifest, RunKind, SupersededFile};
 use loader_dataset::removals::{ErasedRows, Removals};
 
 use super::history::RewindHistory;
@@ -29,7 +29,7 @@ pub(crate) async fn refuse_erased(
             Some(None) => {
                 run.number <= rows.run
                     && (has_offsets
-                        || run.given_up
+                        || run.kind().is_lost()
                         || (rows.offsets.is_empty() && !run.schema.coordinates))
             }
         }
@@ -63,14 +63,14 @@ pub(super) async fn require_superseded(
     let Some(target) = &history.target else {
         return Ok(());
     };
-    if history.taken_back.iter().all(|run| run.retry.is_none()) {
+    if history.taken_back.iter().all(|run| !run.kind().is_retry()) {
         return Ok(());
     }
     let removals = Removals::read(place).await?;
     for retry in &history.taken_back {
         for file in retry.superseded() {
             // A conversion does not copy superseded files.
-            if retry.converted.is_some()
+            if retry.kind() == RunKind::ConvertedRetry
                 || (file.run.number <= target.number && !is_intact(place, &removals, file).await?)
             {
                 return Err(Error::NotReloadable {

@@ -70,7 +70,7 @@ pub(crate) async fn prove_reloadable(
     if let Some(run) = history
         .taken_back
         .iter()
-        .find(|run| run.given_up && run.table.is_some())
+        .find(|run| run.kind().is_lost() && run.table.is_some())
     {
         for PartitionState { key, end, .. } in restored {
             let range = LoadedRange::new(key.topic.clone(), key.partition, *end..*end);
@@ -104,7 +104,7 @@ pub(crate) async fn prove_reloadable(
 impl RewoundRange<'_> {
     fn lost(&self, cause: &str) -> Error {
         let (run, range) = (self.run.number.directory(), &self.range);
-        let end = (!self.run.given_up).then(|| range.end.to_string());
+        let end = (!self.run.kind().is_lost()).then(|| range.end.to_string());
         Error::NotReloadable {
             problem: format!(
                 "{run} holds offsets {}..{} of {}, and {cause}",

@@ -27,7 +27,7 @@ pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec
     check.ranges();
     check.files();
     // A rewind continues its target instead, which `rewinds` checks.
-    if let Some(before) = before.filter(|_| manifest.rewind.is_none()) {
+    if let Some(before) = before.filter(|_| !manifest.kind().is_rewind()) {
         check.contiguous(before);
         check.gaps(before);
         if before.pins()

@@ -2,7 +2,7 @@
 
 use loader_dataset::commit::rewind_cleanup::{is_rewound, read_run};
 use loader_dataset::history::{Rejected, fold_rejected};
-use loader_dataset::manifest::{FileKind, Manifest, SupersededFile};
+use loader_dataset::manifest::{FileKind, Manifest, RunKind, SupersededFile};
 
 use super::Verifier;
 use super::offsets::OffsetSets;
@@ -15,7 +15,7 @@ impl Verifier<'_> {
             if !self.options.newest_only {
                 let (report, read) = (&mut self.report, file.counts().total());
                 report.counts.rejected = report.counts.rejected.saturating_sub(read);
-                if retry.converted.is_some() {
+                if retry.kind() == RunKind::ConvertedRetry {
                     report.removed_before_conversion =
                         report.removed_before_conversion.saturating_sub(read);
                 }
@@ -48,7 +48,7 @@ impl Verifier<'_> {
             return Ok(Some("but the counts of its records do not add up (I2)"));
         }
         // After a conversion, the entry names a run of the old dataset.
-        if retry.converted.is_some() {
+        if retry.kind() == RunKind::ConvertedRetry {
             return Ok(None);
         }
         let run = read_run(self.place, file.run).await?;
@@ -61,7 +61,7 @@ impl Verifier<'_> {
         let Some(published) = files.find(|one| {
             (&one.path, one.kind, one.rows) == (&file.path, FileKind::Rejected, file.records)
         }) else {
-            return Ok((!run.given_up).then_some("which that run does not list (I4)"));
+            return Ok((!run.kind().is_lost()).then_some("which that run does not list (I4)"));
         };
         if self.options.without_data {
             return Ok(None);

@@ -40,7 +40,7 @@ impl Verifier<'_> {
         .await
         {
             // The offsets of lost runs are unknown, so only the target's positions can be compared.
-            Ok(history) if history.taken_back.iter().any(|run| run.given_up) => {
+            Ok(history) if history.taken_back.iter().any(|run| run.kind().is_lost()) => {
                 let target = history.target.filter(|target| target.number == rewind.to);
                 manifest.partitions.iter().all(|now| {
                     let then = target

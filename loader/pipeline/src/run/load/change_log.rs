@@ -183,7 +183,7 @@ async fn last_load(
     newest: Option<&Manifest>,
 ) -> Result<Option<Manifest>, Error> {
     let mut found = newest.cloned();
-    while let Some(run) = found.take_if(|run| run.rewind.is_some() || run.retry.is_some()) {
+    while let Some(run) = found.take_if(|run| !run.kind().may_be_load()) {
         let earlier = run
             .rewind
             .map_or(RunNumber(run.number.0 - 1), |rewind| rewind.to);

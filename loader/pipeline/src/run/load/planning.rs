@@ -2,21 +2,23 @@
 
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
-use loader_dataset::commit::latest::{is_still_newest, latest_manifest, read_manifest};
+use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
 use loader_dataset::commit::run_log::finished;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
-use loader_dataset::layout::{RunNumber, StagingLayout};
+use loader_dataset::layout::StagingLayout;
 use loader_dataset::manifest::Manifest;
-use loader_dataset::plan::{Plan, PlannedPartition};
-use loader_dataset::{DatasetLocation, Error as DatasetError, failpoint};
+use loader_dataset::plan::Plan;
+use loader_dataset::{DatasetLocation, failpoint};
 
 use super::{Driver, Load};
-use crate::error::{Error, Exit};
+use crate::error::{Error, Exit, refused};
 use crate::followers::{Access, DatasetHead, Planning};
+use crate::job::placeholders::{SPLIT_BY_FIELD, unknown_placeholder};
 use crate::run::completeness;
 use crate::run::job_checks::{check_job, check_schema, set_columns};
 use crate::run::planner::{PlanRequest, checked_skips, plan, resumption};
-use crate::run::targets::is_matched;
+use crate::run::session::Session;
+use crate::run::targets::{has_begun, is_matched};
 use crate::source::infer::{self, InferenceInput, PinnedSchema, SampleSource};
 use crate::source::one_registry::check_one_registry;
 use crate::source::schemas::SchemaResolver;
@@ -28,6 +30,7 @@ const MAX_PLANS: u32 = 20;
 impl Load {
     pub(super) async fn dataset(
         &self,
+        session: &Session,
         place: &DatasetLocation,
         client: &Client,
     ) -> Result<Dataset, Error> {
@@ -40,11 +43,22 @@ impl Load {
                 location: self.location.clone(),
             });
         }
-        Ok(self.new_dataset(client).await?.make(place).await?)
+        Ok(self.new_dataset(session, client).await?.make(place).await?)
     }
 
     /// Builds the contents of `dataset.json`, inferring columns if the job declares none.
-    pub(super) async fn new_dataset(&self, client: &Client) -> Result<Dataset, Error> {
+    pub(super) async fn new_dataset(
+        &self,
+        session: &Session,
+        client: &Client,
+    ) -> Result<Dataset, Error> {
+        // A job that has a dataset under such a name already goes on, also with its new topics.
+        if let Some(problem) = unknown_placeholder(&self.job)
+            && !has_begun(session).await?
+        {
+            return Err(refused(problem, SPLIT_BY_FIELD));
+        }
+
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
         check_one_registry(client, &self.job, &snapshot).await?;
@@ -89,6 +103,9 @@ impl Load {
             Box::pin(source.continue_replaced_topics(client, (job, newest), path, self.accept_gap))
                 .await?;
         }
+        if self.accept_gap {
+            Box::pin(source.locate_gaps(client, job, newest)).await?;
+        }
         check_one_registry(client, job, &source).await?;
         let mut plan = plan(&PlanRequest {
             job,
@@ -98,12 +115,15 @@ impl Load {
             accept_gap: self.accept_gap,
             now_ms: self.now_ms,
         })?;
-        let has_moved_here = plan.partitions.iter().any(PlannedPartition::is_renamed);
-        if let Some(newest) = newest.filter(|_| !self.accept_cluster && !has_moved_here) {
-            self.refuse_new_cluster(&driver.place, newest, &source.cluster_id)
-                .await?;
+        if let Some(newest) = newest {
+            Box::pin(self.refuse_new_cluster(driver, newest, &source, &plan)).await?;
         }
         plan.skips = checked_skips(&self.skips, &plan.partitions)?;
+        if self.accept_gap {
+            source.skip_gaps(&mut plan);
+        } else {
+            source.refuse_gaps(&plan)?;
+        }
         let registry = job.source.registry.as_ref();
         let schemas = SchemaResolver::new(&plan.source, registry, Some(&driver.place), staging);
         let partitions = plan.partitions.clone();
@@ -126,51 +146,6 @@ impl Load {
             follower.prepare(planning, &mut plan).await?;
         }
         Ok(plan)
-    }
-
-    /// Refuses a cluster that is new to the dataset if this job has loaded from another one: most
-    /// likely its brokers are wrong. Only such a load reads older manifests.
-    async fn refuse_new_cluster(
-        &self,
-        place: &DatasetLocation,
-        newest: &Manifest,
-        cluster: &str,
-    ) -> Result<(), Error> {
-        let is_known = |id: &str| {
-            newest
-                .partitions
-                .iter()
-                .any(|state| state.key.cluster_id == id)
-        };
-        if is_known(cluster)
-            || self
-                .job
-                .source
-                .continues_cluster
-                .as_deref()
-                .is_some_and(is_known)
-        {
-            return Ok(());
-        }
-        for number in (1..=newest.number.0).rev() {
-            let run = match read_manifest(place, RunNumber(number)).await {
-                // A load requires only the newest manifest to be valid.
-                Err(DatasetError::Damaged { .. } | DatasetError::Inconsistent { .. }) => continue,
-                read => read?,
-            };
-            if run.job == self.job.name && run.rewind.is_none() && is_known(&run.cluster_id) {
-                return Err(Error::Refused {
-                    problem: format!(
-                        "job `{}` has loaded this dataset from cluster `{}`, but its brokers now belong to \
-                         cluster `{cluster}`",
-                        run.job, run.cluster_id
-                    ),
-                    remedy: "correct `source.brokers`; to load both clusters into this dataset, run once with \
-                             --accept-cluster, or give the job another `name`".to_owned(),
-                });
-            }
-        }
-        Ok(())
     }
 
     /// Stores a plan that has the finished tasks of a dead run, if they still fit.

@@ -192,7 +192,8 @@ impl PartitionPlanner<'_> {
             }
             return PositionDecision::Go(self.planned(None, start));
         };
-        match self.log.break_after(previous, self.topic.topic_id) {
+        let broken = self.log.break_after(previous, self.topic.topic_id);
+        match broken.or_else(|| self.accepted_gap_of_copy(previous.end)) {
             None => PositionDecision::Go(self.planned(Some(previous), previous.end)),
             Some((reason, start)) if self.request.accept_gap || self.log.continue_at.is_some() => {
                 let gap = AcceptedGap {
@@ -216,6 +217,14 @@ impl PartitionPlanner<'_> {
         }
     }
 
+    /// Returns the break at a position after which a copy has a gap, if gaps are accepted.
+    fn accepted_gap_of_copy(&self, position: i64) -> Option<(GapReason, i64)> {
+        let start = self
+            .topic
+            .first_offset_after_gaps(self.partition, position..self.log.end);
+        (self.request.accept_gap && start > position).then_some((GapReason::Retention, start))
+    }
+
     fn planned(&self, previous: Option<&PartitionState>, start: i64) -> PlannedPartition {
         let limit = self.request.job.limits.max_offsets_per_partition;
         let limit = limit
@@ -233,11 +242,9 @@ impl PartitionPlanner<'_> {
             planned.continue_from(previous);
         }
         planned.leader_epoch = self.log.leader_epoch;
-        // A mirror's copy has a hole where its operator has accepted a gap.
         planned.holes_allowed = self.topic.compacted
             || start < self.log.restored_end
-            || self.request.job.source.allow_holes
-            || (self.request.accept_gap && self.topic.origin.is_some());
+            || self.request.job.source.allow_holes;
         planned
     }
 }

@@ -49,6 +49,7 @@ fn source(logs: &[Result<LogOffsets, &str>]) -> SourceSnapshot {
         retired: Vec::new(),
         cluster_id: "c".to_owned(),
         topics: vec![TopicSnapshot {
+            gaps: Vec::new(),
             origin: None,
             topic: topic("t"),
             topic_id: Some(TopicId(Uuid::from_u128(1))),

@@ -38,7 +38,7 @@ impl fmt::Display for StaleCopy {
             None => write!(f, "no mirror reports on the copy {}", self.topic),
         }?;
         f.write_str(
-            "; check its mirror, or run `logferry mirror promote` if its source is gone for good",
+            "; `logferry mirror status` says why; run `logferry mirror promote` only if its source is gone for good",
         )
     }
 }

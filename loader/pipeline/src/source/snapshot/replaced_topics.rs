@@ -7,13 +7,13 @@ use broker_client::protocol::TopicName;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::manifest::PartitionState;
 
-use super::SourceSnapshot;
+use super::{SourceSnapshot, TopicSnapshot};
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
 use crate::source::start_offsets::file;
 
 impl SourceSnapshot {
-    /// Sets `continue_at` in each log that has another topic id than its position in the dataset.
+    /// Sets `continue_at` in each log that has replaced the one of its position in the dataset.
     /// Unless gaps are accepted, the record before that offset must be the last one that was loaded.
     pub(crate) async fn continue_replaced_topics(
         &mut self,
@@ -27,11 +27,11 @@ impl SourceSnapshot {
             job.source.continues_cluster.as_deref(),
         );
         for topic in &mut self.topics {
-            let (name, id) = (&topic.topic, topic.topic_id);
+            let name = &topic.topic;
             let replaced = Vec::from_iter(
                 known
                     .of_topic(name)
-                    .filter(|state| state.is_of_other_topic(id)),
+                    .filter(|state| is_replaced(state, topic, &self.cluster_id)),
             );
 
             let loaded = Vec::from_iter(
@@ -80,6 +80,22 @@ impl SourceSnapshot {
         }
         Ok(())
     }
+}
+
+/// Returns true if a position belongs to another log. Where topic ids cannot tell, as after a move from Kafka before 2.8,
+/// that is a log in another cluster which does not continue it.
+fn is_replaced(state: &PartitionState, topic: &TopicSnapshot, cluster_id: &str) -> bool {
+    if state.is_of_other_topic(topic.topic_id) {
+        return true;
+    }
+    let is_same_topic = state.key.cluster_id == cluster_id
+        || state.topic_ids().any(|id| Some(id) == topic.topic_id);
+    let found = topic
+        .partitions
+        .iter()
+        .find(|found| found.partition == state.key.partition);
+    let log = found.and_then(|found| found.offsets.as_ref().ok());
+    !is_same_topic && log.is_some_and(|log| log.break_after(state, topic.topic_id).is_some())
 }
 
 async fn require_last_loaded_before(

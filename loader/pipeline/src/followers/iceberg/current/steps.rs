@@ -44,7 +44,8 @@ const REJECTED: &str = "rejected_records";
 
 impl RunOutline {
     fn of(run: &Manifest) -> Self {
-        let (counts, is_load) = (run.counts(), run.retry.is_none() && run.rewind.is_none());
+        let counts = run.counts();
+        let is_load = run.kind().may_be_load();
         let has_delete_events =
             !run.schema.operation && run.schema.has_field(loader_rows::columns::OPERATION);
         Self {
@@ -61,7 +62,8 @@ impl RunOutline {
                     "accepted_gaps",
                     run.accepted_gaps.len() as u64
                         + u64::from(
-                            run.given_up || run.current.is_some_and(|run| run.may_lack_deletes),
+                            run.kind().is_lost()
+                                || run.current.is_some_and(|run| run.may_lack_deletes),
                         ),
                 ),
                 ("skipped_offsets", counts.skipped),

@@ -154,7 +154,7 @@ impl RewoundOffsets {
                 continue;
             }
             let name = run.number.directory();
-            if run.given_up && rewound.has_run_before(run.number) {
+            if run.kind().is_lost() && rewound.has_run_before(run.number) {
                 return Ok(Some(format!(
                     "the lost {name} may have loaded the same offsets again"
                 )));

@@ -1,0 +1,187 @@
+//! The records that a mirror's copy lacks in the middle of its log, because its source deleted them first.
+//!
+//! A load treats them like any other gap: it stops until an operator accepts them, and then records them.
+
+use std::ops::Range;
+
+use broker_client::protocol::TopicName;
+use broker_client::protocol::copies::CopyGap;
+use broker_client::{Client, FetchOptions, IsolationLevel};
+use loader_dataset::manifest::Manifest;
+use loader_dataset::plan::Plan;
+use loader_dataset::skip::{self, Skip};
+
+use super::{SourceSnapshot, TopicSnapshot};
+use crate::error::{Error, log_start_after_expiry};
+use crate::job::JobConfig;
+
+impl TopicSnapshot {
+    /// Returns the parts of a partition's gaps that lie within `offsets`.
+    pub(crate) fn gaps_in(
+        &self,
+        partition: i32,
+        offsets: Range<i64>,
+    ) -> impl Iterator<Item = Range<i64>> {
+        self.gaps
+            .iter()
+            .filter(move |gap| gap.partition == partition)
+            .map(move |gap| gap.offsets.start.max(offsets.start)..gap.offsets.end.min(offsets.end))
+            .filter(|part| !part.is_empty())
+    }
+
+    /// Returns the first of `offsets` that lies in no gap, or their end.
+    pub(crate) fn first_offset_after_gaps(&self, partition: i32, offsets: Range<i64>) -> i64 {
+        let mut first = offsets.start;
+        while let Some(gap) = self
+            .gaps_in(partition, offsets.clone())
+            .find(|gap| gap.contains(&first))
+        {
+            first = gap.end;
+        }
+        first
+    }
+}
+
+impl SourceSnapshot {
+    /// Replaces the gaps that the brokers report by those that the logs have, before a load accepts them. So no record is
+    /// passed over on the word of a setting, and the gaps of brokers before 0.10.0, which recorded none, are found too.
+    pub(crate) async fn locate_gaps(
+        &mut self,
+        client: &Client,
+        job: &JobConfig,
+        newest: Option<&Manifest>,
+    ) -> Result<(), Error> {
+        let states = newest.map_or(&[][..], |run| &run.partitions);
+        let known = self.positions(states, job.source.continues_cluster.as_deref());
+        for topic in &mut self.topics {
+            let holes_are_gaps =
+                topic.origin.is_some() && !topic.compacted && !job.source.allow_holes;
+            let mut located = Vec::new();
+            for found in &topic.partitions {
+                let Ok(log) = &found.offsets else { continue };
+                let position = known.get(&topic.topic, found.partition);
+                let start = log.next_start(position, topic.topic_id);
+                let unloaded = start..log.job_end();
+
+                let searched: Vec<_> = if holes_are_gaps && start >= log.restored_end {
+                    vec![unloaded]
+                } else {
+                    topic.gaps_in(found.partition, unloaded).collect()
+                };
+                for offsets in searched {
+                    let holes = find_holes(client, &topic.topic, found.partition, offsets).await?;
+                    located.extend(
+                        holes
+                            .into_iter()
+                            .map(|hole| CopyGap::new(found.partition, hole)),
+                    );
+                }
+            }
+            topic.gaps = located;
+        }
+        Ok(())
+    }
+
+    /// Makes a plan pass over the gaps, so that its run names them as skipped.
+    pub(crate) fn skip_gaps(&self, plan: &mut Plan) {
+        for topic in &self.topics {
+            // This includes a gap before the plan's start, to which the plan of a resumed run may go back.
+            plan.skips.extend(topic.gaps.iter().map(|gap| Skip {
+                topic: topic.topic.clone(),
+                partition: gap.partition,
+                start: gap.offsets.start,
+                end: gap.offsets.end,
+            }));
+        }
+        plan.skips.sort();
+    }
+
+    /// Refuses a plan that would read across a gap.
+    pub(crate) fn refuse_gaps(&self, plan: &Plan) -> Result<(), Error> {
+        let mut lost = Vec::new();
+        for topic in self.topics.iter().filter(|topic| !topic.gaps.is_empty()) {
+            for planned in plan
+                .partitions
+                .iter()
+                .filter(|planned| planned.topic == topic.topic)
+            {
+                let partition = planned.partition;
+                for read in skip::remaining(
+                    &plan.skips,
+                    &topic.topic,
+                    partition,
+                    planned.start..planned.end,
+                ) {
+                    lost.extend(
+                        topic
+                            .gaps_in(partition, read)
+                            .map(|Range { start, end }| Skip {
+                                topic: topic.topic.clone(),
+                                partition,
+                                start,
+                                end,
+                            }),
+                    );
+                }
+            }
+        }
+        if lost.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::NotCopied { lost })
+        }
+    }
+}
+
+/// Returns the parts of `offsets` that no batch with records covers.
+async fn find_holes(
+    client: &Client,
+    topic: &TopicName,
+    partition: i32,
+    offsets: Range<i64>,
+) -> Result<Vec<Range<i64>>, Error> {
+    let fetch_from = |start: i64| {
+        let options = FetchOptions {
+            isolation: IsolationLevel::ReadUncommitted,
+            prefetch_bytes: None,
+        };
+        client.fetch_range(
+            topic.clone(),
+            partition,
+            start.min(offsets.end)..offsets.end,
+            options,
+        )
+    };
+    let mut holes = Vec::new();
+    let mut position = offsets.start;
+    let mut fetch = fetch_from(position);
+    loop {
+        match fetch.next().await {
+            Ok(Some(fetched)) => {
+                let header = fetched.batch.header();
+                if header.records_count > 0 {
+                    let hole = position..header.base_offset.min(offsets.end);
+                    if !hole.is_empty() {
+                        holes.push(hole);
+                    }
+                    position = header.next_offset();
+                }
+            }
+            Ok(None) => break,
+            // The tasks account for what expires meanwhile.
+            Err(error) if let Some(log_start) = log_start_after_expiry(&error) => {
+                position = log_start;
+                fetch = fetch_from(position);
+            }
+            // The tasks report a damaged batch, unless the operator skips it.
+            Err(error) if matches!(error.root(), broker_client::Error::CorruptBatch { .. }) => {
+                return Ok(holes);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if position < offsets.end {
+        holes.push(position..offsets.end);
+    }
+    Ok(holes)
+}
