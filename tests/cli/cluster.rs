@@ -3,14 +3,19 @@
 mod copies;
 mod credentials;
 mod disks;
+mod losses;
+mod migration;
 mod mirror_maker;
 mod moves;
+mod rebuild;
 mod registries;
+mod retention;
 mod standby;
 mod year;
 
 use std::io::Write as _;
 use std::net::TcpStream;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -23,6 +28,11 @@ use test_support::{Process, free_ports, random_topic, wait_until, zookeeper};
 use crate::{ends, logferry, write};
 
 const PATIENCE: Duration = Duration::from_secs(40);
+
+const QUICK_RETENTION: &str = "retention_check_interval = '200ms'\n";
+/// The checks that the manual gives to a monitor.
+const JOB_CHECK: &str = "status job.toml --max-age 2h --max-lag 1000000";
+const MIRROR_CHECK: &str = "mirror status mirror.toml --max-lag 5m";
 
 fn start(file: &str) -> Process {
     let mut command = logferry();
@@ -152,6 +162,50 @@ impl Site {
         self.ok("produce views --format json --key n --file events");
     }
 
+    /// Starts a single broker that applies retention at once, with an empty `views`.
+    fn with_views(partitions: usize) -> (Self, Process) {
+        let site = Self::new(1);
+        let broker = start(&site.file(1, QUICK_RETENTION));
+        site.ok(&format!("topics create views --partitions {partitions}"));
+        (site, broker)
+    }
+
+    /// Produces a record for each number.
+    fn send(&self, topic_and_flags: &str, numbers: Range<usize>) {
+        let lines: String = numbers
+            .map(|n| json!({"n": n}).to_string() + "\n")
+            .collect();
+        write(self.dir.path(), "numbers", lines);
+        self.ok(&format!(
+            "produce {topic_and_flags} --format json --key n --file numbers"
+        ));
+    }
+
+    /// Waits until a topic has so many records.
+    #[track_caller]
+    fn holds(&self, topic: &str, records: usize) {
+        self.wait_for(|| {
+            let output = self.run(&format!("cat {topic} --output json"));
+            output.status.success() && printed(&output).lines().count() == records
+        });
+    }
+
+    /// Lets retention delete all records of a topic.
+    fn expire(&self, topic: &str) {
+        self.ok(&format!("topics config {topic} --set retention.ms=1"));
+        self.holds(topic, 0);
+        self.ok(&format!("topics config {topic} --unset retention.ms"));
+    }
+
+    /// Asserts that `DuckDB` finds so many rows, each with another number.
+    #[track_caller]
+    fn has_loaded(&self, rows: usize) {
+        assert_eq!(
+            self.select("select count(*), count(distinct n) from loaded"),
+            json!([[rows, rows]])
+        );
+    }
+
     /// Waits for the records of so many calls of [`Self::produce`].
     #[track_caller]
     fn has_records(&self, times: usize) {
@@ -165,16 +219,27 @@ impl Site {
 
     /// The same with the file `NAME.toml`, which has `more` keys and an admin address.
     fn named_mirror(&self, name: &str, source: &Self, more: &str) -> Process {
-        let (target, source) = (&self.brokers, &source.brokers);
-        self.start_mirror(name, &format!("[target]\nbrokers = {target:?}\n[[mirror]]\nbrokers = {source:?}\ntopics = ['views']\n{more}"))
+        self.start_mirror(name, &self.mirror_of_views(source, more))
     }
 
-    fn start_mirror(&self, name: &str, text: &str) -> Process {
-        let file = write(
+    fn mirror_of_views(&self, source: &Self, more: &str) -> String {
+        format!(
+            "[target]\nbrokers = {:?}\n[[mirror]]\nbrokers = {:?}\ntopics = ['views']\n{more}",
+            self.brokers, source.brokers
+        )
+    }
+
+    /// Writes `NAME.toml` with an admin address, and returns its path.
+    fn mirror_file(&self, name: &str, text: &str) -> String {
+        write(
             self.dir.path(),
             &format!("{name}.toml"),
             format!("admin.listen = '{}'\n{text}", free_address()),
-        );
+        )
+    }
+
+    fn start_mirror(&self, name: &str, text: &str) -> Process {
+        let file = self.mirror_file(name, text);
         Process::start(
             name,
             logferry().args(["mirror", &file]),

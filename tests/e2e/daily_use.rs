@@ -209,3 +209,48 @@ fn a_principal_that_may_not_read_settings_loads_and_a_hole_names_the_right() {
     job.edit("[source]", "[source]\nallow_holes = true");
     job.load().expect(0);
 }
+
+#[test]
+fn a_rewind_does_not_count_as_a_load() {
+    let broker = OurBroker::holding(&events(0, 3, 50));
+    let job = Job::new(&broker.address, "t", "");
+    let check = || {
+        job.command("status")
+            .args(["--max-age", "2h"])
+            .output()
+            .unwrap()
+            .status
+            .code()
+    };
+    job.load().expect(0);
+    let loaded_at = job.status()["last_load_ms"].clone();
+    broker.add(&["not JSON"]);
+    job.load().expect(65);
+
+    job.prints("rewind", &["--to", "0"]);
+    assert_eq!(check(), Some(2));
+    assert_eq!(job.status()["last_load_ms"], loaded_at);
+    job.load_with(&["--skip", "t-0@3"]).expect(0);
+    assert_eq!(check(), Some(0));
+}
+
+#[test]
+fn a_name_in_braces_is_refused_for_a_new_dataset_and_tolerated_for_an_old_one() {
+    let broker = OurBroker::holding(&events(0, 3, 50));
+    let job = Job::new(&broker.address, "t", "");
+    job.load().expect(0);
+    let literal = format!("{}-{{event}}", job.dataset);
+    job.edit(&job.dataset, &literal);
+    job.load()
+        .expect(2)
+        .says(&["`{event}`", "no placeholder", "filter"]);
+    assert_has(
+        &format!("{:?}", job.command("check").output().unwrap()),
+        "no placeholder",
+    );
+    assert!(!std::fs::exists(&literal).unwrap());
+
+    std::fs::rename(&job.dataset, literal).unwrap();
+    job.load().expect(0);
+    assert_has(&job.prints("check", &[]), "no placeholder");
+}

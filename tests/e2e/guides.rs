@@ -171,7 +171,7 @@ fn with_ports(command: &str, ports: &[u16]) -> String {
 
 /// A bash in an empty directory, with the binary under test on its `PATH`.
 pub(crate) struct Shell {
-    bash: Command,
+    pub(crate) bash: Command,
     home: PathBuf,
     dir: TempDir,
 }

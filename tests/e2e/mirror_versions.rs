@@ -7,9 +7,8 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
 use test_support::{
-    Kafka, Process, Scratch, TestRecords, cache, free_ports, kafka, random_topic, wait_until,
+    Kafka, Process, Scratch, TestRecords, free_ports, kafka, random_topic, wait_until,
 };
 
 use crate::harness::{assert_has, assert_success, logferry};
@@ -165,37 +164,6 @@ fn this_binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_logferry"))
 }
 
-/// Returns the earlier release's binary, which it builds unless the test cache has it.
 fn earlier_binary() -> PathBuf {
-    let build = |entry: &Path| {
-        let work = Scratch::new("logferry-earlier-")?;
-        let archive = work.path().join("source.tar");
-        let mut git = Command::new("git");
-        git.args(["archive", EARLIER, "--output"]).arg(&archive);
-        run(git.current_dir(env!("CARGO_MANIFEST_DIR")))
-            .context("this test needs a clone with its history: git fetch --unshallow")?;
-        let mut tar = Command::new("tar");
-        run(tar.arg("-xf").arg(&archive).current_dir(work.path()))?;
-        let mut cargo = Command::new(env!("CARGO"));
-        cargo
-            .args(["build", "--locked", "--bin=logferry", "--target-dir=target"])
-            // That release optimises all its dependencies, which this test does not need.
-            .args(["--config", "profile.dev.package.'*'.opt-level=0"])
-            .args(["--config", "profile.dev.debug=false"])
-            .env("CARGO_INCREMENTAL", "0");
-        run(cargo.current_dir(work.path()))?;
-        let built = work.path().join("target/debug/logferry");
-        fs::copy(built, entry.join("logferry"))?;
-        Ok(())
-    };
-    let entry = cache::once("logferry-c8fb79b", EARLIER, build);
-    entry.unwrap().join("logferry")
-}
-
-fn run(command: &mut Command) -> anyhow::Result<()> {
-    let output = command.output();
-    let output = output.with_context(|| format!("cannot run {command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?} failed:\n{said}");
-    Ok(())
+    test_support::releases::binary(EARLIER).unwrap()
 }

@@ -5,13 +5,17 @@
 //! ```
 //! Mirrors, replication and loads use mutual TLS. The test's own commands use a second, plain listener.
 
+mod incidents;
+
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::json;
 use test_support::{Authority, Process, wait_until};
 
-use super::{PATIENCE, Site, free_address, listener, new_cluster, printed, repeating, start};
+use super::{
+    PATIENCE, QUICK_RETENTION, Site, free_address, listener, new_cluster, printed, repeating, start,
+};
 use crate::write;
 
 const RECORDS_PER_ROUND: usize = 50;
@@ -46,7 +50,7 @@ impl Datacentre {
         let broker = start(&site.file(
             1,
             &format!(
-                "{listener}{}[registry]\nlisten = '{registry}'",
+                "{QUICK_RETENTION}{listener}{}[registry]\nlisten = '{registry}'",
                 tls(offline, "broker", "broker")
             ),
         ));
@@ -165,15 +169,15 @@ impl Year {
                 })
                 .collect::<Vec<_>>()
         };
-        for (dc, written) in self
+        let written = self
             .datacentres
             .each_ref()
-            .map(|dc| (dc, records(&dc.site, "orders")))
-        {
+            .map(|dc| records(&dc.site, "orders"));
+        for (dc, written) in self.datacentres.iter().zip(&written) {
             let has_all = || {
                 records(&self.offline, &format!("{}.orders", dc.name))
                     .iter()
-                    .zip(&written)
+                    .zip(written)
                     .all(|(copied, written)| copied >= written)
             };
             assert!(
@@ -184,6 +188,15 @@ impl Year {
         }
         eprintln!("{event}: caught up after {:.1?}", began.elapsed());
         self.offline.ok("load job.toml --create");
+
+        // A round may have been under way while the partitions were counted.
+        let due = written.map(|counts| {
+            counts
+                .iter()
+                .sum::<usize>()
+                .saturating_sub(RECORDS_PER_ROUND)
+        });
+        assert!(self.has_once(due), "{event}");
     }
 }
 
@@ -209,10 +222,10 @@ fn long_mirrored_year() {
     let expiry = SystemTime::now() + PATIENCE;
     issue(expiry);
     let year = Year::new(offline);
-    let (offline, [mut first, mut second, _third]) =
+    let (offline, [mut first, mut second, third]) =
         (&year.offline, [1, 2, 3].map(|id| year.broker(id)));
     let mut working = year.mirror("a");
-    let (rounds, _running) = repeating(
+    let (rounds, (standby, fourth)) = repeating(
         |round| year.datacentres.iter().for_each(|dc| dc.produce(round)),
         || {
             year.resumes_after("the start");
@@ -257,5 +270,5 @@ fn long_mirrored_year() {
         offline.select(query),
         json!([[all, all, all, 0], [all, all, 0, all]])
     );
-    offline.ok("verify job.toml");
+    incidents::live_through(&year, rounds, [working, standby], [second, third, fourth]);
 }

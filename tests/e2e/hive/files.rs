@@ -74,9 +74,27 @@ pub(super) fn avro_tables_spell_names_as_their_files_do(metastore: &Metastore) {
     }
 }
 
+fn a_dataset_that_is_widened_already_is_only_warned(metastore: &Metastore) {
+    let broker = OurBroker::holding(&["{}"]);
+    let job = job(&broker, "", "{name='v', type='int32'}", "# no table\n");
+    job.load().expect(0);
+    job.edit("int32", "decimal(12,2)");
+    broker.add(&["{}"]);
+    job.load().expect(0);
+
+    job.edit("# no table", &hive(&metastore.uri(), "widened"));
+    job.load().expect(0).warns(&["Trino reads", "run=000001"]);
+    assert!(job.prints("check", &[]).contains("Trino reads"));
+    job.prints("rewind", &["--to", "0"]);
+    job.load().expect(0);
+    assert!(!job.prints("check", &[]).contains("Trino reads"));
+}
+
 pub(super) fn changes_that_hive_would_misread_are_refused(metastore: &Metastore) {
+    a_dataset_that_is_widened_already_is_only_warned(metastore);
     let cases = [
         ("", "int32", "float64", "rounds the integers"),
+        ("", "int32", "decimal(12,2)", "Trino reads"),
         (
             "",
             "map<struct<a: int32, b: int32>>",

@@ -1,6 +1,7 @@
 //! Tables in object storage, by the rules of docs/internals/bucket-protocol.md.
 
 mod access;
+mod backup;
 mod faults;
 
 use std::path::Path;

@@ -33,6 +33,7 @@ pub mod probe;
 pub mod process;
 mod proxy;
 mod python;
+pub mod releases;
 mod rest_catalog;
 mod root;
 mod s3;

@@ -1,0 +1,131 @@
+//! A job moves to a cluster that has its history at other offsets.
+
+use std::ops::Range;
+use std::process::Command;
+
+use test_support::Process;
+
+use super::{JOB_CHECK, Site};
+use crate::ends;
+
+/// A dataset with the numbers up to 50 from partition 0 and up to 100 from partition 1, whose job points to a new cluster.
+struct Migration {
+    site: Site,
+    /// The time of all records.
+    time: jiff::Timestamp,
+    topic: &'static str,
+    _broker: Process,
+}
+
+impl Migration {
+    fn to(topic: &'static str, partitions: usize) -> Self {
+        let (mut site, _old) = Site::with_views(2);
+        let time = jiff::Timestamp::now();
+        site.job("views", "");
+        for (partition, numbers) in [(0, 0..40), (1, 50..100), (0, 40..50)] {
+            site.send(&format!("views -p {partition} --time {time}"), numbers);
+            site.ok("load job.toml --create");
+        }
+
+        let address = super::free_address();
+        site.brokers.push(address.clone());
+        let broker = super::start(&site.file(2, ""));
+        site.brokers = vec![address];
+        site.ok(&format!("topics create {topic} --partitions {partitions}"));
+        site.job(topic, "");
+        Self {
+            site,
+            time,
+            topic,
+            _broker: broker,
+        }
+    }
+
+    fn copy(&self, partition: usize, numbers: Range<usize>) {
+        self.site.send(
+            &format!("{} -p {partition} --time {}", self.topic, self.time),
+            numbers,
+        );
+    }
+
+    /// Asserts that the load is refused, also as that of a further datacentre, and returns its error.
+    #[track_caller]
+    fn refusal(&self, parts: &[&str]) -> String {
+        ends(&self.site.run("load job.toml --accept-cluster"), 2, parts);
+        ends(&self.site.run(JOB_CHECK), 2, &[]);
+        ends(&self.site.run("load job.toml"), 2, parts)
+    }
+
+    /// Runs the command, sets the key and loads with the flags that the error gives.
+    fn follow(&self, error: &str) {
+        let quoted = |start| {
+            error
+                .split('`')
+                .find(|part| part.starts_with(start))
+                .unwrap()
+        };
+        let saved = Command::new("sh")
+            .args(["-c", quoted("printf")])
+            .current_dir(self.site.dir.path())
+            .status();
+        assert!(saved.unwrap().success());
+        self.site
+            .job(self.topic, quoted("source.").trim_start_matches("source."));
+        let (_, flags) = error.trim().rsplit_once("load once with ").unwrap();
+        self.site.ok(&format!("load job.toml {flags}"));
+        self.site.job(self.topic, "");
+        for command in ["load job.toml", "verify job.toml", JOB_CHECK] {
+            self.site.ok(command);
+        }
+    }
+}
+
+#[test]
+fn the_printed_steps_load_each_record_once_also_under_a_prefixed_name() {
+    for topic in ["views", "old.views"] {
+        let migration = Migration::to(topic, 2);
+        migration.copy(0, 30..50);
+        migration.copy(1, 50..150);
+        migration.follow(&migration.refusal(&["views:0:20", "views:1:50"]));
+        migration.site.has_loaded(150);
+    }
+}
+
+#[test]
+fn a_cluster_that_lacks_the_last_records_is_waited_for() {
+    let migration = Migration::to("views", 2);
+    migration.copy(0, 30..45);
+    let error = migration.refusal(&["views-0 lacks the last loaded record", "wait"]);
+    assert!(!error.contains("printf"), "{error}");
+
+    migration.copy(0, 45..50);
+    migration.copy(1, 60..110);
+    migration.follow(&migration.refusal(&[]));
+    migration.site.has_loaded(110);
+}
+
+#[test]
+fn a_last_record_that_is_there_twice_is_left_to_a_person() {
+    let migration = Migration::to("views", 2);
+    migration.copy(0, 30..50);
+    migration.copy(0, 45..50);
+    migration.copy(1, 50..120);
+    let error = migration.refusal(&["more than once, at the offsets [19, 24]", "views:1:50"]);
+    assert!(!error.contains("views:0:"), "{error}");
+
+    crate::write(migration.site.dir.path(), "offsets.txt", "views:0:25\n");
+    migration.follow(&error);
+    migration.site.has_loaded(120);
+}
+
+#[test]
+fn other_partitions_get_no_offsets() {
+    for partitions in [1, 3] {
+        let migration = Migration::to("views", partitions);
+        migration.copy(partitions - 1, 10..30);
+        migration.copy(0, 30..50);
+        migration.copy(1 % partitions, 50..100);
+        let error = migration.refusal(&["has other partitions"]);
+        assert!(!error.contains("printf"), "{error}");
+    }
+}
