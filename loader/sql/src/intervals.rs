@@ -16,12 +16,12 @@ use datafusion::arrow::error::ArrowError;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, internal_err};
 use datafusion::error::Result as EngineResult;
-use datafusion::functions::expr_fn::date_part;
-use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::functions::expr_fn::{date_part, round};
+use datafusion::logical_expr::expr::{InSubquery, ScalarFunction, SetComparison};
 use datafusion::logical_expr::{
-    ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, Operator, ReturnFieldArgs,
-    ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility, binary_expr,
-    cast, lit, when,
+    ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, Operator,
+    ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
+    binary_expr, cast, lit, when,
 };
 
 use crate::expressions::{self, NodeRule};
@@ -43,6 +43,17 @@ fn rewrite_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
     if let LogicalPlan::Sort(sort) = &mut rewritten.data {
         rewritten.transformed |= sort_by_length(&mut sort.expr, sort.input.schema());
     }
+    if let LogicalPlan::Join(join) = &mut rewritten.data {
+        for (left, right) in join
+            .on
+            .iter_mut()
+            .filter(|(left, _)| is_interval(left, join.left.schema()))
+        {
+            *left = length(left.clone());
+            *right = length(right.clone());
+            rewritten.transformed = true;
+        }
+    }
     Ok(rewritten)
 }
 
@@ -52,7 +63,7 @@ fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<E
         && is_interval(&expression, input)
     {
         return Ok(Transformed::yes(
-            Carry::Hours.call(*conversion.expr.clone()),
+            IntervalForm::Justified.call(*conversion.expr.clone()),
         ));
     }
     if compares_intervals(&expression, input) {
@@ -70,7 +81,23 @@ fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<E
             }
             true
         }
-        Expr::AggregateFunction(call) => {
+        Expr::InSubquery(InSubquery { expr, subquery, .. })
+        | Expr::SetComparison(SetComparison { expr, subquery, .. })
+            if is_interval(expr, input) =>
+        {
+            **expr = length(*expr.clone());
+            let values = Arc::clone(&subquery.subquery);
+            let lengths = values
+                .schema()
+                .columns()
+                .into_iter()
+                .map(|column| length(column.into()).alias("length"));
+            subquery.subquery =
+                Arc::new(LogicalPlanBuilder::from(values).project(lengths)?.build()?);
+            true
+        }
+        // With `distinct`, the keys of the order must stay the arguments.
+        Expr::AggregateFunction(call) if !call.params.distinct => {
             order_extremes(call.func.name(), &mut call.params.args, input)
                 | sort_by_length(&mut call.params.order_by, input)
         }
@@ -94,6 +121,18 @@ fn is_difference(value: &Expr, input: &DFSchema) -> bool {
 fn compares_intervals(expression: &Expr, input: &DFSchema) -> bool {
     use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
     let first = match expression {
+        // `DataFusion` can correlate an aggregating subquery only by a bare column.
+        Expr::BinaryExpr(binary)
+            if binary.op == Eq
+                && expression.contains_outer()
+                && binary
+                    .left
+                    .try_as_col()
+                    .or_else(|| binary.right.try_as_col())
+                    .is_some() =>
+        {
+            return false;
+        }
         Expr::BinaryExpr(binary)
             if matches!(
                 binary.op,
@@ -111,7 +150,7 @@ fn compares_intervals(expression: &Expr, input: &DFSchema) -> bool {
 
 /// Returns an interval of the same length, in a form that Arrow orders correctly.
 fn length(interval: Expr) -> Expr {
-    Carry::HoursAndMonths.call(interval)
+    IntervalForm::Length.call(interval)
 }
 
 /// Returns true if a key has changed.
@@ -128,7 +167,7 @@ fn sort_by_length(keys: &mut [SortExpr], input: &DFSchema) -> bool {
 fn order_extremes(function: &str, arguments: &mut [Expr], input: &DFSchema) -> bool {
     match (function, arguments) {
         ("min" | "max", [value]) if is_interval(value, input) => {
-            *value = Carry::Hours.call(value.clone());
+            *value = IntervalForm::Justified.call(value.clone());
             true
         }
         _ => false,
@@ -138,12 +177,9 @@ fn order_extremes(function: &str, arguments: &mut [Expr], input: &DFSchema) -> b
 fn rewrite_call(call: &ScalarFunction, input: &DFSchema) -> EngineResult<Option<Expr>> {
     Ok(Some(match (call.name(), &call.args[..]) {
         ("date_part", [part, value]) if is_difference(value, input) => {
-            date_part(part.clone(), Carry::Hours.call(value.clone()))
+            extract(part, IntervalForm::Justified.call(value.clone()))
         }
-        ("date_part", [part, value]) if is_epoch(part) && is_interval(value, input) => {
-            let years = cast(date_part(lit("year"), value.clone()), DataType::Float64);
-            date_part(part.clone(), value.clone()) + years * lit(YEAR_SURPLUS_SECONDS)
-        }
+        ("date_part", [part, value]) if is_interval(value, input) => extract(part, value.clone()),
         ("nullif", [value, other]) if is_interval(value, input) => {
             let differs = binary_expr(
                 length(value.clone()),
@@ -167,22 +203,40 @@ fn rewrite_call(call: &ScalarFunction, input: &DFSchema) -> EngineResult<Option<
     }))
 }
 
-fn is_epoch(part: &Expr) -> bool {
-    let name = part.as_literal().and_then(|part| part.try_as_str()?);
-    name.is_some_and(|name| name.trim_matches(['\'', '"']).eq_ignore_ascii_case("epoch"))
+/// Returns a part of an interval. `DataFusion` gives a year 360 days, and drops the fraction of more than two seconds.
+fn extract(part: &Expr, interval: Expr) -> Expr {
+    let name = part
+        .as_literal()
+        .and_then(|part| part.try_as_str()?)
+        .unwrap_or_default();
+    let seconds = date_part(lit("epoch"), IntervalForm::Seconds.call(interval.clone()));
+    let nanos = cast(round(vec![seconds * lit(1e9)]), DataType::Int64);
+    match &*name.trim_matches(['\'', '"']).to_lowercase() {
+        "epoch" => {
+            let years = cast(date_part(lit("year"), interval.clone()), DataType::Float64);
+            date_part(part.clone(), interval) + years * lit(YEAR_SURPLUS_SECONDS)
+        }
+        "millisecond" | "milliseconds" | "ms" => cast(nanos / lit(1_000_000_i64), DataType::Int32),
+        "microsecond" | "microseconds" | "us" => cast(nanos / lit(1_000_i64), DataType::Int32),
+        _ => date_part(part.clone(), interval),
+    }
 }
 
-/// The parts of an interval that are carried into its days.
+/// A form into which an interval is brought.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Carry {
-    Hours,
-    HoursAndMonths,
+enum IntervalForm {
+    /// With whole days taken out of its time.
+    Justified,
+    /// With its months turned into days too.
+    Length,
+    /// Only its seconds and their fraction.
+    Seconds,
 }
 
-impl Carry {
+impl IntervalForm {
     fn call(self, value: Expr) -> Expr {
-        let function = CarryIntoDays {
-            carry: self,
+        let function = IntervalFunction {
+            form: self,
             signature: Signature::any(1, Volatility::Immutable),
         };
         ScalarUDF::from(function).call(vec![value])
@@ -191,8 +245,9 @@ impl Carry {
     fn apply(self, interval: IntervalMonthDayNano) -> Result<IntervalMonthDayNano, ArrowError> {
         let nanos = i128::from(interval.days) * NANOS_PER_DAY + i128::from(interval.nanoseconds);
         match self {
-            Self::Hours => split(interval.months, nanos),
-            Self::HoursAndMonths => split(
+            Self::Seconds => split(0, nanos % 60_000_000_000),
+            Self::Justified => split(interval.months, nanos),
+            Self::Length => split(
                 0,
                 nanos + i128::from(interval.months) * DAYS_PER_MONTH * NANOS_PER_DAY,
             ),
@@ -215,16 +270,17 @@ fn split(months: i32, nanos: i128) -> Result<IntervalMonthDayNano, ArrowError> {
 
 /// Takes an interval or a difference of times, and returns an interval whose time is less than a day.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct CarryIntoDays {
-    carry: Carry,
+struct IntervalFunction {
+    form: IntervalForm,
     signature: Signature,
 }
 
-impl ScalarUDFImpl for CarryIntoDays {
+impl ScalarUDFImpl for IntervalFunction {
     fn name(&self) -> &'static str {
-        match self.carry {
-            Carry::Hours => "justify_hours",
-            Carry::HoursAndMonths => "interval_length",
+        match self.form {
+            IntervalForm::Justified => "justify_hours",
+            IntervalForm::Length => "interval_length",
+            IntervalForm::Seconds => "interval_seconds",
         }
     }
 
@@ -246,7 +302,7 @@ impl ScalarUDFImpl for CarryIntoDays {
             return internal_err!("{} takes one value", self.name());
         };
         let values = value.to_array(call.number_rows)?;
-        let carried: ArrayRef = if let DataType::Duration(unit) = values.data_type() {
+        let converted: ArrayRef = if let DataType::Duration(unit) = values.data_type() {
             let nanos_per_unit = match unit {
                 TimeUnit::Second => 1_000_000_000,
                 TimeUnit::Millisecond => 1_000_000,
@@ -265,11 +321,11 @@ impl ScalarUDFImpl for CarryIntoDays {
             let intervals = intervals.as_primitive::<IntervalMonthDayNanoType>();
             Arc::new(
                 intervals.try_unary::<_, IntervalMonthDayNanoType, _>(|interval| {
-                    self.carry.apply(interval)
+                    self.form.apply(interval)
                 })?,
             )
         };
-        Ok(ColumnarValue::Array(carried))
+        Ok(ColumnarValue::Array(converted))
     }
 }
 
@@ -292,11 +348,11 @@ mod tests {
         ];
         let lengths = ascending.map(|(months, days, hours)| {
             let interval = IntervalMonthDayNano::new(months, days, hours * 3_600_000_000_000);
-            Carry::HoursAndMonths.apply(interval).unwrap()
+            IntervalForm::Length.apply(interval).unwrap()
         });
         assert!(lengths.is_sorted_by(|one, next| one < next), "{lengths:?}");
         assert!(
-            Carry::HoursAndMonths
+            IntervalForm::Length
                 .apply(IntervalMonthDayNano::MAX)
                 .is_err()
         );

@@ -18,7 +18,7 @@ const ENDS: [Option<&str>; 9] = [
     None,
 ];
 
-const COLUMNS: [&str; 27] = [
+const COLUMNS: [&str; 25] = [
     "b - a > interval '1 day'",
     "b - a = interval '1 day'",
     "b - a < interval '-1 day'",
@@ -41,10 +41,8 @@ const COLUMNS: [&str; 27] = [
     "extract(millisecond from b - a)",
     "extract(month from b - a)",
     "extract(epoch from interval '14 months')",
-    "extract(epoch from least(b - a, interval '1 month'))",
-    "extract(epoch from greatest(b - a, interval '30 hours'))",
     "extract(epoch from max(coalesce(b - a, interval '20000 hours')) over ())",
-    "rank() over (order by coalesce(b - a, interval '30 hours'))",
+    "count(*) over (order by coalesce(b - a, interval '30 hours') rows unbounded preceding)",
     "count(*) filter (where b - a > interval '1 day') over ()",
 ];
 
@@ -84,4 +82,29 @@ fn differences_of_times_compare_and_split_as_in_duckdb() {
         }
     }
     assert!(differences.is_empty(), "{differences:#?}");
+}
+
+#[test]
+fn intervals_compare_by_length_in_subqueries_and_joins() {
+    let broker = OurBroker::start();
+    let tables = "with gaps(v) as (select timestamp '2026-01-31' - timestamp '2026-01-01'), \
+                  limits(v) as (values (interval '1 month'), (interval '2 days'))";
+    for query in [
+        "select count(*) from gaps where v in (select v from limits)",
+        "select count(*) from gaps where v >= all (select v from limits)",
+        "select count(*) from gaps join limits using (v)",
+        "select (select count(*) from limits u where u.v = limits.v) from limits limit 1",
+        // DuckDB is no reference for these two: it takes 410 days for less than a month.
+        "select extract(month from least(v + interval '380 days', interval '1 month')) from gaps",
+        "select extract(epoch from greatest(interval '1 day', interval '30 hours')) / 108000",
+        "select cardinality(array_agg(distinct v order by v)) / 2 from limits",
+    ] {
+        assert!(
+            is_same(
+                &rows(sql(&broker.address, &[], &format!("{tables} {query}"))),
+                &json!([[1]])
+            ),
+            "{query}"
+        );
+    }
 }
