@@ -115,11 +115,20 @@ impl Pages for MirrorPages {
         mirrors
             .iter()
             .filter(|mirror| mirror.is_standing_by())
-            .map(|mirror| match &*mirror.differing_file.lock() {
-                Some(difference) => format!("{} ({difference})", mirror.name),
-                None => mirror.name.clone(),
-            })
+            .map(|mirror| mirror.name.clone())
             .collect()
+    }
+
+    fn mirror_remarks(&self) -> Vec<String> {
+        let mirrors = self.mirrors.lock();
+        let remark = |mirror: &Arc<ConfiguredMirror>| {
+            Some(format!(
+                "{}: {}",
+                mirror.name,
+                mirror.differing_file.lock().as_ref()?
+            ))
+        };
+        mirrors.iter().filter_map(remark).collect()
     }
 
     fn mirrors(&self) -> Option<Vec<MirrorReport>> {

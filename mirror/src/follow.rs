@@ -60,11 +60,13 @@ impl FollowRequest {
             }
         }
 
-        let mut longer_retention = None;
+        let compared = copy.as_ref().filter(|_| takes_over);
+        let longer_retention = compared.and_then(|copy| match &topic.settings {
+            Some(wanted) => LongerRetention::find(copy, wanted),
+            None if context.follow_log_start => LongerRetention::of_elected_mirror(copy),
+            None => None,
+        });
         if let Some(wanted) = &mut topic.settings {
-            if takes_over && let Some(copy) = &copy {
-                longer_retention = LongerRetention::find(copy, wanted);
-            }
             if let Some(longer) = &longer_retention {
                 longer.apply_to(wanted);
             }

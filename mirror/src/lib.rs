@@ -25,7 +25,7 @@
 //! - `recreation`: notices a recreated topic at a source that is asked by name instead of by topic id.
 //! - `cycles`: prevents copying a topic back to its origin.
 //! - `freshness`: tells the target up to which time its copies are complete.
-//! - `retention`: keeps a standby from shortening a copy's retention.
+//! - `follow`: begins a topic at the target, where `retention` keeps a standby from shortening a copy's retention.
 //! - `orphans`: finds the copies whose source topic was deleted.
 //! - `groups`: syncs consumer group offsets.
 //! - [`verify`]: compares a copy with its source.

@@ -51,7 +51,15 @@ impl<'a> OrphanWatch<'a> {
         let MirrorContext { client, target, .. } = self.context;
         // The target is listed first, so that a topic that is created and copied meanwhile is no orphan.
         let mut candidates = BTreeMap::from_iter(target.possible_copies().await?);
-        candidates.retain(|name, _| self.config.selection.takes_name(name));
+        let known: BTreeSet<_> = self
+            .context
+            .board
+            .all()
+            .into_keys()
+            .map(|(topic, _)| topic)
+            .collect();
+        candidates
+            .retain(|name, _| self.config.selection.takes_name(name) && !known.contains(name));
         if !candidates.is_empty() {
             for topic in client.topics(None).await? {
                 candidates.remove(&topic.name);

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use broker_client::TopicSetting;
-use broker_client::protocol::topic_settings::{COPY_RETENTION, MIRROR_RETENTION};
+use broker_client::protocol::topic_settings::{
+    COPY_RETENTION, MIRROR_RETENTION, MIRROR_WRITER, mirror_writer,
+};
 use broker_common::quantity::Period;
 
 use crate::settings;
@@ -57,6 +59,15 @@ impl LongerRetention {
         is_shortened.then_some(Self { settings, limits })
     }
 
+    /// Returns the retention that an elected mirror has given a copy, for one without `sync_configs` that would follow the
+    /// source's log start.
+    pub(crate) fn of_elected_mirror(copy: &[TopicSetting]) -> Option<Self> {
+        if TopicSetting::value_in(copy, MIRROR_WRITER)? == mirror_writer::SINGLE {
+            return None;
+        }
+        Self::find(copy, &[(MIRROR_RETENTION.to_owned(), String::new())])
+    }
+
     /// Replaces the retention among the `wanted` settings.
     pub(crate) fn apply_to(&self, wanted: &mut Vec<(String, String)>) {
         wanted.retain(|(name, _)| !COPY_RETENTION.contains(&name.as_str()));
@@ -77,7 +88,7 @@ impl std::fmt::Display for LongerRetention {
         };
         write!(
             f,
-            "the copy keeps its records {time}, which this file would shorten; give every mirror's file the copy's \
+            "the copy keeps its records {time}, which this file or a new limit at the source would shorten; give every mirror's file the copy's \
              `retention`, or shorten it by running one mirror once without `standby`"
         )
     }

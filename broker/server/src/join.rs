@@ -109,7 +109,11 @@ pub async fn add_to_cluster(config: &BrokerConfig, rebuild: bool) -> Result<Join
     let content = if rebuild {
         let opened = OpenedDirs::open(config, LogDirConfig::default())?;
         let logs: Vec<_> = opened.partitions.into_iter().map(|(log, _)| log).collect();
-        let content = of_member(&logs, CopiesFile::read(path)?.as_ref());
+        let copies = CopiesFile::read(path).unwrap_or_else(|error| {
+            tracing::warn!(%error, "only the other brokers can tell which topics are copies");
+            None
+        });
+        let content = of_member(&logs, copies.as_ref());
         enter(&content).await?;
         // Nothing tells which replica was in sync, so none counts as intact and the longest log leads.
         MemberFile::new(path).change(opened.dirs.first(), |record| record.logs = logs.len())?;

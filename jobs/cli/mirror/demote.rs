@@ -13,8 +13,8 @@ use crate::failure::{Failure, Outcome};
 
 /// Turn promoted topics back into copies, which refuse producers and follow the topics at `--source`.
 ///
-/// `--brokers` names the cluster whose topics become copies. The topics at `--source` must have been mirrored
-/// from it, must be promoted, and must hold all of its records.
+/// `--brokers` names the cluster whose topics become copies. The topics at `--source` must be their originals
+/// or promoted copies, and must hold all of its records.
 #[derive(Debug, Args)]
 pub(super) struct Demote {
     /// Full names of the topics to demote.

@@ -1,12 +1,14 @@
 //! `logferry mirror pause` and `resume`. Both change a topic setting, so they apply to any mirror and survive
 //! restarts.
 
+use broker_client::protocol::copies::Freshness;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{
     MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_PAUSED,
 };
-use broker_client::{Client, IsolationLevel, OffsetSpec, Retention, TopicSetting};
+use broker_client::{Client, IsolationLevel, ListedOffset, OffsetSpec, Retention, TopicSetting};
 use clap::Args;
+use loader_pipeline::now_ms;
 
 use super::copies::CopyArgs;
 use crate::cli::change::DryRunFlag;
@@ -60,6 +62,10 @@ impl Resume {
                 ));
             }
 
+            if self.accept_gaps {
+                warn_of_aborts(&client, topic).await?;
+            }
+
             if self.mode.dry_run {
                 out::line(&format!("{topic} would be resumed"))?;
             } else {
@@ -101,25 +107,56 @@ impl Resume {
     }
 }
 
-/// Returns the value of [`MIRROR_ACCEPTED_ENDS`]. A partition without a leader gets 0, so its gap raises an alert.
-async fn end_offsets(client: &Client, topic: &TopicName) -> Result<String, Failure> {
+/// Names the open transactions, whose outcome may lie in a gap.
+async fn warn_of_aborts(client: &Client, topic: &TopicName) -> Result<(), Failure> {
+    let stable = latest_offsets(client, topic, IsolationLevel::ReadCommitted).await?;
+    let ends = latest_offsets(client, topic, IsolationLevel::ReadUncommitted).await?;
+    for (partition, offsets) in stable.into_iter().zip(ends).enumerate() {
+        if let (Some(stable), Some(end)) = offsets
+            && stable.offset < end.offset
+        {
+            warn(&format!(
+                "{topic}-{partition} may have a transaction open since offset {}; a gap aborts it, so its records are lost too",
+                stable.offset
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the end of each partition that has a leader.
+async fn latest_offsets(
+    client: &Client,
+    topic: &TopicName,
+    isolation: IsolationLevel,
+) -> Result<Vec<Option<ListedOffset>>, Failure> {
     let partitions = existing(client, topic).await?.partitions;
     let led = partitions.iter().filter(|one| one.leader.is_some());
     let led: Vec<i32> = led.map(|one| one.partition).collect();
-    let listed = client
-        .list_offsets(
-            topic,
-            &led,
-            OffsetSpec::Latest,
-            IsolationLevel::ReadUncommitted,
-        )
+    let mut listed = client
+        .list_offsets(topic, &led, OffsetSpec::Latest, isolation)
         .await?;
-
-    let ends = (0..)
+    Ok((0..)
         .take(partitions.len())
-        .map(|partition| match listed.get(&partition) {
-            Some(Ok(end)) => end.offset.to_string(),
-            Some(Err(_)) | None => "0".to_owned(),
-        });
+        .map(|partition| listed.remove(&partition)?.ok())
+        .collect())
+}
+
+/// Returns the value of [`MIRROR_ACCEPTED_ENDS`]. A partition without a leader gets 0, so its gap raises an alert.
+async fn end_offsets(client: &Client, topic: &TopicName) -> Result<String, Failure> {
+    let listed = latest_offsets(client, topic, IsolationLevel::ReadUncommitted).await?;
+
+    // Beside a partition that has stopped, one that is current has lost nothing yet, so a gap at its end is a later loss.
+    let is_stale = |end: &ListedOffset| {
+        Freshness::from_timestamp(end.timestamp)
+            .unwrap_or_default()
+            .is_stale(now_ms())
+    };
+    let has_stopped = listed.iter().flatten().any(is_stale);
+    let ends = listed.iter().map(|end| match end {
+        Some(end) if has_stopped && !is_stale(end) => (end.offset - 1).max(0).to_string(),
+        Some(end) => end.offset.to_string(),
+        None => "0".to_owned(),
+    });
     Ok(ends.collect::<Vec<_>>().join(","))
 }

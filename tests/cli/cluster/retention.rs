@@ -35,6 +35,11 @@ fn a_standby_without_the_retention_keeps_the_history_and_is_reported() {
     site.shows(MIRROR_CHECK, "once without `standby`");
 
     standby.terminate(PATIENCE).unwrap();
+    let mut unsynced = site.named_mirror("mirror", &source, "standby = true\nsync_configs = false");
+    site.shows(MIRROR_CHECK, "keeps its records for 30d");
+    site.holds("views", 100);
+
+    unsynced.terminate(PATIENCE).unwrap();
     let _single = site.named_mirror("mirror", &source, "");
     site.holds("views", 10);
     site.shows(MIRROR_CHECK, "OK");

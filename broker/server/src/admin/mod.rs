@@ -90,6 +90,11 @@ pub trait Pages: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns further lines for the end of the mirrors' page.
+    fn mirror_remarks(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the HTML of an [`AuditPage`], or `None` while it is unavailable. Must be cancel safe. The default shows
     /// the mirrors.
     fn audit(&self) -> impl Future<Output = Option<String>> + Send {
@@ -257,7 +262,16 @@ async fn answer(
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
         "/mirrors" => match pages.mirrors() {
-            Some(reports) => text(StatusCode::OK, mirrors::lines(&reports, &pages.standbys())),
+            Some(reports) => {
+                let mut page = mirrors::lines(&reports, &pages.standbys());
+                page.extend(
+                    pages
+                        .mirror_remarks()
+                        .into_iter()
+                        .map(|remark| remark + "\n"),
+                );
+                text(StatusCode::OK, page)
+            }
             None => text(StatusCode::SERVICE_UNAVAILABLE, lines(&pages.reasons())),
         },
         _ => text(StatusCode::NOT_FOUND, PATHS.to_owned()),
