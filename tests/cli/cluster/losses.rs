@@ -148,6 +148,35 @@ fn a_gap_that_0_9_has_left_in_a_copy_is_named() {
     site.has_loaded(6);
 }
 
+#[test]
+fn a_copy_whose_loaded_records_have_expired_goes_on_after_a_restart() {
+    let mut pipeline = Pipeline::start("", "delete");
+    let Pipeline {
+        source,
+        site,
+        mirror,
+        target,
+        ..
+    } = &mut pipeline;
+    mirror.terminate(PATIENCE).unwrap();
+    source.expire("views");
+    *mirror = site.mirror(source);
+    site.holds("views", 0);
+    mirror.terminate(PATIENCE).unwrap();
+
+    // The first start deletes the segment, and the second finds none.
+    for _ in 0..2 {
+        target.terminate(PATIENCE).unwrap();
+        *target = start(&site.file(1, super::QUICK_RETENTION));
+        site.wait_for(|| {
+            !std::fs::exists(site.path("data1/views-0/00000000000000000000.log")).unwrap()
+        });
+        site.ok("load job.toml");
+    }
+    *mirror = site.mirror(source);
+    pipeline.is_healthy_with(100);
+}
+
 fn recreate_views(pipeline: &mut Pipeline) {
     pipeline.source.send("views", 100..110);
     pipeline.site.holds("views", 110);
@@ -164,7 +193,7 @@ fn a_recreated_topic_is_copied_again_once_its_old_copy_is_loaded() {
     recreate_views(&mut pipeline);
     pipeline.site.shows(
         MIRROR_CHECK,
-        "load it to its end and run `logferry topics delete views`",
+        "load it to its end and run `logferry topics delete views",
     );
 
     pipeline.site.ok("load job.toml");

@@ -20,7 +20,7 @@ struct Migration {
 impl Migration {
     fn to(topic: &'static str, partitions: usize) -> Self {
         let (mut site, _old) = Site::with_views(2);
-        let time = jiff::Timestamp::now();
+        let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(3);
         site.job("views", "");
         for (partition, numbers) in [(0, 0..40), (1, 50..100), (0, 40..50)] {
             site.send(&format!("views -p {partition} --time {time}"), numbers);
@@ -116,6 +116,18 @@ fn a_last_record_that_is_there_twice_is_left_to_a_person() {
     crate::write(migration.site.dir.path(), "offsets.txt", "views:0:25\n");
     migration.follow(&error);
     migration.site.has_loaded(120);
+}
+
+#[test]
+fn records_from_long_before_the_end_are_found_before_they_are_doubled() {
+    let migration = Migration::to("views", 2);
+    migration.copy(0, 30..50);
+    migration.copy(0, 100..101_000);
+    ends(
+        &migration.site.run("load job.toml --accept-cluster"),
+        2,
+        &["views:0:20"],
+    );
 }
 
 #[test]

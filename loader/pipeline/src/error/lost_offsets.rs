@@ -147,8 +147,9 @@ pub(super) fn lost_remedy(lost: &[LostOffsets]) -> String {
          any that the dataset already has"
             .to_owned()
     } else if has_gap(GapReason::TopicRecreated) {
-        "run once with --accept-gap, which loads the log from its start, including any records that the dataset \
-         already has; or with --continue-at FILE, if you know the offsets at which the new records begin"
+        "if the new log repeats loaded records, run once with --continue-at FILE; in a new cluster, a load without \
+         `source.continues_cluster` prints the offsets. Otherwise run once with --accept-gap, which loads the log from its \
+         start, including any records that the dataset already has"
             .to_owned()
     } else {
         "restore the offsets at the source if you can; to continue without them, run once with \

@@ -94,8 +94,11 @@ impl LogOffsets {
                 self.continue_at.unwrap_or(self.earliest),
             ));
         }
-        // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
+        let is_same_topic = topic_id.is_some_and(|id| !id.is_derived()) && !self.has_foreign_epochs;
         let epoch_end = self.previous_epoch.map(|epoch| match epoch.leader_epoch {
+            // A log whose loaded records have all expired may have forgotten their epoch.
+            ..0 if is_same_topic && self.earliest == position.end => position.end,
+            // A log that never had a record knows no earlier epoch, and has lost nothing below offset 0.
             ..0 => 0,
             _ => epoch.end_offset,
         });

@@ -18,7 +18,7 @@ use crate::job::JobConfig;
 use crate::job::clients::isolation;
 use crate::scan::range::decompressed_cap;
 
-/// The search begins this long before the last load, and [`OFFSETS_BEFORE`] earlier still, and runs to the log's end.
+/// A first search begins this long before the last load, and [`OFFSETS_BEFORE`] earlier still, and runs to the log's end.
 const TIME_BEFORE_MS: i64 = 3_600_000;
 const OFFSETS_BEFORE: i64 = 100_000;
 /// The most places of one record that are kept. Two already make it ambiguous.
@@ -36,6 +36,14 @@ pub(crate) struct RecordSearch<'a> {
     /// A few loaded records that are looked for in every partition, in case the copy is behind or partitioned otherwise.
     pub(crate) probes: Vec<RecordFingerprint>,
     pub(crate) last_load_ms: i64,
+    /// True if the load is about to read the whole topic, which justifies searching all of it.
+    pub(crate) is_exhaustive: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum SearchScope {
+    Recent,
+    WholeLog,
 }
 
 /// What the search has found in one partition.
@@ -57,10 +65,27 @@ pub(crate) type Findings = BTreeMap<i32, PartitionFindings>;
 impl RecordSearch<'_> {
     /// Searches each partition that has a leader.
     pub(crate) async fn run(&self) -> Result<Findings, Error> {
+        let recent = self.search_all(SearchScope::Recent).await?;
+
+        // The last loaded record is older if the job has a backlog.
+        let has_history = recent.values().any(|found| found.last_loaded.is_some());
+        let lacks_one = self.positions.iter().any(|state| {
+            state.last_record.is_some()
+                && recent
+                    .get(&state.key.partition)
+                    .is_some_and(|found| found.places.is_empty())
+        });
+        if lacks_one && (has_history || self.is_exhaustive) {
+            return self.search_all(SearchScope::WholeLog).await;
+        }
+        Ok(recent)
+    }
+
+    async fn search_all(&self, scope: SearchScope) -> Result<Findings, Error> {
         let mut searches = Vec::new();
         for found in &self.topic.partitions {
             if let Ok(log) = &found.offsets {
-                searches.push(self.search(found.partition, log.earliest..log.end));
+                searches.push(self.search(found.partition, log.earliest..log.end, scope));
             }
         }
         futures::stream::iter(searches)
@@ -73,11 +98,17 @@ impl RecordSearch<'_> {
         &self,
         partition: i32,
         log: Range<i64>,
+        scope: SearchScope,
     ) -> Result<(i32, PartitionFindings), Error> {
-        let recent = self
-            .first_offset_at(partition, self.last_load_ms - TIME_BEFORE_MS)
-            .await?;
-        let start = (recent.unwrap_or(log.end).min(log.end) - OFFSETS_BEFORE).max(log.start);
+        let start = match scope {
+            SearchScope::WholeLog => log.start,
+            SearchScope::Recent => {
+                let recent = self
+                    .first_offset_at(partition, self.last_load_ms - TIME_BEFORE_MS)
+                    .await?;
+                (recent.unwrap_or(log.end).min(log.end) - OFFSETS_BEFORE).max(log.start)
+            }
+        };
         let mut findings = PartitionFindings {
             log: log.clone(),
             ..PartitionFindings::default()

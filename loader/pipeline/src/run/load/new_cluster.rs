@@ -13,6 +13,7 @@ use loader_dataset::{DatasetLocation, Error as DatasetError};
 
 use super::{Driver, Load};
 use crate::error::{Error, refused};
+use crate::job::StartAt;
 use crate::source::moved_records::{Proposal, RecordSearch};
 use crate::source::snapshot::SourceSnapshot;
 
@@ -67,6 +68,7 @@ impl Load {
                 probes: probes(&loads, &positions),
                 positions,
                 last_load_ms: last_load.planned_at_ms,
+                is_exhaustive: self.accept_cluster && self.job.source.start == StartAt::Earliest,
             };
             let findings = search.run().await?;
             migration

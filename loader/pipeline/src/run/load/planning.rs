@@ -104,7 +104,7 @@ impl Load {
                 .await?;
         }
         if self.accept_gap {
-            Box::pin(source.locate_gaps(client, job, newest)).await?;
+            Box::pin(source.locate_gaps(client, job, newest, &self.skips)).await?;
         }
         check_one_registry(client, job, &source).await?;
         let mut plan = plan(&PlanRequest {

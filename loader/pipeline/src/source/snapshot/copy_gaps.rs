@@ -50,7 +50,10 @@ impl SourceSnapshot {
         client: &Client,
         job: &JobConfig,
         newest: Option<&Manifest>,
+        skips: &[Skip],
     ) -> Result<(), Error> {
+        let mut skips = skips.to_vec();
+        skips.sort();
         let states = newest.map_or(&[][..], |run| &run.partitions);
         let known = self.positions(states, job.source.continues_cluster.as_deref());
         for topic in &mut self.topics {
@@ -68,7 +71,9 @@ impl SourceSnapshot {
                 } else {
                     topic.gaps_in(found.partition, unloaded).collect()
                 };
-                for offsets in searched {
+                let unskipped =
+                    |offsets| skip::remaining(&skips, &topic.topic, found.partition, offsets);
+                for offsets in searched.into_iter().flat_map(unskipped) {
                     let holes = find_holes(client, &topic.topic, found.partition, offsets).await?;
                     located.extend(
                         holes
@@ -173,7 +178,7 @@ async fn find_holes(
                 position = log_start;
                 fetch = fetch_from(position);
             }
-            // The tasks report a damaged batch, unless the operator skips it.
+            // The tasks report a damaged batch, with the offsets to skip.
             Err(error) if matches!(error.root(), broker_client::Error::CorruptBatch { .. }) => {
                 return Ok(holes);
             }

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use broker_client::Client;
 use broker_client::protocol::TopicName;
+use broker_client::{Client, RecordMatch};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::manifest::PartitionState;
 
@@ -11,6 +11,8 @@ use super::{SourceSnapshot, TopicSnapshot};
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
 use crate::source::start_offsets::file;
+
+const CORRECT_OR_ACCEPT: &str = "correct the offset, or add --accept-gap to use it anyway";
 
 impl SourceSnapshot {
     /// Sets `continue_at` in each log that has replaced the one of its position in the dataset.
@@ -47,7 +49,7 @@ impl SourceSnapshot {
             {
                 return Err(refused(
                     format!("{name} is new to the dataset, so there is nothing to continue"),
-                    "check `output.dataset`; a new topic starts at given offsets with `source.start = \"offsets:FILE\"`",
+                    "check `output.dataset`, and in a new cluster set `source.continues_cluster`; a new topic starts at given offsets with `source.start = \"offsets:FILE\"`",
                 ));
             }
             for found in &mut topic.partitions {
@@ -73,6 +75,14 @@ impl SourceSnapshot {
                     ));
                 }
                 if !accept_gap {
+                    if state.end == 0 && start > log.earliest {
+                        return Err(refused(
+                            format!(
+                                "nothing was loaded from {name}-{partition}, so offset {start} would pass over records"
+                            ),
+                            CORRECT_OR_ACCEPT,
+                        ));
+                    }
                     require_last_loaded_before(client, name, state, start).await?;
                 }
                 log.continue_at = Some(start);
@@ -83,7 +93,7 @@ impl SourceSnapshot {
 }
 
 /// Returns true if a position belongs to another log. Where topic ids cannot tell, as after a move from Kafka before 2.8,
-/// that is a log in another cluster which does not continue it.
+/// that is a log in another cluster which lacks the last loaded record at its old offset.
 fn is_replaced(state: &PartitionState, topic: &TopicSnapshot, cluster_id: &str) -> bool {
     if state.is_of_other_topic(topic.topic_id) {
         return true;
@@ -95,7 +105,7 @@ fn is_replaced(state: &PartitionState, topic: &TopicSnapshot, cluster_id: &str) 
         .iter()
         .find(|found| found.partition == state.key.partition);
     let log = found.and_then(|found| found.offsets.as_ref().ok());
-    !is_same_topic && log.is_some_and(|log| log.break_after(state, topic.topic_id).is_some())
+    !is_same_topic && log.is_some_and(|log| log.last_record != Some(RecordMatch::Same))
 }
 
 async fn require_last_loaded_before(
@@ -126,6 +136,6 @@ async fn require_last_loaded_before(
         format!(
             "offset {start} of {topic}-{partition} does not follow the last record that was loaded, so records would be lost or doubled"
         ),
-        "correct the offset, or add --accept-gap to use it anyway",
+        CORRECT_OR_ACCEPT,
     ))
 }
