@@ -5,6 +5,7 @@
     reason = "internal to logferry; any call to the store can fail"
 )]
 
+mod bounds;
 mod coordinates;
 mod lines;
 mod output;
@@ -22,6 +23,7 @@ use loader_store::{Store, StorePath, ops};
 use parquet::file::reader::ChunkReader as _;
 use tokio::runtime::Handle;
 
+pub use self::bounds::{RowGroupFilter, RowGroups, bounds_as};
 pub use self::coordinates::{Coordinates, RowScope};
 pub use self::output::{FileEncoding, FileOutput, WrittenFile};
 pub use self::parquet_file::ParquetFile;

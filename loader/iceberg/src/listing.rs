@@ -1,16 +1,21 @@
 //! The files that a snapshot holds.
 
+mod bounds;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use arrow_array::ArrayRef;
 use broker_common::sync::Mutex;
 
+use self::bounds::ColumnBounds;
 use crate::deletes::EQUALITY_DELETES;
 use crate::io::{FileIo, path_of};
 use crate::manifest::{self, Entry, ManifestFile};
 use crate::metadata::{Snapshot, TableMetadata};
 use crate::partition::Datum;
 use crate::projection::TableProjection;
+use crate::schema::field_id;
 use crate::{Error, Result};
 
 /// A file of a snapshot, without most of its metrics.
@@ -39,9 +44,19 @@ pub struct LiveFile {
     pub(crate) content: i64,
     /// The only data file that these deletes concern.
     referenced_file: Option<String>,
+    /// The bounds of the lister's [further columns](FileLister::keep_bounds_of).
+    further_bounds: Box<[ColumnBounds]>,
 }
 
 impl LiveFile {
+    /// Returns the lower and the upper bound of a column, if its lister has [kept them](FileLister::keep_bounds_of).
+    #[must_use]
+    pub fn bounds_of(&self, id: i32) -> Option<ArrayRef> {
+        let mut all = self.further_bounds.iter();
+        all.find(|bounds| field_id(&bounds.column) == Some(id))?
+            .decode()
+    }
+
     /// The [bounds](Self::bounds) of a column of microseconds, in milliseconds.
     #[must_use]
     pub fn bounds_ms(&self) -> Option<(i64, i64)> {
@@ -68,19 +83,6 @@ pub struct LiveFiles {
 }
 
 impl LiveFiles {
-    /// Returns the URIs of the data files and the delete files.
-    pub fn uris(&self) -> impl Iterator<Item = &str> {
-        let deletes = self
-            .deletes
-            .values()
-            .chain(self.own_deletes.values())
-            .flatten();
-        self.data
-            .values()
-            .chain(deletes)
-            .map(|file| file.uri.as_str())
-    }
-
     /// Returns the delete files that concern only this data file.
     #[must_use]
     pub fn own_deletes(&self, file: &LiveFile) -> &[Arc<LiveFile>] {
@@ -139,6 +141,8 @@ pub struct FileLister {
     io: FileIo,
     /// The id of a column of 64 bits whose bounds are kept.
     column: i32,
+    /// The ids of the other columns whose bounds are kept.
+    further_columns: Vec<i32>,
     known: Mutex<HashMap<String, Arc<[Arc<LiveFile>]>>>,
 }
 
@@ -175,8 +179,15 @@ impl FileLister {
         Self {
             io,
             column,
+            further_columns: Vec::new(),
             known: Mutex::default(),
         }
+    }
+
+    /// Keeps the bounds of these top-level columns too. Each costs about 100 bytes per file.
+    pub fn keep_bounds_of(&mut self, ids: Vec<i32>) {
+        self.further_columns = ids;
+        self.known = Mutex::default();
     }
 
     /// Lists the files that readers see.
@@ -244,18 +255,46 @@ impl FileLister {
         table: &TableMetadata,
         listed: &ManifestFile,
     ) -> Result<Arc<[Arc<LiveFile>]>> {
-        let (mut files, manifest) = (Vec::new(), Arc::from(listed.uri.as_str()));
+        let manifest = Arc::from(listed.uri.as_str());
+        let mut further = Vec::new();
+        if !self.further_columns.is_empty() {
+            further = table.schema()?.to_arrow().fields().to_vec();
+            further.retain(|column| {
+                field_id(column).is_some_and(|id| self.further_columns.contains(&id))
+            });
+        }
+
+        let mut files = Vec::new();
         let mut add = |Entry {
                            file,
                            sequence_number,
                            ..
                        }: Entry| {
-            let bound = |bounds: &[(i32, Vec<u8>)]| {
-                let (_, bytes) = bounds.iter().find(|(id, _)| *id == self.column)?;
-                Some(i64::from_le_bytes(bytes.as_slice().try_into().ok()?))
+            let bounds_of = |column: i32| {
+                let (_, lower) = file
+                    .metrics
+                    .lower_bounds
+                    .iter()
+                    .find(|(id, _)| *id == column)?;
+                let (_, upper) = file
+                    .metrics
+                    .upper_bounds
+                    .iter()
+                    .find(|(id, _)| *id == column)?;
+                Some([lower, upper])
             };
-            let bounds = bound(&file.metrics.lower_bounds).zip(bound(&file.metrics.upper_bounds));
+            let long = |bytes: &[u8]| bytes.try_into().ok().map(i64::from_le_bytes);
+            let bounds =
+                bounds_of(self.column).and_then(|[lower, upper]| long(lower).zip(long(upper)));
+            let further_bounds = further.iter().filter_map(|column| {
+                let bytes = bounds_of(field_id(column)?)?.map(Vec::clone);
+                Some(ColumnBounds {
+                    column: Arc::clone(column),
+                    bytes,
+                })
+            });
             files.push(Arc::new(LiveFile {
+                further_bounds: further_bounds.collect(),
                 bounds: bounds
                     .filter(|_| file.metrics.null_value_counts.contains(&(self.column, 0))),
                 referenced_file: file.referenced_file(),

@@ -1,5 +1,6 @@
 //! An open dataset: its place, its job's session and its followers. This module is internal to logferry.
 
+mod file;
 mod locations;
 mod snapshot;
 
@@ -11,11 +12,12 @@ use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 
+pub use self::file::DatasetFile;
 pub use self::locations::{Locations, TableLocation};
 pub use self::snapshot::{LiveRun, Snapshot};
 use crate::error::Error;
+pub use crate::followers::iceberg::TableContents;
 use crate::followers::iceberg::follower::TableFollower;
-pub use crate::followers::iceberg::{TableContents, TableFile};
 use crate::followers::{Access, DatasetHead, TableCheck, hive};
 use crate::job::placeholders::{SPLIT_BY_FIELD, unknown_placeholder};
 use crate::quantity::Period;

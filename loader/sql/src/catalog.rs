@@ -150,8 +150,13 @@ impl Catalog {
                 .await?;
                 if let Some((_, target)) = stored.iter().find(|(found, _)| found == log) {
                     let dataset = OpenDataset::open(session, &target.location).await?;
-                    let archive =
-                        Box::pin(Archive::open_current(name, &dataset, &self.omissions)).await?;
+                    let archive = Box::pin(Archive::open_current(
+                        name,
+                        &dataset,
+                        &self.options.mentions,
+                        &self.omissions,
+                    ))
+                    .await?;
                     return Table::new(name, Some(archive), None, &self.options, &self.omissions);
                 }
             }
@@ -238,7 +243,13 @@ impl Catalog {
         target: &Target,
     ) -> Result<Table, Error> {
         let dataset = OpenDataset::open(session, &target.location).await?;
-        let archive = Box::pin(Archive::open(name, &dataset, &self.omissions)).await?;
+        let archive = Box::pin(Archive::open(
+            name,
+            &dataset,
+            &self.options.mentions,
+            &self.omissions,
+        ))
+        .await?;
         let newest = archive.newest.as_ref();
         if newest.is_none() {
             let problem = format!("{name}: no run is published at {}", target.location);

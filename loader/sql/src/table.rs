@@ -15,7 +15,6 @@ mod keys;
 mod log;
 mod merge;
 mod newest;
-mod parquet_file;
 mod pruning;
 mod scan;
 mod types;

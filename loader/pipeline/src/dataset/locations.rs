@@ -55,7 +55,10 @@ impl Locations {
         let (state, live) = table.open_listed().await?;
 
         // Other writers may import files from anywhere.
-        let files = live.uris().chain([state.metadata_uri()]);
+        let files = live
+            .all()
+            .map(|file| file.uri.as_str())
+            .chain([state.metadata_uri()]);
         let mut directories: BTreeSet<_> = files
             .filter_map(|uri| Some(uri.rsplit_once('/')?.0))
             .collect();

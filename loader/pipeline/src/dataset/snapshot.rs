@@ -2,7 +2,7 @@
 //!
 //! Every reader but `verify` asks this module, so they agree. It reads older manifests and the catalog only on demand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
@@ -127,11 +127,18 @@ impl Snapshot<'_> {
         Ok(state)
     }
 
-    /// Lists the files of the dataset's table, with their deletes; `None` for a plain dataset.
-    pub fn table_contents(&self) -> BoxFuture<'_, Result<Option<TableContents>, Error>> {
+    /// Lists the files of the dataset's table, with their deletes and the bounds of the `filtered` columns; `None`
+    /// for a plain dataset.
+    pub fn table_contents<'a>(
+        &'a self,
+        filtered: &'a HashSet<String>,
+    ) -> BoxFuture<'a, Result<Option<TableContents>, Error>> {
         Box::pin(async move {
             match self.table().await?.zip(self.newest.as_ref()) {
-                Some((follower, newest)) => follower.contents(newest).await.map(Some),
+                Some((mut follower, newest)) => {
+                    follower.keep_bounds(newest, filtered);
+                    follower.contents(newest).await.map(Some)
+                }
                 None => Ok(None),
             }
         })
@@ -146,13 +153,19 @@ impl Snapshot<'_> {
     }
 
     /// Like [`Self::table_contents`] for that table.
-    pub fn current_contents(&self) -> BoxFuture<'_, Result<Option<TableContents>, Error>> {
+    pub fn current_contents<'a>(
+        &'a self,
+        filtered: &'a HashSet<String>,
+    ) -> BoxFuture<'a, Result<Option<TableContents>, Error>> {
         Box::pin(async move {
             let Some((log, newest)) = self.table().await?.zip(self.newest.as_ref()) else {
                 return Ok(None);
             };
             match self.dataset.session.iceberg().current(&log)? {
-                Some(current) => current.contents(newest).await.map(Some),
+                Some(mut current) => {
+                    current.table.keep_bounds(newest, filtered);
+                    current.contents(newest).await.map(Some)
+                }
                 None => Ok(None),
             }
         })

@@ -41,6 +41,7 @@ pub use self::context::IcebergContext;
 pub use self::current::CurrentStatus;
 use self::rewound::RewoundRows;
 pub use self::rows::TableFile;
+pub(crate) use self::rows::read_columns;
 use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
 use crate::error::{Error, refused};
 use crate::followers::Access;

@@ -224,7 +224,10 @@ impl Retry<'_> {
         planning::prepare_tables(dataset, newest, &mut plan, Some(staging)).await?;
         dataset.progress.begin(
             "writing",
-            gaining.iter().map(|file| file.stored.bytes).sum(),
+            gaining
+                .iter()
+                .map(|file| file.contents.stored().bytes)
+                .sum(),
         );
         let (mut completed, mut superseded) = (CompletedTasks::default(), Vec::new());
         let task = RetryTask::new(dataset, &plan, self.staging).await?;
@@ -258,9 +261,10 @@ impl Retry<'_> {
         );
         let may_reject =
             job.privacy.is_none() || job.records.bad_records == BadRecordPolicy::Reject;
-        self.dataset
-            .progress
-            .begin("decoding", files.iter().map(|file| file.stored.bytes).sum());
+        self.dataset.progress.begin(
+            "decoding",
+            files.iter().map(|file| file.contents.stored().bytes).sum(),
+        );
         let task = RetryTask::new(self.dataset, plan, self.staging).await?;
         let (mut gaining, mut reasons) = (Vec::new(), Reasons::default());
         for file in files {

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::array::StringArray;
+use datafusion::arrow::array::{StringArray, new_null_array};
+use datafusion::arrow::compute::interleave;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit as Resolution};
 use loader_dataset::DatasetLocation;
 use loader_dataset::history::RunContents;
@@ -11,7 +12,7 @@ use loader_dataset::history::summary::RunSummary;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
-use loader_pipeline::dataset::{OpenDataset, TableContents};
+use loader_pipeline::dataset::{DatasetFile, OpenDataset, TableContents};
 use loader_rows::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
@@ -19,11 +20,12 @@ use loader_rows::untaken::OTHERS;
 
 use super::columns;
 use super::columns::is_within;
-use super::data_file::{Coordinates, DataFile, FileOwner};
+use super::data_file::{Coordinates, DataFile};
 use super::keys::{self, DirectoryKeys, KeySource};
 use super::pruning::{Bounds, Pruner};
 use crate::error::Error;
 use crate::observer::Omissions;
+use crate::statement::Mentions;
 
 /// The least and the greatest number that stands for "no time", and lets the next source supply the event time.
 const UNKNOWN_TIMES: (i64, i64) = (-1, 0);
@@ -43,7 +45,7 @@ pub(crate) struct Archive {
     files: Vec<DataFile>,
     pub(super) summary: RunSummary,
     pub(super) removals: Removals,
-    is_table: bool,
+    pub(super) is_table: bool,
     /// True for a current-state table, which has no directories.
     is_current: bool,
 }
@@ -99,6 +101,7 @@ impl Archive {
     pub(crate) async fn open(
         table: &str,
         dataset: &OpenDataset,
+        mentions: &Mentions,
         omissions: &Omissions,
     ) -> Result<Self, Error> {
         let mut archive = Self {
@@ -114,16 +117,19 @@ impl Archive {
             Err(loader_pipeline::error::Error::NoDataset { .. }) => return Ok(archive),
             snapshot => snapshot?,
         };
-        let contents = snapshot.table_contents().await?;
+        let contents = snapshot.table_contents(&mentions.words).await?;
         (archive.newest, archive.removals) = (snapshot.newest.clone(), snapshot.removals.clone());
         let (pruned_runs, missing_runs) = (snapshot.runs.pruned() as u64, snapshot.runs.missing());
-        let (mut topics, mut columns) = (BTreeSet::new(), None::<(TableSchema, SchemaRef)>);
+
+        let mut topics = BTreeSet::new();
+        let mut columns = None::<(TableSchema, SchemaRef)>;
+        let mut listed = Vec::new();
         let visit = |run: RunContents<'_>| {
             columns.take_if(|(known, _)| known != run.schema);
             let (_, schema) =
                 columns.get_or_insert_with(|| (run.schema.clone(), run.schema.to_arrow()));
-            let files = data_files(&run, schema, &archive.removals, &mut topics);
-            archive.files.extend(files.rev());
+            let files = data_files(&archive.place, &run, schema, &archive.removals, &mut topics);
+            listed.extend(files.rev());
         };
         let (summary, pruned_files) = snapshot.summarize(visit).await?;
         Absences {
@@ -133,7 +139,7 @@ impl Archive {
         }
         .report(&summary, table, omissions);
         archive.summary = summary;
-        archive.files.reverse();
+        archive.files = listed.into_iter().rev().collect::<Result<_, _>>()?;
         if let Some(contents) = contents {
             archive.take_table(contents);
         }
@@ -144,15 +150,19 @@ impl Archive {
     pub(crate) async fn open_current(
         table: &str,
         dataset: &OpenDataset,
+        mentions: &Mentions,
         omissions: &Omissions,
     ) -> Result<Self, Error> {
         let snapshot = dataset.snapshot().await?;
-        let contents = snapshot.current_contents().await?.ok_or_else(|| {
-            Error::refused(
-                format!("{table} does not exist yet"),
-                "run `logferry load JOB`",
-            )
-        })?;
+        let contents = snapshot
+            .current_contents(&mentions.words)
+            .await?
+            .ok_or_else(|| {
+                Error::refused(
+                    format!("{table} does not exist yet"),
+                    "run `logferry load JOB`",
+                )
+            })?;
         for warning in snapshot
             .current_status()
             .await?
@@ -211,18 +221,18 @@ impl Archive {
             .iter()
             .flat_map(KeySource::all_of)
             .collect();
-        let files = contents.files.into_iter().map(|entry| DataFile {
-            owner: FileOwner::Table {
-                file: Box::new(entry.file),
+        let files = contents.files.into_iter().map(|entry| {
+            let source = DatasetFile::from(entry.file);
+            DataFile {
                 key_sources: entry.directory.is_none().then(|| Arc::clone(&sources)),
-            },
-            path: entry.directory.unwrap_or_default(),
-            schema: Arc::clone(&schema),
-            rows: entry.rows,
-            coordinates: None,
-            has_leftovers: self.summary.leftovers().next().is_some(),
-            event_time_ms: entry.event_time_ms.filter(|_| is_bounded),
-            has_unknown_times,
+                path: entry.directory.unwrap_or_default(),
+                schema: Arc::clone(&schema),
+                coordinates: None,
+                has_leftovers: self.summary.leftovers().next().is_some(),
+                event_time_ms: source.event_time_ms().filter(|_| is_bounded),
+                has_unknown_times,
+                source,
+            }
         });
         (self.files, self.newest, self.is_table) = (files.collect(), contents.last_run, true);
     }
@@ -276,6 +286,7 @@ impl Archive {
                     let paths = files.iter().map(|file| file.path.as_str());
                     keys::values(field, paths).ok().map(Bounds::constant)
                 }
+                None if self.is_table && !is_unbounded(field) => listed_bounds(field, files),
                 None if self.newest.as_ref()?.schema.coordinates => coordinate_bounds(field, files),
                 None => None,
             })
@@ -299,31 +310,28 @@ fn is_bounded(grouping: &Grouping, has_unknown_times: bool) -> bool {
 }
 
 fn data_files(
+    place: &DatasetLocation,
     run: &RunContents<'_>,
     schema: &SchemaRef,
     removals: &Removals,
     topics: &mut BTreeSet<Arc<str>>,
-) -> impl DoubleEndedIterator<Item = DataFile> {
+) -> impl DoubleEndedIterator<Item = Result<DataFile, Error>> {
     let has_unknown_times = run.event_time_from.first() != Some(&run.counts.rows);
     let is_bounded = is_bounded(run.grouping, has_unknown_times);
     let directory = run.number.directory();
-    run.files.iter().map(move |file| DataFile {
-        owner: FileOwner::Run {
-            number: run.number,
-            format: run.file_format,
-            bytes: file.bytes,
-            may_be_replaced: !removals.versions(run.number, &file.path).is_empty(),
-        },
-        path: [&directory, "/", &file.path].concat(),
-        schema: Arc::clone(schema),
-        rows: file.rows,
-        has_leftovers: run.unknown_fields > 0,
-        coordinates: Coordinates::of(&file.ranges, topics),
-        event_time_ms: file
-            .min_event_time_ms
-            .zip(file.max_event_time_ms)
-            .filter(|_| is_bounded),
-        has_unknown_times,
+    run.files.iter().map(move |file| {
+        let source = DatasetFile::of_listing(place, run, file, schema, removals)?;
+        Ok(DataFile {
+            key_sources: None,
+            path: [&directory, "/", &file.path].concat(),
+            schema: Arc::clone(schema),
+
+            has_leftovers: run.unknown_fields > 0,
+            coordinates: Coordinates::of(&file.ranges, topics),
+            event_time_ms: source.event_time_ms().filter(|_| is_bounded),
+            has_unknown_times,
+            source,
+        })
     })
 }
 
@@ -359,6 +367,26 @@ fn ticks_of(field: &Field, grouping: &Grouping) -> Option<Ticks> {
         _ => return None,
     };
     (field.name() == column).then_some(Ticks { per_second })
+}
+
+/// Returns the bounds that a table's manifests have for a column. All its files give the same columns.
+fn listed_bounds(field: &Field, files: &[DataFile]) -> Option<Bounds> {
+    let column = files.first()?.own_column(field)?;
+    let unknown = new_null_array(column.data_type(), 2);
+    let pairs: Vec<_> = files
+        .iter()
+        .map(|file| file.source.bounds(column))
+        .collect();
+    let pairs: Vec<_> = pairs
+        .iter()
+        .map(|pair| pair.as_deref().unwrap_or(&*unknown))
+        .collect();
+
+    let side = |side: usize| {
+        let picks: Vec<_> = (0..pairs.len()).map(|file| (file, side)).collect();
+        interleave(&pairs, &picks).ok()
+    };
+    Some(Bounds::new(side(0)?, side(1)?))
 }
 
 fn coordinate_bounds(field: &Field, files: &[DataFile]) -> Option<Bounds> {

@@ -1,32 +1,31 @@
-//! One file of rows, which a run or an Iceberg table owns.
+//! One file of rows, with what a statement knows of it before it is read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
-use loader_dataset::data_file::{FileRows, StoredFile};
+use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use loader_dataset::data_file::{FileRows, RowGroups};
 use loader_dataset::history::OffsetSpan;
 use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
-use loader_dataset::manifest::FileFormat;
 use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, Error as DatasetError};
-use loader_pipeline::dataset::TableFile;
+use loader_pipeline::dataset::DatasetFile;
 use loader_pipeline::error::{Error as LoadError, Exit};
 use loader_rows::conform::position_by_name;
 
 use super::keys::KeySource;
-use super::parquet_file;
-use super::pruning::Pruner;
+use super::pruning::{Bounds, Pruner};
 use crate::error::{Error, Retry};
 
 #[derive(Debug, Clone)]
 pub(super) struct DataFile {
-    pub(super) owner: FileOwner,
+    pub(super) source: DatasetFile,
+    /// Set if it has another partitioning than the job, so that only its rows give the keys.
+    pub(super) key_sources: Option<Arc<[KeySource]>>,
     /// The path below the dataset, with the values of its keys. For a table's file it has only those.
     pub(super) path: String,
     /// The columns that it can give.
     pub(super) schema: SchemaRef,
-    pub(super) rows: u64,
     /// False if its rest column is known to be null.
     pub(super) has_leftovers: bool,
     pub(super) coordinates: Option<Coordinates>,
@@ -34,22 +33,6 @@ pub(super) struct DataFile {
     pub(super) event_time_ms: Option<(i64, i64)>,
     /// True if that source is null or unknown in some rows of the run.
     pub(super) has_unknown_times: bool,
-}
-
-#[derive(Debug, Clone)]
-pub(super) enum FileOwner {
-    Run {
-        number: RunNumber,
-        format: FileFormat,
-        bytes: u64,
-        /// True if an erasure may have replaced it.
-        may_be_replaced: bool,
-    },
-    Table {
-        file: Box<TableFile>,
-        /// Set if it has another partitioning than the job, so that only its rows give the keys.
-        key_sources: Option<Arc<[KeySource]>>,
-    },
 }
 
 /// The least and the greatest value of each coordinate in a file.
@@ -85,80 +68,44 @@ impl Coordinates {
 impl DataFile {
     /// The keys that its path lacks.
     pub(super) fn key_sources(&self) -> &[KeySource] {
-        match &self.owner {
-            FileOwner::Table { key_sources, .. } => key_sources.as_deref().unwrap_or_default(),
-            FileOwner::Run { .. } => &[],
-        }
+        self.key_sources.as_deref().unwrap_or_default()
     }
 
-    /// Returns the file's own versions of the `wanted` columns.
+    /// Returns the file's own version of a column of the statement.
+    pub(super) fn own_column(&self, column: &Field) -> Option<&FieldRef> {
+        let own = self.schema.fields();
+        own.get(position_by_name(own, column.name())?)
+    }
+
+    /// Returns the file's own versions of the `wanted` columns, from the row groups that may match.
     pub(super) async fn open(
         &self,
-        place: &DatasetLocation,
         wanted: &SchemaRef,
         pruner: &Pruner,
     ) -> Result<FileRows, DatasetError> {
-        let (format, mut bytes, may_be_replaced) = match &self.owner {
-            FileOwner::Run {
-                format,
-                bytes,
-                may_be_replaced,
-                ..
-            } => (*format, *bytes, *may_be_replaced),
-            FileOwner::Table { file, .. } => {
-                let own = self.schema.fields();
-                let found = wanted
-                    .fields()
-                    .iter()
-                    .filter_map(|field| own.get(position_by_name(own, field.name())?).cloned());
-                let sources = self
-                    .key_sources()
-                    .iter()
-                    .map(|source| Arc::clone(&source.column));
-                let found =
-                    found.chain(sources.filter(|column| wanted.index_of(column.name()).is_ok()));
-                return file
-                    .rows(&Arc::new(Schema::new(found.collect::<Vec<_>>())))
-                    .await;
-            }
+        let own = wanted
+            .fields()
+            .iter()
+            .filter_map(|column| self.own_column(column));
+        let keys = self.key_sources().iter().map(|source| &source.column);
+        let keys = keys.filter(|key| wanted.index_of(key.name()).is_ok());
+        let columns = Arc::new(Schema::new(own.chain(keys).cloned().collect::<Vec<_>>()));
+
+        let may_match = |groups: &RowGroups<'_>| {
+            pruner.may_match(groups.count(), |column| {
+                let (least, greatest) = groups.bounds(self.own_column(column)?)?;
+                Some(Bounds::new(least, greatest))
+            })
         };
-        let root = place.layout.root();
-        let path = root
-            .try_join(&self.path)
-            .map_err(|error| DatasetError::Inconsistent {
-                path: root.clone(),
-                problem: error.to_string(),
-            })?;
-        if may_be_replaced && let Some(entry) = place.store.stat(&path).await? {
-            bytes = entry.len;
-        }
-        let file = StoredFile::new(Arc::clone(&place.store), path, bytes);
-        match format {
-            FileFormat::Parquet => {
-                parquet_file::open(
-                    file,
-                    (&self.schema, (!may_be_replaced).then_some(self.rows)),
-                    wanted,
-                    pruner,
-                )
-                .await
-            }
-            _ => file.rows(format, Arc::clone(&self.schema), None).await,
-        }
+        self.source.read(&columns, Some(&may_match)).await
     }
 
     /// Returns the error for a file that does not hold what its manifest says.
     pub(super) fn unreadable(
         &self,
-        place: &DatasetLocation,
         cause: impl std::error::Error + Send + Sync + 'static,
     ) -> Error {
-        let uri = match &self.owner {
-            FileOwner::Run { .. } => {
-                format!("{}/{}", place.uri(), self.path)
-            }
-            FileOwner::Table { file, .. } => file.uri().to_owned(),
-        };
+        let uri = self.source.uri();
         Error::new(
             Exit::Failed,
             format!("cannot read {uri}"),
@@ -172,18 +119,19 @@ impl DataFile {
         &self,
         place: &DatasetLocation,
         removals: &Removals,
+        is_table: bool,
         error: DatasetError,
     ) -> Error {
         let is_missing = matches!(
             error,
             DatasetError::Store(loader_store::Error::NotFound { .. })
         );
-        let change = match &self.owner {
-            FileOwner::Run { number, .. } => change_of_run(place, *number, removals).await,
-            FileOwner::Table { file, .. } => is_missing.then(|| {
+        let change = match self.source.run() {
+            Some(run) if !is_table => change_of_run(place, run, removals).await,
+            _ => is_missing.then(|| {
                 format!(
                     "{} is missing, as it is if its snapshot expired",
-                    file.uri()
+                    self.source.uri()
                 )
             }),
         };
@@ -198,7 +146,7 @@ impl DataFile {
                 .with_retry(Retry::Reopen)
             }
             (None, DatasetError::Store(error)) if !is_missing => LoadError::from(error).into(),
-            (None, error) => self.unreadable(place, error),
+            (None, error) => self.unreadable(error),
         }
     }
 }

@@ -138,7 +138,11 @@ impl TableScan {
 
     /// The rows of the files and the offsets of the ranges.
     pub(super) fn records(&self) -> u64 {
-        self.files.iter().map(|file| file.rows).sum::<u64>() + self.offsets()
+        self.files
+            .iter()
+            .map(|file| file.source.listed_rows())
+            .sum::<u64>()
+            + self.offsets()
     }
 
     fn offsets(&self) -> u64 {
@@ -185,11 +189,11 @@ impl TableScan {
     }
 
     async fn read_file(self, archive: Arc<Archive>, file: Arc<DataFile>) -> Result<Batches, Error> {
-        let stored = match file.open(&archive.place, &self.inputs, &self.pruner).await {
+        let stored = match file.open(&self.inputs, &self.pruner).await {
             Ok(stored) => stored,
             Err(error) => {
                 return Err(file
-                    .read_failed(&archive.place, &archive.removals, error)
+                    .read_failed(&archive.place, &archive.removals, archive.is_table, error)
                     .await);
             }
         };
@@ -198,7 +202,7 @@ impl TableScan {
             let (archive, file) = source.clone();
             async move {
                 Err(file
-                    .read_failed(&archive.place, &archive.removals, error)
+                    .read_failed(&archive.place, &archive.removals, archive.is_table, error)
                     .await)
             }
         });
@@ -223,7 +227,7 @@ impl TableScan {
             let inputs = columns::conform(&rows, &self.inputs, &self.table.keys, key);
             inputs
                 .and_then(|inputs| self.table.fields.assemble(&inputs, &self.columns))
-                .map_err(|error| file.unreadable(&archive.place, error).with_remedy(remedy))
+                .map_err(|error| file.unreadable(error).with_remedy(remedy))
         });
         Ok(conformed.boxed())
     }

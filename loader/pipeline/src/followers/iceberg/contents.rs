@@ -1,8 +1,9 @@
 //! The files of a table for a query.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use loader_dataset::manifest::Manifest;
+use loader_rows::conform::field_id;
 
 use super::follower::TableFollower;
 use super::partitions::PartitionLayout;
@@ -29,28 +30,34 @@ pub struct TableEntry {
     pub file: TableFile,
     /// Its partition as the directories of a run; `None` if another writer has partitioned it differently.
     pub directory: Option<String>,
-    /// Its rows, including hidden ones.
-    pub rows: u64,
-    /// The least and the greatest event time in milliseconds, if every row has one.
-    pub event_time_ms: Option<(i64, i64)>,
 }
 
 impl TableFollower {
+    /// Lets later listings keep the bounds of those of a run's columns that are named.
+    pub(crate) fn keep_bounds(&mut self, run: &Manifest, names: &HashSet<String>) {
+        let ids = run.table.as_ref().map_or(&[][..], |pin| &pin.field_ids);
+        let columns = run.schema.arrow_with_ids(ids);
+        let named = columns
+            .fields()
+            .iter()
+            .filter(|column| names.contains(column.name()));
+        self.lister
+            .keep_bounds_of(named.filter_map(|column| field_id(column)).collect());
+    }
+
     /// Lists the table of a dataset whose newest run is given.
     pub(crate) async fn contents(&self, newest: &Manifest) -> Result<TableContents, Error> {
         let (state, live) = self.open_listed().await?;
         let ids = self.pinned.as_ref().map_or(&[][..], |pin| &pin.field_ids);
         let layout = PartitionLayout::new(&newest.grouping, &newest.schema, ids);
-        let (table, mut files) = (state.metadata(), Vec::new());
-        for file in live.data.values() {
-            files.push(TableEntry {
-                file: TableFile::of(self, &live, file).await?,
-                directory: layout.directory(table.spec(file.spec_id)?, &file.partition),
-                rows: file.rows,
-                event_time_ms: file.bounds_ms(),
-            });
+        let table = state.metadata();
+        let mut files = Vec::new();
+        for file in TableFile::all(self, &live).await? {
+            let directory = layout.directory(table.spec(file.live.spec_id)?, &file.live.partition);
+            files.push(TableEntry { file, directory });
         }
-        files.sort_by_key(|entry| entry.event_time_ms);
+        files.sort_by_key(|entry| entry.file.live.bounds_ms());
+
         let columns = table.schema()?.fields.iter();
         Ok(TableContents {
             last_run: self.last_run(&state).await?,

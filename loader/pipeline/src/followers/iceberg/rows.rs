@@ -1,5 +1,6 @@
 //! Reads the rows of a table's files, whoever wrote them.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
@@ -10,7 +11,7 @@ use arrow_select::filter::filter_record_batch;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use loader_dataset::Error as DatasetError;
-use loader_dataset::data_file::{FileRows, ParquetFile, StoredFile, checksum_of};
+use loader_dataset::data_file::{FileRows, ParquetFile, RowGroupFilter, StoredFile, checksum_of};
 use loader_dataset::layout::RunNumber;
 use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
@@ -39,10 +40,11 @@ async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
 }
 
 /// Reads the file's own versions of the `wanted` columns. `stored` overrides the schema in its footer.
-fn read(
+pub(crate) fn read_columns(
     file: ParquetFile,
     stored: Option<SchemaRef>,
     wanted: &Fields,
+    groups: Option<Vec<usize>>,
 ) -> Result<FileRows, DatasetError> {
     let projection = |stored: &Fields| {
         wanted
@@ -50,7 +52,7 @@ fn read(
             .filter_map(|field| position_of(stored, field))
             .collect()
     };
-    file.rows(stored, Some(&projection), None)
+    file.rows(stored, Some(&projection), groups)
 }
 
 /// Leaves out the rows at the `hidden` positions of a file. `start` is the position of the batch, and is advanced.
@@ -70,6 +72,22 @@ pub(crate) fn without(
     filter_record_batch(rows, &kept)
 }
 
+/// Turns positions in a file into positions among the rows that are `read`, which are in order.
+fn renumbered(positions: &RoaringTreemap, read: &[Range<u64>]) -> RoaringTreemap {
+    let mut renumbered = RoaringTreemap::new();
+    let mut positions = positions.iter().peekable();
+    let mut rows_before = 0;
+    for group in read {
+        while let Some(position) = positions.next_if(|position| *position < group.end) {
+            if position >= group.start {
+                renumbered.insert(rows_before + position - group.start);
+            }
+        }
+        rows_before += group.end - group.start;
+    }
+    renumbered
+}
+
 impl TableFile {
     pub(crate) async fn of(
         follower: &TableFollower,
@@ -87,6 +105,18 @@ impl TableFile {
             deletes,
             projection: Arc::clone(&files.projection),
         })
+    }
+
+    /// Returns all data files of a listing, in the order of their URIs.
+    pub(crate) async fn all(
+        follower: &TableFollower,
+        files: &LiveFiles,
+    ) -> Result<Vec<Self>, Error> {
+        let mut all = Vec::with_capacity(files.data.len());
+        for live in files.data.values() {
+            all.push(Self::of(follower, files, live).await?);
+        }
+        Ok(all)
     }
 
     /// Its location.
@@ -123,8 +153,22 @@ impl TableFile {
         wanted: &SchemaRef,
         hidden: RoaringTreemap,
     ) -> Result<FileRows, DatasetError> {
-        let batches = self.all_rows(wanted.fields()).await?;
-        let (file, wanted, mut start) = (self.stored.clone(), Arc::clone(wanted), 0);
+        self.filtered_rows(wanted, &hidden, None).await
+    }
+
+    /// Reads the row groups that pass a filter, without the rows at the `hidden` positions of the file.
+    pub(crate) async fn filtered_rows(
+        &self,
+        wanted: &SchemaRef,
+        hidden: &RoaringTreemap,
+        filter: Option<RowGroupFilter<'_>>,
+    ) -> Result<FileRows, DatasetError> {
+        let (batches, positions) = self.read_groups(wanted.fields(), filter).await?;
+        let hidden = renumbered(hidden, &positions);
+
+        let file = self.stored.clone();
+        let wanted = Arc::clone(wanted);
+        let mut start = 0;
         let run = self.run;
         let visible = batches.map(move |rows| {
             let kept = without(&rows?, &hidden, &mut start);
@@ -137,15 +181,42 @@ impl TableFile {
 
     /// Reads the file's own versions of at least the `wanted` columns, including the rows that are hidden.
     pub(crate) async fn all_rows(&self, wanted: &Fields) -> Result<FileRows, DatasetError> {
+        let (batches, _) = self.read_groups(wanted, None).await?;
+        Ok(batches)
+    }
+
+    /// Like [`Self::all_rows`] for the row groups that pass a filter. Also returns the positions of each one's rows.
+    async fn read_groups(
+        &self,
+        wanted: &Fields,
+        filter: Option<RowGroupFilter<'_>>,
+    ) -> Result<(FileRows, Vec<Range<u64>>), DatasetError> {
         let file = self.stored.clone();
         let opened = ParquetFile::open(file.clone()).await?;
         let parquet = opened.footer().file_metadata().schema_descr();
         let columns =
             (self.projection.of_file(&self.live, parquet)).map_err(|error| file.invalid(error))?;
-        let batches = read(opened, Some(Arc::clone(&columns.stored)), wanted)?;
+
+        let groups = opened.select_groups(&columns.stored, filter);
+        let mut positions = Vec::new();
+        let mut start = 0_u64;
+        for (number, group) in opened.footer().row_groups().iter().enumerate() {
+            let end = start.saturating_add(group.num_rows().unsigned_abs());
+            if groups.binary_search(&number).is_ok() {
+                positions.push(start..end);
+            }
+            start = end;
+        }
+
+        let batches = read_columns(
+            opened,
+            Some(Arc::clone(&columns.stored)),
+            wanted,
+            Some(groups),
+        )?;
         let completed =
             batches.map(move |rows| columns.complete(rows?).map_err(|error| file.invalid(error)));
-        Ok(completed.boxed())
+        Ok((completed.boxed(), positions))
     }
 
     /// Reads the positions of the hidden rows.
@@ -156,10 +227,11 @@ impl TableFile {
         ]));
         let mut positions = RoaringTreemap::new();
         for file in &self.deletes {
-            let mut batches = read(
+            let mut batches = read_columns(
                 ParquetFile::open(file.clone()).await?,
                 None,
                 columns.fields(),
+                None,
             )?;
             while let Some(rows) = batches.try_next().await? {
                 let rows = conform(&rows, &columns, Matching::Identity)
@@ -177,5 +249,21 @@ impl TableFile {
             }
         }
         Ok(positions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deletes_hide_the_same_rows_when_row_groups_are_skipped() {
+        let deleted = RoaringTreemap::from([0, 9, 10, 19, 20, 35, 40]);
+        assert_eq!(
+            renumbered(&deleted, &[10..20, 30..40]),
+            RoaringTreemap::from([0, 9, 15])
+        );
+        assert_eq!(renumbered(&deleted, &[0..10, 10..41]), deleted);
+        assert!(renumbered(&deleted, &[]).is_empty());
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::data_file::{StoredFile, checksum_of};
 use loader_dataset::failpoint;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_dataset::plan::Plan;
@@ -14,6 +13,7 @@ use loader_store::ops;
 use super::Conversion;
 use super::span::Span;
 use super::table::{OldTable, SpanRows};
+use crate::dataset::DatasetFile;
 use crate::error::Error;
 use crate::followers::iceberg::checksums::ChecksumCheck;
 use crate::run::memory::TaskMemory;
@@ -32,12 +32,13 @@ impl Conversion<'_> {
     ) -> Result<(), Error> {
         let mut checksums = ChecksumCheck::default();
         for file in &rows.files {
-            checksums.require_intact(&self.from.place, file).await?;
-            let mut batches = file.rows(&rows.stored).await?;
+            file.require_intact(&self.from.place, &mut checksums)
+                .await?;
+            let mut batches = file.read(&rows.stored, None).await?;
             while let Some(batch) = batches.try_next().await? {
                 let picked = rows
                     .pick(&batch)
-                    .map_err(|error| file.stored.invalid(error))?;
+                    .map_err(|error| file.stored().invalid(error))?;
                 if picked.num_rows() > 0 {
                     output
                         .write(regrouping.regroup(&picked, -1, window_ms)?)
@@ -91,18 +92,12 @@ impl Conversion<'_> {
                     self.to.progress.advance(file.bytes);
                     continue;
                 }
-                let path = self.from.place.file(run, file)?;
-                // A copy with a new checksum must not cover up damage.
-                if checksum_of(&*self.from.place.store, &path).await? != file.checksum {
-                    return Err(Error::Inconsistent {
-                        path,
-                        problem: "does not have the checksum of its manifest".to_owned(),
-                    });
-                }
-                let stored = StoredFile::new(Arc::clone(&self.from.place.store), path, file.bytes);
-                let mut batches = stored
-                    .rows(run.format_of(file.kind), run.file_schema(file.kind), None)
+                let columns = run.file_schema(file.kind);
+                let source = DatasetFile::of_run(&self.from.place, run, file, &columns)?;
+                source
+                    .require_intact(&self.from.place, &mut ChecksumCheck::default())
                     .await?;
+                let mut batches = source.read(&columns, None).await?;
                 while let Some(rows) = batches.try_next().await? {
                     let chunk = match file.kind == FileKind::Data {
                         true => regrouping.regroup(

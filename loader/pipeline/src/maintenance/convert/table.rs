@@ -17,7 +17,7 @@ use loader_rows::columns::{OFFSET, TOPIC, TableSchema};
 use loader_rows::conform::{Matching, conform};
 
 use super::span::Span;
-use crate::dataset::OpenDataset;
+use crate::dataset::{DatasetFile, OpenDataset};
 use crate::error::{Error, refused};
 use crate::followers::iceberg::position::Position;
 use crate::followers::iceberg::{TableFile, run_column};
@@ -25,7 +25,7 @@ use crate::followers::{Access, DatasetHead};
 
 /// One snapshot of the old table.
 pub(super) struct OldTable {
-    files: Vec<TableFile>,
+    files: Vec<DatasetFile>,
     field_ids: BTreeSet<i32>,
     retried: RetriedOffsets,
 }
@@ -33,7 +33,7 @@ pub(super) struct OldTable {
 /// The rows that one task of a span copies.
 pub(super) struct SpanRows<'a> {
     /// The files that may have some.
-    pub(super) files: Vec<&'a TableFile>,
+    pub(super) files: Vec<&'a DatasetFile>,
     /// The columns to read from them.
     pub(super) stored: SchemaRef,
     /// The same with the names and types of a plain dataset, and the event time.
@@ -93,7 +93,7 @@ impl OldTable {
         else {
             return Ok(None);
         };
-        let ((state, live), mut files) = (follower.open_listed().await?, Vec::new());
+        let (state, live) = follower.open_listed().await?;
         if state.position.run < newest.number {
             return Err(refused(
                 format!(
@@ -105,9 +105,7 @@ impl OldTable {
             ));
         }
         let retried = trace_runs(old, &state.position).await?;
-        for file in live.data.values() {
-            files.push(TableFile::of(&follower, &live, file).await?);
-        }
+        let files = TableFile::all(&follower, &live).await?;
         let columns = state.metadata().schema()?;
         for field in columns.fields.iter().filter(|field| {
             newest
@@ -121,7 +119,7 @@ impl OldTable {
             );
         }
         Ok(Some(Self {
-            files,
+            files: files.into_iter().map(DatasetFile::from).collect(),
             retried,
             field_ids: columns.all_fields().map(|field| field.id).collect(),
         }))
@@ -131,7 +129,7 @@ impl OldTable {
     pub(super) async fn compare(&self, copied: u64) -> Result<(), Error> {
         let mut rows = 0;
         for file in &self.files {
-            rows += file.live.rows.saturating_sub(file.deleted().await?.len());
+            rows += file.live_rows().await?;
         }
         if rows != copied {
             tracing::warn!(
@@ -158,7 +156,7 @@ impl OldTable {
             *all = all.start.min(range.start)..all.end.max(range.end);
         }
         let runs = BTreeSet::from_iter(span.runs.iter().map(|run| run.number));
-        let may_have_rows = |file: &&TableFile| match (file.run, file.live.bounds_ms()) {
+        let may_have_rows = |file: &&DatasetFile| match (file.run(), file.event_time_ms()) {
             (Some(run), _) => runs.contains(&run),
             (None, bounds) => loaded.iter().any(|own| {
                 bounds.is_none_or(|(least, greatest)| {

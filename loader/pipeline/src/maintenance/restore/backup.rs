@@ -100,7 +100,7 @@ impl Backup {
                     && newest.grouping.keys.iter().any(|key| key.time.is_some())
             }) {
                 backup.files.retain(|file| {
-                    file.event_times_ms.is_none_or(|(least, greatest)| {
+                    file.source.event_time_ms().is_none_or(|(least, greatest)| {
                         least < wanted.end && wanted.start <= greatest
                     })
                 });
@@ -200,13 +200,13 @@ impl Backup {
                 "run `logferry maintain JOB`, which needs no broker",
             ));
         }
-        for file in live.data.values() {
-            let file = TableFile::of(&follower, &live, file).await?;
+        for file in TableFile::all(&follower, &live).await? {
             if file
                 .run
                 .is_none_or(|run| (self.selection.first_run..=newest.number).contains(&run))
             {
-                self.files.push(BackupFile::of_table(file, newest).await?);
+                self.files
+                    .push(BackupFile::of_table(file.into(), newest).await?);
             }
         }
         Ok(())

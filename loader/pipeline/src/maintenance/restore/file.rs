@@ -4,40 +4,32 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use arrow_schema::{Field, Fields, Schema, SchemaRef};
-use futures::{StreamExt, TryStreamExt};
+use arrow_schema::{Field, Fields, Schema};
+use futures::TryStreamExt;
 use loader_dataset::DatasetLocation;
-use loader_dataset::data_file::{FileRows, StoredFile, checksum_of};
-use loader_dataset::manifest::{FileFormat, FileKind, FileRange, Manifest, PublishedFile};
+use loader_dataset::data_file::FileRows;
+use loader_dataset::manifest::{FileKind, FileRange, Manifest, PublishedFile};
 use loader_rows::columns::{HEADERS, KEY, OFFSET, PARTITION, TIMESTAMP, TOPIC, VALUE};
-use loader_rows::conform::{Matching, conform};
 use loader_rows::raw_records::{COORDINATE_COLUMNS, RECORD_COLUMNS, each_record};
 use loader_rows::rejected::rejected_schema;
 
 use super::ArchivedTopic;
+use crate::dataset::DatasetFile;
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::checksums::ChecksumCheck;
-use crate::followers::iceberg::{TableFile, run_column};
+use crate::followers::iceberg::run_column;
 
 #[derive(Debug)]
 pub(super) struct BackupFile {
-    pub(super) stored: StoredFile,
+    pub(super) source: DatasetFile,
+    /// The rows that readers see.
     pub(super) rows: u64,
-    pub(super) event_times_ms: Option<(i64, i64)>,
     /// In the order of the columns of rejected records.
     columns: Fields,
-    owner: FileOwner,
-}
-
-#[derive(Debug)]
-enum FileOwner {
-    Run {
-        format: FileFormat,
-        schema: SchemaRef,
-        checksum: String,
-        ranges: Vec<FileRange>,
-    },
-    Table(TableFile),
+    /// True if it may hold several runs, so that each row is read with its own.
+    has_run_column: bool,
+    /// Its offsets, if a manifest lists them.
+    ranges: Vec<FileRange>,
 }
 
 /// The offsets of one topic in a file.
@@ -94,54 +86,38 @@ impl BackupFile {
                 rejected.clone()
             };
             Ok(Self {
-                stored: StoredFile::new(
-                    Arc::clone(&place.store),
-                    place.file(run, &file)?,
-                    file.bytes,
-                ),
+                source: DatasetFile::of_run(place, run, &file, &schema)?,
                 rows: file.rows,
-                event_times_ms: file.min_event_time_ms.zip(file.max_event_time_ms),
                 columns,
-                owner: FileOwner::Run {
-                    format: run.format_of(file.kind),
-                    schema,
-                    checksum: file.checksum,
-                    ranges: file.ranges,
-                },
+                has_run_column: false,
+                ranges: file.ranges,
             })
         };
         files.into_iter().map(describe).collect()
     }
 
-    pub(super) async fn of_table(file: TableFile, newest: &Manifest) -> Result<Self, Error> {
+    pub(super) async fn of_table(source: DatasetFile, newest: &Manifest) -> Result<Self, Error> {
         Ok(Self {
-            stored: file.stored.clone(),
-            rows: file.live.rows.saturating_sub(file.deleted().await?.len()),
-            event_times_ms: file.live.bounds_ms(),
+            rows: source.live_rows().await?,
+            source,
             columns: columns_of(newest, FileKind::Data),
-            owner: FileOwner::Table(file),
+            has_run_column: true,
+            ranges: Vec::new(),
         })
     }
 
     /// Reads the first of the columns. A table adds the run of each row.
     pub(super) async fn read(&self, columns: usize) -> Result<FileRows, Error> {
         let wanted = Fields::from_iter(self.columns.iter().take(columns).cloned());
-        let opened = match &self.owner {
-            FileOwner::Table(file) => file.rows(&run_column::append_to(&wanted)).await,
-            FileOwner::Run { format, schema, .. } => {
-                let (file, wanted) = (self.stored.clone(), Arc::new(Schema::new(wanted)));
-                let opened = file.clone().rows(*format, Arc::clone(schema), None).await;
-                opened.map(|batches| {
-                    batches
-                        .map(move |rows| {
-                            conform(&rows?, &wanted, Matching::Identity)
-                                .map_err(|error| file.invalid(error))
-                        })
-                        .boxed()
-                })
-            }
+        let wanted = if self.has_run_column {
+            run_column::append_to(&wanted)
+        } else {
+            Arc::new(Schema::new(wanted))
         };
-        opened.map_err(|error| self.failed(error))
+        self.source
+            .read(&wanted, None)
+            .await
+            .map_err(|error| self.failed(error))
     }
 
     /// Takes the offsets from the manifest, or else reads them.
@@ -150,10 +126,9 @@ impl BackupFile {
             by_partition: BTreeMap::new(),
             is_sorted: true,
         };
-        if let FileOwner::Run { ranges, .. } = &self.owner
-            && !ranges.is_empty()
-        {
-            let own = ranges
+        if !self.ranges.is_empty() {
+            let own = self
+                .ranges
                 .iter()
                 .filter(|range| topic.names.contains(range.topic.as_str()));
             found
@@ -184,30 +159,25 @@ impl BackupFile {
         place: &DatasetLocation,
         checksums: &mut ChecksumCheck,
     ) -> Result<(), Error> {
-        let is_intact = match &self.owner {
-            FileOwner::Run { checksum, .. } => {
-                checksum_of(&*self.stored.store, &self.stored.path)
-                    .await
-                    .map_err(|error| self.failed(error))?
-                    == *checksum
-            }
-            FileOwner::Table(file) => match checksums.require_intact(place, file).await {
-                Err(error) if error.exit() == Exit::Data => false,
-                checked => checked.map(|()| true)?,
-            },
-        };
-        if is_intact {
-            Ok(())
-        } else {
-            Err(self.damaged())
+        match self.source.require_intact(place, checksums).await {
+            Err(Error::Table {
+                exit: Exit::Data, ..
+            }) => Err(self.damaged()),
+            // The check of a table's file also reads a manifest, whose faults keep their own message.
+            Err(
+                Error::Inconsistent { path, .. }
+                | Error::Store(loader_store::Error::NotFound { path, .. }),
+            ) if path == self.source.stored().path => Err(self.damaged()),
+            other => other,
         }
     }
 
-    fn failed(&self, error: loader_dataset::Error) -> Error {
-        match error {
-            loader_dataset::Error::Inconsistent { .. }
-            | loader_dataset::Error::Store(loader_store::Error::NotFound { .. }) => self.damaged(),
-            other => other.into(),
+    fn failed(&self, error: impl Into<Error>) -> Error {
+        match error.into() {
+            Error::Inconsistent { .. } | Error::Store(loader_store::Error::NotFound { .. }) => {
+                self.damaged()
+            }
+            other => other,
         }
     }
 
@@ -215,10 +185,7 @@ impl BackupFile {
         let remedy = "bring the file back and repeat the command; or delete the topic, and leave the file out with --from-run, --to-run, --from or --to";
         Error::Table {
             exit: Exit::Data,
-            problem: format!(
-                "{} is missing or damaged",
-                self.stored.store.uri(&self.stored.path)
-            ),
+            problem: format!("{} is missing or damaged", self.source.uri()),
             remedy: remedy.to_owned(),
         }
     }

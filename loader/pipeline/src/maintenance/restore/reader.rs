@@ -81,7 +81,11 @@ impl<'a> TopicReader<'a> {
         let (mut unread, progress) = (Vec::new(), &backup.dataset.progress);
         progress.begin(
             "finding the offsets",
-            backup.files.iter().map(|file| file.stored.bytes).sum(),
+            backup
+                .files
+                .iter()
+                .map(|file| file.source.stored().bytes)
+                .sum(),
         );
         for file in &backup.files {
             let mut offsets = file.offsets(topic).await?;
@@ -91,7 +95,7 @@ impl<'a> TopicReader<'a> {
                     .is_some_and(|wanted| wanted.start < span.end)
             });
             unread.extend((!offsets.by_partition.is_empty()).then_some((file, offsets)));
-            progress.advance(file.stored.bytes);
+            progress.advance(file.source.stored().bytes);
         }
         unread.sort_by_cached_key(|(_, offsets)| {
             let starts = offsets.by_partition.iter().map(|(partition, span)| {
@@ -107,7 +111,10 @@ impl<'a> TopicReader<'a> {
         });
         progress.begin(
             "restoring",
-            unread.iter().map(|(file, _)| file.stored.bytes).sum(),
+            unread
+                .iter()
+                .map(|(file, _)| file.source.stored().bytes)
+                .sum(),
         );
         let unread_starts = unread
             .iter()
@@ -193,7 +200,7 @@ impl<'a> TopicReader<'a> {
             self.backup
                 .dataset
                 .progress
-                .advance(file.stored.bytes * rows.num_rows() as u64 / file.rows.max(1));
+                .advance(file.source.stored().bytes * rows.num_rows() as u64 / file.rows.max(1));
             self.open = Some((file, offsets, batches));
         }
         Ok(true)
@@ -205,8 +212,11 @@ impl<'a> TopicReader<'a> {
         rows: &RecordBatch,
         unread: &mut FileOffsets,
     ) -> Result<(), Error> {
-        let columns = RecordColumns::of(rows)
-            .ok_or_else(|| file.stored.invalid("it lacks the columns of raw records"))?;
+        let columns = RecordColumns::of(rows).ok_or_else(|| {
+            file.source
+                .stored()
+                .invalid("it lacks the columns of raw records")
+        })?;
         let (mut records, runs, selection) = (
             each_record(rows, &self.topic.names),
             run_column::runs_of(rows),

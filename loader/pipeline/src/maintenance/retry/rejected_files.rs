@@ -1,17 +1,15 @@
 //! Finds the files of rejected records that still count.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use broker_client::TopicOrigin;
 use broker_client::protocol::ids::TopicName;
 use broker_client::selection::fits;
-use loader_dataset::data_file::StoredFile;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, SupersededFile};
 
-use crate::dataset::{OpenDataset, Snapshot};
+use crate::dataset::{DatasetFile, OpenDataset, Snapshot};
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
 use crate::source::snapshot::{SourceSnapshot, TopicSnapshot};
@@ -20,7 +18,7 @@ use crate::source::snapshot::{SourceSnapshot, TopicSnapshot};
 pub(super) struct RejectedFile {
     /// Its entry in the manifest of a retry, without an outcome.
     pub(super) entry: SupersededFile,
-    pub(super) stored: StoredFile,
+    pub(super) contents: DatasetFile,
     /// The job that wrote it.
     job: String,
     /// The cluster and the topics of its records.
@@ -85,14 +83,14 @@ impl RejectedFiles {
                     }
                     None => "their file is missing or damaged; see `logferry verify`",
                     Some(version) => {
-                        let stored = StoredFile::new(
-                            Arc::clone(&place.store),
-                            place.file(run, version)?,
-                            version.bytes,
-                        );
                         found.files.push(RejectedFile {
                             entry,
-                            stored,
+                            contents: DatasetFile::of_run(
+                                place,
+                                run,
+                                version,
+                                &run.file_schema(FileKind::Rejected),
+                            )?,
                             job: run.job.clone(),
                             source,
                         });

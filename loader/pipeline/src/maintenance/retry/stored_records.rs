@@ -1,5 +1,8 @@
 //! Reads rejected records back as the record batches that a transform takes.
 
+use super::rejected_files::RejectedFile;
+use crate::error::Error;
+use crate::rejected::rejected_schema;
 use arrow_array::RecordBatch;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::{
@@ -7,11 +10,6 @@ use broker_client::protocol::record::{
 };
 use loader_dataset::data_file::FileRows;
 use loader_dataset::history::{Rejected, each_rejected};
-use loader_dataset::manifest::FileFormat;
-
-use super::rejected_files::RejectedFile;
-use crate::error::Error;
-use crate::rejected::rejected_schema;
 
 /// A rejected record, as a batch of its own with its original offset.
 pub(super) struct StoredRecord {
@@ -23,11 +21,7 @@ pub(super) struct StoredRecord {
 
 impl RejectedFile {
     pub(super) async fn batches(&self) -> Result<FileRows, Error> {
-        Ok(self
-            .stored
-            .clone()
-            .rows(FileFormat::Parquet, rejected_schema(), None)
-            .await?)
+        Ok(self.contents.read(&rejected_schema(), None).await?)
     }
 
     /// Restores the records of one of its [`Self::batches`].
@@ -35,7 +29,11 @@ impl RejectedFile {
         let mut records = Vec::new();
         let read = each_rejected(batch, &mut |record| records.push(restore(record)));
         let records = read.and_then(|()| records.into_iter().collect());
-        Ok(records.ok_or_else(|| self.stored.invalid("it does not hold rejected records"))?)
+        Ok(records.ok_or_else(|| {
+            self.contents
+                .stored()
+                .invalid("it does not hold rejected records")
+        })?)
     }
 }
 

@@ -146,7 +146,7 @@ impl<'a> RetryTask<'a> {
             }
         }
         scan.drain().await?;
-        self.dataset.progress.advance(file.stored.bytes);
+        self.dataset.progress.advance(file.contents.stored().bytes);
         scan.sink
             .finish(file.entry.clone(), scan.transform.untaken())
             .await
