@@ -4,6 +4,7 @@
 //! run::load ─► source: snapshot, columns ─► plan ─► tasks: scan ─► rows ─► files ─► loader_dataset::commit
 //! ```
 //! Each module imports only those before it:
+//! - [`spill`] is the local file for what exceeds the memory;
 //! - [`job`] is the job file;
 //! - [`scan`] turns ranges into Arrow batches;
 //! - [`source`] queries the cluster and the registry, and infers columns;
@@ -37,6 +38,8 @@ mod released;
 pub mod run;
 pub mod scan;
 pub mod source;
+#[doc(hidden)]
+pub mod spill;
 #[cfg_attr(doc, doc(hidden))]
 pub mod tail;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{BooleanArray, RecordBatch};
 use datafusion::arrow::error::ArrowError;
+use loader_pipeline::spill::SpillFile;
 
 use super::held_rows::HeldRows;
 use super::schedule::Schedule;
@@ -104,7 +105,8 @@ impl Panes {
 
     /// Moves all rows into a new unnamed file, and returns the memory that this frees.
     pub(super) fn spill(&mut self, directory: &Path) -> Result<usize, ArrowError> {
-        let (file, mut freed) = (Arc::new(tempfile::tempfile_in(directory)?), 0);
+        let file = Arc::new(SpillFile::new(directory.to_owned()));
+        let mut freed = 0;
         for pane in self.0.values_mut() {
             for piece in &mut pane.pieces {
                 let bytes = piece.rows.spill(Arc::clone(&file))?;

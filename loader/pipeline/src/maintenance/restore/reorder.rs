@@ -1,10 +1,7 @@
 //! Merges sorted chunks of records into offset order. Chunks that exceed the memory wait on the local disk.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +10,7 @@ use loader_rows::raw_records::PackedRecord;
 use crate::error::Error;
 use crate::job::EngineConfig;
 use crate::quantity::in_bytes;
+use crate::spill::{SpillFile, SpillRange};
 
 /// The size of a spill file. It is deleted with its last chunk.
 const FILE_BYTES: u64 = 256 << 20;
@@ -20,11 +18,7 @@ const FILE_BYTES: u64 = 256 << 20;
 /// Records of one partition, in offset order.
 enum Chunk {
     Held(Bytes),
-    Spilled {
-        file: Arc<File>,
-        start: u64,
-        length: usize,
-    },
+    Spilled(Arc<SpillFile>, SpillRange),
 }
 
 /// Its calls block.
@@ -34,9 +28,8 @@ pub(super) struct ReorderBuffer {
     added: u64,
     held_bytes: usize,
     max_bytes: usize,
-    directory: PathBuf,
-    /// The newest spill file, and its length.
-    spill: Option<(Arc<File>, u64)>,
+    /// The newest spill file.
+    spill: Arc<SpillFile>,
 }
 
 impl ReorderBuffer {
@@ -46,8 +39,9 @@ impl ReorderBuffer {
             added: 0,
             held_bytes: 0,
             max_bytes: in_bytes(engine.memory) / 4,
-            directory: engine.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
-            spill: None,
+            spill: Arc::new(SpillFile::new(
+                engine.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
+            )),
         }
     }
 
@@ -68,17 +62,11 @@ impl ReorderBuffer {
     }
 
     fn write(&mut self, records: &[u8]) -> io::Result<Chunk> {
-        let (file, start) = match self.spill.take().filter(|(_, length)| *length < FILE_BYTES) {
-            Some(open) => open,
-            None => (Arc::new(tempfile::tempfile_in(&self.directory)?), 0),
-        };
-        file.write_all_at(records, start)?;
-        self.spill = Some((Arc::clone(&file), start + records.len() as u64));
-        Ok(Chunk::Spilled {
-            file,
-            start,
-            length: records.len(),
-        })
+        if self.spill.bytes() >= FILE_BYTES {
+            self.spill = Arc::new(SpillFile::new(self.spill.directory().to_owned()));
+        }
+        let range = self.spill.append(records)?;
+        Ok(Chunk::Spilled(Arc::clone(&self.spill), range))
     }
 
     /// Passes some of a partition's next records before `end` to `take`. Returns false if there are none.
@@ -101,15 +89,8 @@ impl ReorderBuffer {
                 self.held_bytes -= bytes.len();
                 bytes
             }
-            Some(Chunk::Spilled {
-                file,
-                start,
-                length,
-            }) => {
-                let mut bytes = vec![0; length];
-                file.read_exact_at(&mut bytes, start)
-                    .map_err(|error| self.failed(error))?;
-                bytes.into()
+            Some(Chunk::Spilled(file, range)) => {
+                file.read(range).map_err(|error| self.failed(error))?.into()
             }
         };
         let (last, mut left) = (next.map_or(end - 1, |(_, offset, _)| offset), &*bytes);
@@ -130,7 +111,7 @@ impl ReorderBuffer {
 
     fn failed(&self, source: io::Error) -> Error {
         Error::Spill {
-            directory: self.directory.clone(),
+            directory: self.spill.directory().to_owned(),
             source,
         }
     }

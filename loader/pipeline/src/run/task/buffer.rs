@@ -17,7 +17,7 @@ use arrow_schema::SchemaRef;
 use arrow_select::concat::concat_batches;
 
 use super::row_group::RowGroup;
-use super::spill::{SpillFile, SpilledBatch};
+use super::spill::{BatchSpill, SpilledBatch};
 use crate::encode::{EncodeError, bytes_of};
 use crate::run::memory::TaskMemory;
 
@@ -34,7 +34,7 @@ pub(super) struct RowBuffer {
     page_bytes: usize,
     /// The bytes of all batches so far, including those that are gone.
     added_bytes: usize,
-    spill: SpillFile,
+    spill: BatchSpill,
 }
 
 /// A batch in memory; its bytes are counted until its last slice is gone.
@@ -70,7 +70,7 @@ impl RowBuffer {
             max_bytes: memory.held_bytes,
             page_bytes: 0,
             added_bytes: 0,
-            spill: SpillFile::new(memory.spill_dir.clone()),
+            spill: BatchSpill::new(memory.spill_dir.clone()),
         }
     }
 
@@ -137,7 +137,7 @@ impl RowBuffer {
     }
 
     /// Returns the bytes spilled to local disk.
-    pub(super) const fn spilled_bytes(&self) -> u64 {
+    pub(super) fn spilled_bytes(&self) -> u64 {
         self.spill.bytes()
     }
 

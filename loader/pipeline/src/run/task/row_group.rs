@@ -10,12 +10,12 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{Schema, SchemaRef};
 use arrow_select::concat::concat;
 
-use super::spill::{SpillFile, SpilledBatch};
+use super::spill::{BatchSpill, SpilledBatch};
 use crate::encode::{EncodeError, Leaf, LeafSource};
 
 /// The rows of one row group: first the blocks on disk, then the batches in memory.
 pub(super) struct RowGroup {
-    file: SpillFile,
+    file: BatchSpill,
     /// One spilled batch per leaf for each block.
     blocks: Vec<Vec<SpilledBatch>>,
     batches: Vec<RecordBatch>,
@@ -27,7 +27,7 @@ pub(super) struct RowGroup {
 impl RowGroup {
     pub(super) fn new(spill_dir: PathBuf) -> Self {
         Self {
-            file: SpillFile::new(spill_dir),
+            file: BatchSpill::new(spill_dir),
             blocks: Vec::new(),
             batches: Vec::new(),
             read_bytes: 0,

@@ -1,10 +1,5 @@
-//! Rows spilled to local disk, as consecutive Arrow IPC messages in one file.
-//!
-//! The file is unnamed, so it disappears however the process ends.
+//! Rows spilled to local disk, as consecutive Arrow IPC messages in one file. The reader supplies their schema.
 
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use arrow_array::RecordBatch;
@@ -19,16 +14,14 @@ use parquet::errors::ParquetError;
 
 use crate::encode::EncodeError;
 use crate::error::Error;
+use crate::spill::{SpillFile, SpillRange};
 
 /// The size of the write buffer.
 const WRITE_BYTES: usize = 256 << 10;
 
 /// The spill file of one attempt.
-pub(super) struct SpillFile {
-    directory: PathBuf,
-    /// Opened when first needed.
-    file: Option<BufWriter<File>>,
-    written: u64,
+pub(super) struct BatchSpill {
+    file: SpillFile,
     generator: IpcDataGenerator,
     dictionaries: DictionaryTracker,
     options: IpcWriteOptions,
@@ -37,24 +30,22 @@ pub(super) struct SpillFile {
 /// The position of a batch in the file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SpilledBatch {
-    offset: u64,
+    range: SpillRange,
+    /// The length of the metadata, which precedes the body.
     metadata: usize,
-    body: usize,
 }
 
 impl SpilledBatch {
     /// Memory of the batch once it is read back. An array takes about four times its entry in the metadata.
     pub(super) const fn bytes_in_memory(self) -> usize {
-        5 * self.metadata + self.body
+        4 * self.metadata + self.range.length
     }
 }
 
-impl SpillFile {
+impl BatchSpill {
     pub(super) fn new(directory: PathBuf) -> Self {
         Self {
-            directory,
-            file: None,
-            written: 0,
+            file: SpillFile::buffered(directory, WRITE_BYTES),
             generator: IpcDataGenerator::default(),
             dictionaries: DictionaryTracker::new(false),
             options: IpcWriteOptions::default(),
@@ -65,13 +56,6 @@ impl SpillFile {
     ///
     /// Memory: one temporary copy of the batch.
     pub(super) fn append(&mut self, batch: &RecordBatch) -> Result<SpilledBatch, ArrowError> {
-        let mut file = match self.file.take() {
-            Some(file) => file,
-            None => {
-                let file = tempfile::tempfile_in(&self.directory);
-                BufWriter::with_capacity(WRITE_BYTES, file?)
-            }
-        };
         let encoded = self.generator.encode(
             batch,
             &mut self.dictionaries,
@@ -79,43 +63,35 @@ impl SpillFile {
             &mut IpcWriteContext::default(),
         );
         let (_no_dictionaries, message) = encoded?;
-        let written = write_message(&mut file, message, &self.options);
-        let (metadata, body) = written?;
-        self.file = Some(file);
-        let offset = self.written;
-        self.written += u64::try_from(metadata + body).unwrap_or(0);
-        Ok(SpilledBatch {
-            offset,
-            metadata,
-            body,
-        })
+
+        let mut metadata = 0;
+        let range = self.file.append_with(|file| {
+            let (metadata_bytes, body_bytes) = write_message(file, message, &self.options)?;
+            metadata = metadata_bytes;
+            Ok::<_, ArrowError>(metadata_bytes + body_bytes)
+        })?;
+        Ok(SpilledBatch { range, metadata })
     }
 
     /// Bytes appended so far.
-    pub(super) const fn bytes(&self) -> u64 {
-        self.written
+    pub(super) fn bytes(&self) -> u64 {
+        self.file.bytes()
     }
 
     /// Reads a batch back. Blocks.
     pub(super) fn read(
-        &mut self,
+        &self,
         spilled: SpilledBatch,
         schema: &SchemaRef,
     ) -> Result<RecordBatch, ArrowError> {
-        let SpilledBatch {
-            offset,
-            metadata,
-            body,
-        } = spilled;
-        let mut bytes = MutableBuffer::from_len_zeroed(metadata + body);
-        if let Some(file) = &mut self.file {
-            file.flush()?;
-            file.get_ref().read_exact_at(bytes.as_slice_mut(), offset)?;
-        }
+        let SpilledBatch { range, metadata } = spilled;
+        let mut bytes = MutableBuffer::from_len_zeroed(range.length);
+        self.file.read_into(range, bytes.as_slice_mut())?;
+
         let block = Block::new(
             0,
             i32::try_from(metadata).unwrap_or(i32::MAX),
-            i64::try_from(body).unwrap_or(i64::MAX),
+            i64::try_from(range.length - metadata).unwrap_or(i64::MAX),
         );
         let decoder = FileDecoder::new(SchemaRef::clone(schema), MetadataVersion::V5);
         let batch = decoder.read_record_batch(&block, &Buffer::from(bytes))?;

@@ -123,7 +123,7 @@ impl<'a> Events<'a> {
     fn failed(&self, error: ArrowError) -> Error {
         match error {
             ArrowError::IoError(_, source) => Error::Spill {
-                directory: self.buckets.directory.clone(),
+                directory: self.buckets.file.directory().to_owned(),
                 source,
             },
             other => arrow_failed(other),
