@@ -7,7 +7,9 @@ mod files;
 mod input;
 mod lines;
 mod once;
+mod record;
 mod rules;
+mod sender;
 mod time;
 mod transaction;
 
@@ -16,35 +18,28 @@ use std::path::PathBuf;
 use broker_client::audit::AuditOptions;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Compression;
-use broker_client::{Client, Producer, ProducerConfig, ProducerRecord};
-use broker_common::saved_text::bytes_without_bom;
-use bytes::{Bytes, BytesMut};
+use broker_client::{Client, Producer, ProducerConfig};
 use clap::{Args, ValueEnum};
-use loader_pipeline::decode::json;
 use loader_pipeline::error::Exit;
 use loader_pipeline::quantity::Period;
-use serde::de::IgnoredAny;
-use serde_json::{Map, Value};
 use tokio_util::sync::CancellationToken;
 
 use self::csv::CsvArguments;
 use self::deliveries::Deliveries;
 pub(super) use self::encoder::Encoder;
 use self::encoder::SchemaArguments;
-use self::input::{BadLine, Separator, json_object};
+use self::input::Separator;
 use self::lines::Lines;
 use self::once::NamedInput;
 use self::rules::TopicRules;
-use self::time::{Unit, time_ms};
+use self::sender::LineSender;
+use self::time::Unit;
 use self::transaction::TransactionArgs;
 use super::topics::{existing, topic_name};
-use super::{Brokers, out, warn};
+use super::{Brokers, out};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::text::counted;
-
-/// Lines are copied into shared blocks of this size, which saves an allocation for each.
-const BLOCK_BYTES: usize = 64 << 10;
 
 /// Produce one record per line or row from files or standard input.
 ///
@@ -120,39 +115,6 @@ enum InputFormat {
     Csv,
 }
 
-/// Lines that were skipped, or sent with a warning.
-#[derive(Debug, Default)]
-struct LineWarnings {
-    blank: u64,
-    keyless: u64,
-    expired: u64,
-}
-
-impl LineWarnings {
-    /// Counts a line, and warns of the first of its kind at once: a stream may never end.
-    fn count(kind: &mut u64, warning: impl FnOnce() -> String) {
-        if *kind == 0 {
-            warn(&warning());
-        }
-        *kind += 1;
-    }
-
-    fn print_totals(&self) {
-        if self.blank > 0 {
-            warn(&format!("skipped {}", counted(self.blank, "blank line")));
-        }
-        if self.keyless > 1 {
-            warn(&format!("{} lines had no key separator", self.keyless));
-        }
-        if self.expired > 1 {
-            warn(&format!(
-                "{} records were older than the topic keeps",
-                self.expired
-            ));
-        }
-    }
-}
-
 impl Produce {
     /// Finds the input, and checks the arguments against it.
     async fn find_input(&mut self) -> Result<Lines, Failure> {
@@ -173,6 +135,8 @@ impl Produce {
                 "--delimiter, --header-line, --fields, --null, --decimal-mark and --time-format need --format csv",
             ));
         }
+
+        // All of these are read as JSON objects, so the checks below must treat them as JSON.
         if is_csv || input.is_parquet || self.schemas.schema.is_some() {
             self.format = InputFormat::Json;
         }
@@ -187,6 +151,7 @@ impl Produce {
                     .try_this("for lines, use --key-separator, or --time for one timestamp"),
             );
         }
+
         self.key_separator.take_if(|separator| separator.is_empty());
         input.is_json = self.format == InputFormat::Json;
         if is_csv {
@@ -199,6 +164,7 @@ impl Produce {
         let mut input = Box::pin(self.find_input()).await?;
         let topic = topic_name(&self.topic)?;
         let client = self.brokers.connect().await?;
+        // With --once, the checkpoint first decides where the input begins.
         if self.once.is_none() {
             input.open().await?;
         }
@@ -207,6 +173,7 @@ impl Produce {
             existing(&client, &topic).await?;
             self.encoder = self.schemas.encoder(&self.brokers, &topic).await?;
         }
+
         let rules = TopicRules::ask(&client, &topic).await;
         let defaults = ProducerConfig::default();
         let config = ProducerConfig {
@@ -214,17 +181,14 @@ impl Produce {
             batch_bytes: defaults.batch_bytes.min(rules.safe_bytes()),
             ..defaults
         };
+        let mut sender = LineSender::new(&self, &topic, rules);
         if let Some(name) = &self.once {
             existing(&client, &topic).await?;
-            let named = Box::pin(NamedInput::resume(
-                &client,
-                (&topic, name),
-                config,
-                &mut input,
-            ))
-            .await?;
-            return Box::pin(self.send_once(&topic, &rules, input, named)).await;
+            let resuming = NamedInput::resume(&client, &topic, name, config, &mut input);
+            let named = Box::pin(resuming).await?;
+            return Box::pin(sender.send_once(input, named)).await;
         }
+
         let transaction = self
             .transactional
             .begin(&client, &topic, config.clone())
@@ -233,75 +197,30 @@ impl Produce {
             Some(transaction) => transaction.producer(),
             None => self.producer(&client, &topic, config).await?,
         });
-        let mut notes = LineWarnings::default();
-        let sent = self.send_lines(
-            &topic,
-            &rules,
-            &mut input,
-            (&mut deliveries, None),
-            &mut notes,
-        );
+
         // An audited producer must send its closing count, and a transaction must end, also after a signal.
         let stop = match self.audit || transaction.is_some() {
             true => shutdown::on_signal()?,
             false => CancellationToken::new(),
         };
-        let sent = stop.run_until_cancelled(sent).await;
+        let sending = sender.send_lines(&mut input, &mut deliveries, None);
+        let sent = stop.run_until_cancelled(sending).await;
 
-        let stopped = sent
+        let failed_line = sent
             .and_then(Result::err)
             .map(|failure| (input.position.line, input.locating(failure)));
         let produced = match &transaction {
-            Some(transaction) => deliveries.finish_in(transaction, &stop, stopped).await,
+            Some(transaction) => deliveries.finish_in(transaction, &stop, failed_line).await,
             None => deliveries
-                .finish(stopped)
+                .finish(failed_line)
                 .await
                 .map(|count| (count, stop.is_cancelled())),
         };
-        notes.print_totals();
+        sender.warnings.print_totals();
+
         let (count, is_stopped) = produced?;
         out::line(&format!("{} produced to {topic}", counted(count, "record")))?;
         Ok(is_stopped.then_some(Exit::Stopped))
-    }
-
-    async fn send_once(
-        &self,
-        topic: &TopicName,
-        rules: &TopicRules,
-        mut input: Lines,
-        mut named: NamedInput,
-    ) -> Outcome {
-        input.open().await?;
-        let (mut deliveries, mut notes) =
-            (Deliveries::new(named.producer()), LineWarnings::default());
-        let sending = self.send_lines(
-            topic,
-            rules,
-            &mut input,
-            (&mut deliveries, Some(&mut named)),
-            &mut notes,
-        );
-        let sent = shutdown::on_signal()?.run_until_cancelled(sending).await;
-        let exit = sent.is_none().then_some(Exit::Stopped);
-        notes.print_totals();
-        let count = named
-            .finish(
-                &mut deliveries,
-                sent.map(|sent| {
-                    sent.map(|()| input.position)
-                        .map_err(|failure| input.locating(failure))
-                }),
-            )
-            .await?;
-        let earlier = match named.earlier_records {
-            0 => String::new(),
-            records => format!(", after {records} by earlier attempts"),
-        };
-        out::line(&format!(
-            "{} produced to {topic}{earlier}",
-            counted(count, "record")
-        ))?;
-        Ok(exit)
     }
 
     async fn producer(
@@ -315,13 +234,14 @@ impl Produce {
         }
         // A misspelt topic must not create the topic of the counts.
         existing(client, topic).await?;
-        let own = || {
+
+        let host_name = || {
             rustix::system::uname()
                 .nodename()
                 .to_string_lossy()
                 .into_owned()
         };
-        let mut options = AuditOptions::new(self.audit_host.clone().unwrap_or_else(own));
+        let mut options = AuditOptions::new(self.audit_host.clone().unwrap_or_else(host_name));
         options.window = self
             .audit_window
             .map_or(options.window, Period::as_duration);
@@ -330,135 +250,4 @@ impl Produce {
             Failure::from(error).concerning("cannot begin to publish audit counts")
         })
     }
-
-    /// Sends line by line, until the input ends or a delivery fails. An error is about the current line.
-    async fn send_lines(
-        &self,
-        topic: &TopicName,
-        rules: &TopicRules,
-        input: &mut Lines,
-        (deliveries, mut once): (&mut Deliveries, Option<&mut NamedInput>),
-        notes: &mut LineWarnings,
-    ) -> Result<(), Failure> {
-        let (mut buffer, mut block) = (Vec::new(), BytesMut::new());
-        while !deliveries.has_failed() && input.read(&mut buffer).await? {
-            let (number, in_file) = (input.position.line, input.line_in_file());
-            let is_json = self.format == InputFormat::Json;
-            // Files joined by `cat` have byte-order marks in the middle too.
-            let line = if is_json || in_file == 1 {
-                bytes_without_bom(&buffer)
-            } else {
-                &buffer
-            };
-            if is_json && line.trim_ascii().is_empty() {
-                notes.blank += 1;
-                continue;
-            }
-            if block.capacity() < line.len() {
-                block.reserve(line.len().max(BLOCK_BYTES));
-            }
-            block.extend_from_slice(line);
-            let record = self
-                .record(topic, block.split().freeze())
-                .map_err(|bad| bad.at(in_file))?;
-            if self.key_separator.is_some() && record.key.is_none() {
-                LineWarnings::count(&mut notes.keyless, || {
-                    format!("line {number} has no key separator: its record gets no key")
-                });
-            }
-            if let Some(retention_ms) = rules.retention_exceeded_by(&record) {
-                LineWarnings::count(&mut notes.expired, || {
-                    format!(
-                        "line {number} is older than topic {topic} keeps records (retention.ms={retention_ms}): \
-                         the broker may delete it within minutes; raise retention.ms, or leave out --timestamp and --time"
-                    )
-                });
-            }
-            if rules.may_refuse(&record) {
-                deliveries.send_alone(number, record).await?;
-            } else {
-                deliveries.send(number, record).await?;
-            }
-            if let Some(once) = once.as_mut().filter(|once| once.is_due(input.position)) {
-                Box::pin(once.commit(deliveries, input.position)).await?;
-            }
-        }
-        Ok(())
-    }
-
-    fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
-        let separator = self.key_separator.as_ref();
-        let (key, value) = match separator.and_then(|separator| separator.split(&line)) {
-            Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
-            None => (None, line),
-        };
-        let mut record = ProducerRecord::new(topic.clone(), value);
-        record.partition = self.partition;
-        if let Some(time) = self.time {
-            record = record.with_timestamp_ms(time.as_millisecond());
-        }
-        record.key = key;
-        if self.format == InputFormat::Lines {
-            return Ok(record);
-        }
-        let value = &*record.value.clone().unwrap_or_default();
-        if let Some(encoder) = &self.encoder {
-            let bad = |why: String| {
-                BadLine::new(
-                    format!("does not fit the schema: {why}"),
-                    "correct the line or the schema",
-                )
-            };
-            let text = str::from_utf8(value).map_err(|_| bad("it is not UTF-8".to_owned()))?;
-            let encoded = encoder.encode(text);
-            if encoded.is_err() && serde_json::from_str::<IgnoredAny>(text).is_err() {
-                // This has advice for arrays and pretty-printed JSON.
-                json_object(value)?;
-            }
-            record.value = Some(encoded.map_err(bad)?.into());
-        }
-        let is_object = || value.trim_ascii().starts_with(b"{") && json::is_json(value);
-        if self.key.is_none() && self.timestamp.is_none() && (self.encoder.is_some() || is_object())
-        {
-            return Ok(record);
-        }
-        let object = json_object(value)?;
-        let field = |name: &str| {
-            let missing = || {
-                BadLine::new(
-                    format!("has no field `{name}`"),
-                    "correct the line, or the field's name",
-                )
-            };
-            field_at(&object, name).ok_or_else(missing)
-        };
-        if let Some(name) = &self.key {
-            record.key = match field(name)? {
-                Value::Null => None,
-                Value::String(text) => Some(text.clone().into()),
-                other => Some(other.to_string().into()),
-            };
-        }
-        if let Some(name) = &self.timestamp {
-            record.timestamp_ms = Some(time_ms(
-                name,
-                field(name)?,
-                self.timestamp_unit,
-                self.timestamp_zone.as_ref(),
-            )?);
-        }
-        Ok(record)
-    }
-}
-
-/// Finds a field by its key, or else by its path.
-fn field_at<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
-    object.get(path).or_else(|| {
-        path.match_indices('.').find_map(|(at, _)| {
-            field_at(
-                object.get(path.get(..at)?)?.as_object()?,
-                path.get(at + 1..)?,
-            )
-        })
-    })
 }

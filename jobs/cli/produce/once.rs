@@ -54,7 +54,8 @@ impl NamedInput {
     /// Fences any earlier attempt, and moves `lines` past what it has committed.
     pub(super) async fn resume(
         client: &Client,
-        (topic, name): (&TopicName, &str),
+        topic: &TopicName,
+        name: &str,
         config: ProducerConfig,
         lines: &mut Lines,
     ) -> Result<Self, Failure> {

@@ -32,6 +32,38 @@ pub(super) struct Destination<'a> {
     pub(super) keeps_offsets: bool,
 }
 
+/// What the topic of the wanted name is to this restore.
+enum RestoreState {
+    Unfinished,
+    Complete,
+    OtherTopic,
+}
+
+struct ExistingTopic {
+    id: Option<TopicId>,
+    settings: Vec<TopicSetting>,
+}
+
+impl ExistingTopic {
+    /// Judges a topic of a logferry broker. `completion` has the settings with which this restore ends.
+    fn state(&self, wanted: &SourceTopic, completion: &[(&str, Option<&str>)]) -> RestoreState {
+        if self.id != Some(wanted.topic_id) {
+            return RestoreState::OtherTopic;
+        }
+
+        let setting =
+            |name| TopicSetting::value_in(&self.settings, name).filter(|value| !value.is_empty());
+        let is_complete = completion
+            .iter()
+            .all(|(name, value)| setting(name) == *value);
+        match setting(MIRROR) {
+            Some(source) if source == wanted.cluster_id => RestoreState::Unfinished,
+            None if is_complete => RestoreState::Complete,
+            _ => RestoreState::OtherTopic,
+        }
+    }
+}
+
 #[derive(Debug, Clone)]
 struct SameName;
 
@@ -68,68 +100,47 @@ impl<'a> Destination<'a> {
         topic: &ArchivedTopic,
         name: &TopicName,
     ) -> Result<Option<u64>, Failure> {
-        let found = self
-            .client
-            .topics(Some(std::slice::from_ref(name)))
-            .await?
-            .pop()
-            .filter(|found| found.error != Some(ErrorCode::UnknownTopicOrPartition));
-        let settings = match found {
-            Some(_) => self.client.topic_settings(name).await?,
-            None => Vec::new(),
-        };
-        let setting =
-            |name| TopicSetting::value_in(&settings, name).filter(|value| !value.is_empty());
-        let wanted = self.describe(backup, topic, name, &settings);
-        let (ends, first_run) = (
-            joined(&topic.ends, ","),
-            self.options.from_run.0.to_string(),
-        );
-        let completed = [
+        let existing = self.find_topic(name).await?;
+        let settings = existing.as_ref().map_or(&[][..], |topic| &topic.settings);
+        let wanted = self.describe(backup, topic, name, settings);
+        let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName);
+
+        let ends = joined(&topic.ends, ",");
+        let first_run = self.options.from_run.0.to_string();
+        let completion = [
             (RESTORED_ENDS, Some(&*ends)),
             (RESTORED_FIRST_RUN, Some(&*first_run)),
         ];
-        let taken = || {
-            Failure::usage(
-                "a topic of that name exists, and is not from this restore of these runs",
-            )
-            .try_this(OTHER_TOPIC)
+
+        let state = match existing {
+            None => RestoreState::Unfinished,
+            Some(existing) if self.keeps_offsets => existing.state(&wanted, &completion),
+            Some(_) => match kafka.check(&wanted).await {
+                Err(TargetError::Refused(_)) => RestoreState::OtherTopic,
+                _ => RestoreState::Unfinished,
+            },
         };
-        let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName);
-        match found {
-            Some(found) if self.keeps_offsets => {
-                match (found.topic_id == Some(wanted.topic_id), setting(MIRROR)) {
-                    (true, None)
-                        if completed
-                            .iter()
-                            .all(|(name, value)| setting(name) == *value) =>
-                    {
-                        return Ok(None);
-                    }
-                    (true, Some(source)) if source == wanted.cluster_id => {}
-                    _ => return Err(taken()),
-                }
+        match state {
+            RestoreState::Unfinished => {}
+            RestoreState::Complete => return Ok(None),
+            RestoreState::OtherTopic => {
+                let problem =
+                    "a topic of that name exists, and is not from this restore of these runs";
+                return Err(Failure::usage(problem).try_this(OTHER_TOPIC));
             }
-            Some(_) if matches!(kafka.check(&wanted).await, Err(TargetError::Refused(_))) => {
-                return Err(taken());
-            }
-            _ => {}
         }
         if self.options.change.dry_run {
             return count_records(backup, topic).await.map(Some);
         }
-        let refill = Refill::new(
-            wanted,
-            self.options.rate.and_then(|rate| NonZeroU64::new(rate.0)),
-            self.patience,
-        );
+
+        let rate = self.options.rate.and_then(|rate| NonZeroU64::new(rate.0));
+        let refill = Refill::new(wanted, rate, self.patience);
         let read = |starts| backup.read(topic, starts, self.options.compression);
         if !self.keeps_offsets {
-            return Box::pin(refill.run(&kafka, read))
-                .await
-                .map(Some)
-                .map_err(failure);
+            let records = Box::pin(refill.run(&kafka, read)).await.map_err(failure)?;
+            return Ok(Some(records));
         }
+
         let remote = Remote::new(
             self.client.clone(),
             self.cluster_id.clone(),
@@ -137,11 +148,27 @@ impl<'a> Destination<'a> {
             Ends::new(CancellationToken::new()),
         );
         let records = Box::pin(refill.run(&remote, read)).await.map_err(failure)?;
-        self.client.alter_topic_config(name, &completed).await?;
+
+        // The topic opens to producers last. An open topic without the note of completion would be taken for another one.
+        self.client.alter_topic_config(name, &completion).await?;
         self.client
             .alter_topic_config(name, &[(MIRROR, None)])
             .await?;
         Ok(Some(records))
+    }
+
+    async fn find_topic(&self, name: &TopicName) -> Result<Option<ExistingTopic>, Failure> {
+        let mut topics = self.client.topics(Some(std::slice::from_ref(name))).await?;
+        match topics.pop() {
+            Some(topic) if topic.error != Some(ErrorCode::UnknownTopicOrPartition) => {
+                let settings = self.client.topic_settings(name).await?;
+                Ok(Some(ExistingTopic {
+                    id: topic.topic_id,
+                    settings,
+                }))
+            }
+            _ => Ok(None),
+        }
     }
 
     /// The source's name and the id of a copy depend on the selection, so that another selection cannot continue it.
@@ -161,6 +188,7 @@ impl<'a> Destination<'a> {
             "{RESTORE_SOURCE_PREFIX}{}:{}{times}",
             backup.uuid, selection.first_run.0
         );
+
         let derived = TopicId::derived(&format!("{cluster_id}:{}", topic.topic_id), name);
         let topic_id = match self.keeps_offsets {
             true if *name == topic.name && times.is_empty() => topic.topic_id,
@@ -168,6 +196,8 @@ impl<'a> Destination<'a> {
             // That target refuses a derived id, which would hide a recreated source. This one includes the topic's own.
             false => TopicId(uuid::Builder::from_random_bytes(derived.0.into_bytes()).into_uuid()),
         };
+
+        // The topic keeps its settings, except for a retention that would delete the old records at once.
         let own = present.iter().filter(|setting| {
             setting.set
                 && !setting.name.starts_with("logferry.")
@@ -177,6 +207,7 @@ impl<'a> Destination<'a> {
             own.filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?))),
         );
         settings.extend(RETENTION.map(|name| (name.to_owned(), "-1".to_owned())));
+
         SourceTopic {
             name: name.clone(),
             topic_id,

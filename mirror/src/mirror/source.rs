@@ -19,29 +19,31 @@ use crate::topic::{Leader, PartitionSlot, TopicState};
 
 impl ControlLoop {
     /// Refreshes the source's metadata. A periodic refresh also covers settings and the target's state.
-    pub(super) fn discover(&mut self, is_regular: bool) {
-        let ask = if self.config.sync_configs && is_regular {
+    pub(super) fn discover(&mut self, is_periodic: bool) {
+        let scope = if self.config.sync_configs && is_periodic {
             ConfigScope::All
         } else {
             let known = self.topics.iter();
             let known = known.filter(|(_, topic)| topic.is_described);
             ConfigScope::AllBut(known.map(|(name, _)| name.clone()).collect())
         };
-        if is_regular {
+        if is_periodic {
             for topic in self.topics.values_mut() {
                 topic.is_due = true;
             }
         }
+
         let context = Arc::clone(&self.context);
         let selection = self.config.selection.clone();
-        let looking = async move { discovery::discover(&context.client, &selection, ask).await };
+        let discovery =
+            async move { discovery::discover(&context.client, &selection, scope).await };
         self.work
-            .spawn(async move { Event::Metadata(looking.await) });
+            .spawn(async move { Event::Metadata(discovery.await) });
     }
 
-    pub(super) fn handle_metadata(&mut self, looked: broker_client::Result<SourceMetadata>) {
-        let look = match looked {
-            Ok(look) => look,
+    pub(super) fn handle_metadata(&mut self, discovered: broker_client::Result<SourceMetadata>) {
+        let metadata = match discovered {
+            Ok(metadata) => metadata,
             Err(error) => {
                 let reason = in_full(&error);
                 if self.failing.as_ref() != Some(&reason) {
@@ -52,30 +54,34 @@ impl ControlLoop {
                 return;
             }
         };
+
         if self.failing.take().is_some() {
             info!("the source's topics can be listed again");
         }
         self.context.board.set_source_error(None);
-        for pattern in self.context.board.note_unmet(look.unmet.clone()) {
+        for pattern in self.context.board.note_unmet(metadata.unmet.clone()) {
             warn!(
                 topics = pattern,
                 "no topic at the source matches; copying starts as soon as one does"
             );
         }
-        self.forget_all_but(&look);
+
+        self.forget_all_but(&metadata);
         let SourceMetadata {
             chosen,
             mut settings,
             ..
-        } = look;
+        } = metadata;
         for topic in &chosen {
             self.apply_topic(topic);
         }
         for topic in &chosen {
             if let Some(described) = settings.remove(&topic.name) {
-                self.set(&topic.name, described);
+                self.apply_settings(&topic.name, described);
             }
         }
+
+        // A broker keeps its fetcher while it leads a partition, or while that fetcher still holds one.
         let leading = self.leaders.values().map(|leader| leader.node_id);
         let slots = self.topics.values().flat_map(|topic| &topic.slots);
         let nodes: BTreeSet<i32> = leading
@@ -98,10 +104,13 @@ impl ControlLoop {
                 None => self.leaders.remove(&key),
             };
         }
+
+        // A copy that began without the id keeps its derived one, or the topic would seem recreated.
         let own_id = topic
             .topic_id
             .filter(|_| !self.copied_without_id.contains(name));
         let topic_id = own_id.unwrap_or_else(|| TopicId::derived(&self.cluster_id, name));
+
         let count = topic.partitions.len();
         match self.topics.get_mut(name) {
             Some(known) if known.topic_id == topic_id => known.grow(count),
@@ -123,7 +132,7 @@ impl ControlLoop {
     }
 
     /// Applies a source topic's settings.
-    fn set(
+    fn apply_settings(
         &mut self,
         name: &TopicName,
         described: Result<Vec<broker_client::TopicSetting>, broker_client::Error>,
@@ -133,7 +142,8 @@ impl ControlLoop {
         };
         match described {
             Ok(described) if is_copy_from(name, &described, &self.target_id) => {
-                (topic.is_described, topic.is_due) = (false, true);
+                topic.is_described = false;
+                topic.is_due = true;
                 let circle = PartitionError::Target(TargetError::Circle);
                 not_copied(&self.context.board, &self.fetchers, name, topic, &circle);
             }
@@ -147,6 +157,7 @@ impl ControlLoop {
                 }
                 topic.logged_limit = limit;
                 topic.logged_unread = None;
+
                 let kept =
                     settings::of_copy(&described, self.config.follow_log_start, self.retention);
                 if topic.settings.as_ref() != Some(&kept) {
@@ -160,6 +171,8 @@ impl ControlLoop {
                      them, or set sync_configs = false",
                     in_full(&error)
                 );
+
+                // A copy must not begin with the target's defaults. One that has its settings goes on.
                 if topic.settings.is_none() {
                     not_copied(
                         &self.context.board,
@@ -176,10 +189,13 @@ impl ControlLoop {
         }
     }
 
-    fn forget_all_but(&mut self, look: &SourceMetadata) {
-        let chosen = look.chosen.iter().map(|topic| &topic.name);
-        let names: BTreeSet<&TopicName> = chosen.chain(&look.unclear).collect();
-        let (context, fetchers) = (&self.context, &self.fetchers);
+    fn forget_all_but(&mut self, metadata: &SourceMetadata) {
+        // A topic with an error in the metadata may still exist.
+        let chosen = metadata.chosen.iter().map(|topic| &topic.name);
+        let names: BTreeSet<&TopicName> = chosen.chain(&metadata.unclear).collect();
+
+        let context = &self.context;
+        let fetchers = &self.fetchers;
         self.topics.retain(|name, topic| {
             let stays = names.contains(name);
             if !stays {
@@ -191,6 +207,7 @@ impl ControlLoop {
             }
             stays
         });
+
         self.leaders.retain(|(name, _), _| names.contains(name));
         self.copied_without_id.retain(|name| names.contains(name));
     }

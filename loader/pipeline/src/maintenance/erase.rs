@@ -5,6 +5,7 @@
 //! ```
 //! The offsets of the rows are recorded before any file changes. The values are never stored.
 
+mod field_places;
 mod keys;
 mod runs;
 mod search;

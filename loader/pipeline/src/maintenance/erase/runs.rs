@@ -179,7 +179,7 @@ impl RunEraser<'_> {
             .await?;
         let matches = self
             .search
-            .find(searched, (&file, Some(searched.run)), batches)
+            .find(searched, &file, Some(searched.run), batches)
             .await?;
         if matches.positions.is_empty() {
             return Ok(());

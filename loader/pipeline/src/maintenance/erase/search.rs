@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray as _;
@@ -14,12 +13,12 @@ use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_dataset::removals::ErasedRows;
-use loader_rows::conform::position_of;
-use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict, places_in_table, renamed_path};
+use loader_rows::erasure::{ErasureFilter, FieldPlace, Verdict};
 use roaring::RoaringTreemap;
 
+use super::field_places::{RunColumns, add_names_in_run, places_of_field};
 use super::{Erasure, ErasureReport};
-use crate::columns::{KEY, KEY_FIELD, TableSchema};
+use crate::columns::{KEY, KEY_FIELD};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::iceberg::run_column;
@@ -39,11 +38,32 @@ pub(super) struct Matches {
 }
 
 impl Matches {
+    /// Counts a row for the erasure's record. `run` has loaded it.
+    fn count(
+        &mut self,
+        files: &SearchedFiles,
+        coordinates: &Coordinates,
+        row: usize,
+        run: Option<RunNumber>,
+    ) {
+        let record = coordinates.get(row);
+        let (topic, partition, _) = record.unwrap_or_default();
+        let scope = files.is_table.then(|| coordinates.scope(row, run));
+        let entry = ErasedRows::new(files.run, topic.to_owned(), partition, scope);
+
+        let (rows, offsets) = self.offsets.entry(entry).or_default();
+        *rows += 1;
+        if let Some((.., offset)) = record {
+            offsets.push(offset);
+        }
+    }
+
     /// Returns the entries for the erasure's record.
     pub(super) fn erased(&self) -> impl Iterator<Item = ErasedRows> {
         self.offsets.iter().map(|(empty, (rows, offsets))| {
             let mut entry = empty.clone();
-            (entry.rows, entry.offsets) = (*rows, offsets.clone());
+            entry.rows = *rows;
+            entry.offsets.clone_from(offsets);
             entry
         })
     }
@@ -97,92 +117,14 @@ pub(super) struct Search {
     pub(super) report: ErasureReport,
 }
 
-/// The columns of a run, and those of its data files.
-type RunColumns = (TableSchema, SchemaRef);
-
-fn columns_of(run: &Manifest) -> RunColumns {
-    (run.schema.clone(), run.file_schema(FileKind::Data))
-}
-
-fn unsearchable(problem: &str) -> Error {
-    refused(
-        format!("cannot erase by this field: {problem}"),
-        "name a field of text, bytes or whole numbers, such as `user.id` instead of `user`",
-    )
-}
-
-fn places(filter: &ErasureFilter, (schema, stored): &RunColumns) -> Result<Vec<FieldPlace>, Error> {
-    (filter.places(schema, stored.fields())).map_err(|problem| unsearchable(&problem))
-}
-
-/// Teaches the filter the names that a run has for a field, which may be named by a column of the `table`.
-fn add_names_in_run(
-    filter: &mut ErasureFilter,
-    field: &str,
-    (schema, stored): &RunColumns,
-    table: &Fields,
-) {
-    if let Some(path) = renamed_path(field, table, stored.fields()) {
-        filter.learn_former_name(field, path);
-    }
-    filter.learn_names(schema);
-}
-
-/// Fails if the table has given a run's name for one column to another, because either could hold other people's values.
-fn refuse_ambiguous(field: &str, (_, stored): &RunColumns, table: &Fields) -> Result<(), Error> {
-    let is_in_table = renamed_path(field, table, table).is_some();
-    match renamed_path(field, stored.fields(), table) {
-        Some(renamed) if is_in_table && renamed != field => Err(refused(
-            format!(
-                "`{field}` names two columns: the table's `{field}`, and the job's, which the table calls `{renamed}`"
-            ),
-            "use a name that only one of them has; if necessary, rename that column in the table first",
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the places of a field in the table and in any of the runs, under all names that it has in any of them.
-fn places_of_field(
-    field: &str,
-    runs: &[RunColumns],
-    table: &Fields,
-) -> Result<Vec<FieldPlace>, Error> {
-    let mut filter = ErasureFilter::new([field.to_owned()], &[], &[]);
-    for run in runs {
-        refuse_ambiguous(field, run, table)?;
-        add_names_in_run(&mut filter, field, run, table);
-    }
-    let mut all = Vec::new();
-    for run in runs {
-        for place in places(&filter, run)? {
-            if !all.contains(&place) {
-                all.push(place);
-            }
-        }
-    }
-    // The runs describe their own columns better: to a table, JSON is text and a union is a struct.
-    let found: Fields = all
-        .iter()
-        .filter_map(|place| place.steps.first())
-        .cloned()
-        .collect();
-    let others = table
-        .iter()
-        .filter(|column| position_of(&found, column).is_none());
-    let in_table = places_in_table(field, &others.cloned().collect());
-    all.extend(in_table.map_err(|problem| unsearchable(&problem))?);
-    Ok(all)
-}
-
 impl Search {
     pub(super) async fn new(
         erasure: &Erasure,
-        OpenDataset { session, place, .. }: &OpenDataset,
+        dataset: &OpenDataset,
         newest: &Manifest,
         table_columns: Fields,
     ) -> Result<Self, Error> {
-        let job = session.job();
+        let job = dataset.session.job();
         let own = job.privacy.as_ref().and_then(PrivacyConfig::secret);
         let earlier = erasure
             .earlier_secrets
@@ -192,6 +134,7 @@ impl Search {
         for secret in own.into_iter().chain(earlier) {
             secrets.extend(MaskSecret::read(Some(&secret)).await?);
         }
+
         let mut search = Self {
             filter: ErasureFilter::new(erasure.fields.iter().cloned(), &erasure.values, &secrets),
             named: erasure
@@ -209,25 +152,24 @@ impl Search {
             lost_rules: Vec::new(),
             rare_fields: job.records.rare_fields.clone(),
             has_rows: false,
-
             started_ms: now_ms(),
             erases_unjudged: erasure.erases_unjudged,
             report: ErasureReport::default(),
         };
-        search.read_new_columns(place).await?;
-        for column in newest
-            .grouping
-            .keys
-            .iter()
-            .filter_map(|key| key.column.as_ref())
-        {
-            let in_paths = places_of_field(column, &[columns_of(newest)], &Fields::empty())
-                .unwrap_or_default();
-            if let Some((field, _)) = search
-                .named
-                .iter()
-                .find(|(_, places)| places.iter().any(|place| in_paths.contains(place)))
-            {
+        search.read_new_columns(&dataset.place).await?;
+        search.refuse_grouping_fields(newest)?;
+        Ok(search)
+    }
+
+    /// Fails for a field whose values no rewrite of files can remove.
+    fn refuse_grouping_fields(&self, newest: &Manifest) -> Result<(), Error> {
+        let runs = [RunColumns::of(newest)];
+        let keys = newest.grouping.keys.iter();
+        for column in keys.filter_map(|key| key.column.as_ref()) {
+            let in_paths = places_of_field(column, &runs, &Fields::empty()).unwrap_or_default();
+            let is_in_paths =
+                |places: &[FieldPlace]| places.iter().any(|place| in_paths.contains(place));
+            if let Some((field, _)) = self.named.iter().find(|(_, places)| is_in_paths(places)) {
                 return Err(refused(
                     format!(
                         "cannot erase by `{field}`: its values are in the names of directories, and in the manifests"
@@ -236,8 +178,7 @@ impl Search {
                 ));
             }
         }
-
-        Ok(search)
+        Ok(())
     }
 
     /// Reads the columns of the runs that are new.
@@ -248,12 +189,16 @@ impl Search {
             && let Some((run, state)) = runs.next_after(after).await?
         {
             self.known = self.known.max(run.number);
-            self.has_rows |= state == RunState::Published && run.counts().rows > 0;
-            if state == RunState::Published && run.kind().is_lost() {
+            if state != RunState::Published {
+                continue;
+            }
+            self.has_rows |= run.counts().rows > 0;
+            if run.kind().is_lost() {
                 self.lost_runs.insert(run.number, false);
             }
-            let columns = columns_of(&run);
-            if state != RunState::Published || self.columns.contains(&columns) {
+
+            let columns = RunColumns::of(&run);
+            if self.columns.contains(&columns) {
                 continue;
             }
             for (field, _) in &self.named {
@@ -261,6 +206,7 @@ impl Search {
             }
             self.columns.push(columns);
         }
+
         for (field, places) in &mut self.named {
             *places = places_of_field(field, &self.columns, &self.table_columns)?;
         }
@@ -289,7 +235,7 @@ impl Search {
 
     /// Counts the secrets with which runs may have masked one of the fields, and that it lacks.
     fn other_secrets(&self) -> usize {
-        let of_runs = self.columns.iter().flat_map(|(schema, _)| &schema.privacy);
+        let of_runs = self.columns.iter().flat_map(|run| &run.schema.privacy);
         let masking = of_runs.chain(&self.lost_rules).filter(|rules| {
             let mut fields = self.filter.fields();
             fields.any(|field| rules.has_hashes_at(if field == KEY { KEY_FIELD } else { field }))
@@ -307,7 +253,7 @@ impl Search {
         Ok(SearchedFiles {
             kind,
             places: if kind == FileKind::Data {
-                places(&self.filter, &columns_of(run))?
+                RunColumns::of(run).places(&self.filter)?
             } else {
                 Vec::new()
             },
@@ -337,41 +283,38 @@ impl Search {
     pub(super) async fn find(
         &mut self,
         files: &SearchedFiles,
-        (file, run): (&StoredFile, Option<RunNumber>),
+        file: &StoredFile,
+        run: Option<RunNumber>,
         mut batches: FileRows,
     ) -> Result<Matches, Error> {
-        let (mut matches, mut start) = (Matches::default(), 0);
-        let columns = Arc::clone(&files.coordinates);
+        let mut matches = Matches::default();
+        let mut start = 0;
         while let Some(rows) = batches.try_next().await? {
             let coordinates =
-                Coordinates::of(&rows, &columns).map_err(|error| file.invalid(error))?;
+                Coordinates::of(&rows, &files.coordinates).map_err(|error| file.invalid(error))?;
             let verdicts = match files.kind {
                 FileKind::Data => self.filter.judge_rows(&rows, &files.places, &mut self.seen),
                 FileKind::Rejected => self
                     .judge_rejected(&rows)
                     .ok_or_else(|| file.invalid("it lacks the columns of rejected records"))?,
             };
-            let runs = run.map_or_else(
-                || run_column::runs_of(&rows),
-                |run| vec![Some(run); rows.num_rows()],
-            );
+
+            let runs = match run {
+                Some(run) => vec![Some(run); rows.num_rows()],
+                None => run_column::runs_of(&rows),
+            };
             self.note_lost_rows(&runs);
+
             for (row, (verdict, run)) in verdicts.into_iter().zip(runs).enumerate() {
                 if verdict == Verdict::Unknown && !self.erases_unjudged {
                     self.note_unjudged(coordinates.get(row), file);
                     continue;
-                } else if verdict == Verdict::Differs {
+                }
+                if verdict == Verdict::Differs {
                     continue;
                 }
                 matches.positions.insert(start + row as u64);
-                let found = coordinates.get(row);
-                let in_table = files.is_table.then(|| coordinates.scope(row, run));
-                let (topic, partition) =
-                    found.map_or(("", 0), |(topic, partition, _)| (topic, partition));
-                let entry = ErasedRows::new(files.run, topic.to_owned(), partition, in_table);
-                let (count, offsets) = matches.offsets.entry(entry).or_default();
-                *count += 1;
-                offsets.extend(found.map(|(.., offset)| offset));
+                matches.count(files, &coordinates, row, run);
             }
             start += rows.num_rows() as u64;
         }
@@ -406,6 +349,8 @@ impl Search {
             .iter()
             .filter(|value| !self.filter.has_found(value))
             .count();
+
+        // A field is unknown only if there are rows, and all of them were searched.
         let is_unknown = |places: &[FieldPlace]| {
             self.has_rows
                 && self.report.damaged_files.is_empty()

@@ -261,7 +261,7 @@ impl TableEraser<'_> {
             .await?;
         let matches = self
             .search
-            .find(searched, (&file.stored, file.run), batches)
+            .find(searched, &file.stored, file.run, batches)
             .await?;
         if matches.positions.is_empty() {
             return Ok(None);

@@ -2,93 +2,130 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use broker_client::protocol::ids::TopicName;
 use loader_dataset::manifest::{AcceptedGap, GapReason};
 use loader_dataset::plan::{Plan, PlannedPartition, Task, TaskRange};
 use loader_dataset::skip;
 
-/// Returns `now` with the tasks of `old` in front; `None` unless the `finished` ones are valid in it.
+/// Returns the fresh plan with the tasks of `old` in front; `None` unless the `finished` ones are valid in it.
 pub(crate) fn merge(
     old: &Plan,
     finished: &BTreeSet<u32>,
-    mut now: Plan,
+    mut fresh: Plan,
     accepts_expiry: bool,
 ) -> Option<Plan> {
-    let key = |planned: &PlannedPartition| (planned.topic.clone(), planned.partition);
-    let earlier: BTreeMap<_, _> = old.partitions.iter().map(|p| (key(p), p)).collect();
     if accepts_expiry {
-        // Finished tasks may hold what has expired since. The others pass over it.
-        let was_planned = |gap: &AcceptedGap| {
-            gap.reason == GapReason::Retention
-                && earlier.contains_key(&(gap.topic.clone(), gap.partition))
-        };
-        now.accepted_gaps.retain(|gap| !was_planned(gap));
-        now.accepted_gaps.extend(
-            old.accepted_gaps
-                .iter()
-                .filter(|gap| was_planned(gap))
-                .cloned(),
-        );
-        for planned in &mut now.partitions {
-            if let Some(before) = earlier.get(&key(planned)) {
-                planned.start = planned.start.min(before.start);
-            }
+        keep_expired_starts(old, &mut fresh);
+    }
+
+    // The skips may differ outside the finished tasks, so `still_fits` must not compare them.
+    let mut resumed = old.clone();
+    resumed.skips.clone_from(&fresh.skips);
+    let is_valid = has_same_skips(old, finished, &fresh)
+        && resumed.still_fits(&fresh)
+        && has_columns_for(old, &fresh);
+    if !is_valid {
+        return None;
+    }
+
+    fresh.tasks = extended_tasks(old, &fresh)?;
+    // All files of a run have the same columns, and some are written already.
+    fresh.table = resumed.table;
+    fresh.schema = resumed.schema;
+    fresh.guessed_columns = resumed.guessed_columns;
+
+    if finished.is_empty() {
+        // There is no work to save, so the old plan only serves as it is, and then gives the same bytes (I5).
+        fresh.planned_at_ms = old.planned_at_ms;
+        if fresh != *old {
+            return None;
         }
     }
-    let done = old
+    Some(fresh)
+}
+
+fn key(planned: &PlannedPartition) -> (TopicName, i32) {
+    (planned.topic.clone(), planned.partition)
+}
+
+/// Moves the starts back to the old plan's. Finished tasks may hold what has expired since, and the others pass over it.
+fn keep_expired_starts(old: &Plan, fresh: &mut Plan) {
+    let old_starts: BTreeMap<_, _> = old
+        .partitions
+        .iter()
+        .map(|planned| (key(planned), planned.start))
+        .collect();
+    for planned in &mut fresh.partitions {
+        if let Some(start) = old_starts.get(&key(planned)) {
+            planned.start = planned.start.min(*start);
+        }
+    }
+
+    let was_planned = |gap: &AcceptedGap| {
+        gap.reason == GapReason::Retention
+            && old_starts.contains_key(&(gap.topic.clone(), gap.partition))
+    };
+    let old_gaps = old.accepted_gaps.iter().filter(|gap| was_planned(gap));
+    fresh.accepted_gaps.retain(|gap| !was_planned(gap));
+    fresh.accepted_gaps.extend(old_gaps.cloned());
+}
+
+/// Returns true if the finished tasks would read the same offsets under the fresh plan's skips.
+fn has_same_skips(old: &Plan, finished: &BTreeSet<u32>, fresh: &Plan) -> bool {
+    let tasks = old
         .tasks
         .iter()
         .filter(|task| finished.contains(&task.task));
-    let has_same_skips = done.flat_map(|task| &task.ranges).all(|range| {
+    tasks.flat_map(|task| &task.ranges).all(|range| {
         let read =
             |skips| skip::remaining(skips, &range.topic, range.partition, range.start..range.end);
-        read(&old.skips) == read(&now.skips)
-    });
-    let mut merged = old.clone();
-    merged.skips.clone_from(&now.skips);
-    if !(has_same_skips && merged.still_fits(&now) && has_columns_for(old, &now)) {
-        return None;
-    }
-    let mut ends: BTreeMap<_, _> = (earlier.into_iter())
-        .map(|(key, planned)| (key, planned.end))
-        .collect();
+        read(&old.skips) == read(&fresh.skips)
+    })
+}
+
+/// Returns the old tasks, followed by the parts of the fresh ones that lie beyond them.
+fn extended_tasks(old: &Plan, fresh: &Plan) -> Option<Vec<Task>> {
+    let mut candidates: Vec<_> = fresh.tasks.iter().map(|task| task.ranges.clone()).collect();
     // A partition whose records have all expired has no task in the fresh plan, so one task each covers any rest.
-    let rests = now.partitions.iter().map(|planned| {
-        vec![TaskRange {
+    for planned in &fresh.partitions {
+        candidates.push(vec![TaskRange {
             topic: planned.topic.clone(),
             partition: planned.partition,
             start: planned.start,
             end: planned.end,
             holes_allowed: planned.holes_allowed,
-        }]
-    });
-    for mut ranges in now.tasks.into_iter().map(|task| task.ranges).chain(rests) {
-        ranges.retain_mut(|range| {
-            let end = ends
-                .entry((range.topic.clone(), range.partition))
-                .or_insert(range.start);
-            (range.start, *end) = (*end, range.end.max(*end));
-            range.start < range.end
-        });
-        let task = u32::try_from(merged.tasks.len()).ok()?;
-        merged
-            .tasks
-            .extend((!ranges.is_empty()).then_some(Task { task, ranges }));
+        }]);
     }
-    (now.tasks, now.table) = (merged.tasks, merged.table);
-    (now.schema, now.guessed_columns) = (merged.schema, merged.guessed_columns);
-    if finished.is_empty() {
-        // There is no work to save, so the old plan only serves as it is, and then gives the same bytes (I5).
-        now.planned_at_ms = old.planned_at_ms;
-        return (now == *old).then_some(now);
+
+    let mut tasks = old.tasks.clone();
+    let mut covered_ends: BTreeMap<_, _> = old
+        .partitions
+        .iter()
+        .map(|planned| (key(planned), planned.end))
+        .collect();
+    for mut ranges in candidates {
+        for range in &mut ranges {
+            let partition = (range.topic.clone(), range.partition);
+            let covered_end = covered_ends.entry(partition).or_insert(range.start);
+            range.start = *covered_end;
+            *covered_end = range.end.max(*covered_end);
+        }
+
+        ranges.retain(|range| range.start < range.end);
+        if !ranges.is_empty() {
+            let task = u32::try_from(tasks.len()).ok()?;
+            tasks.push(Task { task, ranges });
+        }
     }
-    Some(now)
+    Some(tasks)
 }
 
 /// Returns true if the old plan's columns lose nothing of the newer records.
-fn has_columns_for(old: &Plan, now: &Plan) -> bool {
+fn has_columns_for(old: &Plan, fresh: &Plan) -> bool {
     let ids = |plan: &Plan| BTreeSet::from_iter(plan.table.clone().unwrap_or_default().field_ids);
-    (&old.format, &old.key_format, &old.schema.privacy)
-        == (&now.format, &now.key_format, &now.schema.privacy)
-        && (old.schema == now.schema || old.schema.rest_column.is_some())
-        && ids(old).is_subset(&ids(now))
+    old.format == fresh.format
+        && old.key_format == fresh.key_format
+        && old.schema.privacy == fresh.schema.privacy
+        && (old.schema == fresh.schema || old.schema.rest_column.is_some())
+        && ids(old).is_subset(&ids(fresh))
 }

@@ -632,3 +632,34 @@ fn a_dead_runs_plan_is_not_resumed_over_a_changed_log() {
     recreated.topics[0].topic_id = Some(TopicId(Uuid::from_u128(2)));
     assert!(!plan.still_fits(&planned(&job, None, &recreated)));
 }
+
+/// Resumes a first plan for the offsets 0..10 on another log, and returns the ranges of the tasks.
+fn resumed(finished: &[u32], offsets: LogOffsets, accepts_expiry: bool) -> Option<Vec<(i64, i64)>> {
+    let old = planned(&job(""), None, &source(&[Ok(log(0, 10))]));
+    let fresh = planned(&job(""), None, &source(&[Ok(offsets)]));
+    let finished = finished.iter().copied().collect();
+    let merged = resumption::merge(&old, &finished, fresh, accepts_expiry)?;
+    let ranges = merged.tasks.iter().flat_map(|task| &task.ranges);
+    Some(ranges.map(|range| (range.start, range.end)).collect())
+}
+
+#[test]
+fn a_dead_plan_is_extended_only_if_it_has_finished_tasks_that_still_fit() {
+    assert_eq!(
+        resumed(&[0], log(0, 25), false).unwrap(),
+        [(0, 10), (10, 25)]
+    );
+    assert_eq!(resumed(&[0], log(0, 7), false), None);
+    assert_eq!(resumed(&[], log(0, 25), false), None);
+    assert_eq!(resumed(&[], log(0, 10), false).unwrap(), [(0, 10)]);
+}
+
+#[test]
+fn a_resumed_plan_covers_the_offsets_that_have_expired_since() {
+    for earliest in [5, 15, 25] {
+        assert_eq!(
+            resumed(&[0], log(earliest, 25), true).unwrap(),
+            [(0, 10), (10, 25)]
+        );
+    }
+}

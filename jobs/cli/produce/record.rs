@@ -1,0 +1,107 @@
+//! Turns one line into a record: its key, its timestamp and its encoding.
+
+use broker_client::ProducerRecord;
+use broker_client::protocol::ids::TopicName;
+use bytes::Bytes;
+use loader_pipeline::decode::json;
+use serde::de::IgnoredAny;
+use serde_json::{Map, Value};
+
+use super::input::{BadLine, json_object};
+use super::time::time_ms;
+use super::{Encoder, InputFormat, Produce};
+
+impl Produce {
+    pub(super) fn record(&self, topic: &TopicName, line: Bytes) -> Result<ProducerRecord, BadLine> {
+        let separator = self.key_separator.as_ref();
+        let (key, value) = match separator.and_then(|separator| separator.split(&line)) {
+            Some((key, value)) => (Some(line.slice_ref(key)), line.slice_ref(value)),
+            None => (None, line),
+        };
+
+        let mut record = ProducerRecord::new(topic.clone(), value);
+        record.partition = self.partition;
+        if let Some(time) = self.time {
+            record = record.with_timestamp_ms(time.as_millisecond());
+        }
+        record.key = key;
+        if self.format == InputFormat::Lines {
+            return Ok(record);
+        }
+
+        let value = &*record.value.clone().unwrap_or_default();
+        if let Some(encoder) = &self.encoder {
+            record.value = Some(encode(encoder, value)?);
+        }
+
+        // Parsing into a tree is slow, so it serves only to read fields, or to explain a bad line.
+        let needs_fields = self.key.is_some() || self.timestamp.is_some();
+        let is_object = || value.trim_ascii().starts_with(b"{") && json::is_json(value);
+        if needs_fields || (self.encoder.is_none() && !is_object()) {
+            self.set_key_and_time(&mut record, &json_object(value)?)?;
+        }
+        Ok(record)
+    }
+
+    fn set_key_and_time(
+        &self,
+        record: &mut ProducerRecord,
+        object: &Map<String, Value>,
+    ) -> Result<(), BadLine> {
+        let field = |name: &str| {
+            let missing = || {
+                BadLine::new(
+                    format!("has no field `{name}`"),
+                    "correct the line, or the field's name",
+                )
+            };
+            field_at(object, name).ok_or_else(missing)
+        };
+
+        if let Some(name) = &self.key {
+            record.key = match field(name)? {
+                Value::Null => None,
+                Value::String(text) => Some(text.clone().into()),
+                other => Some(other.to_string().into()),
+            };
+        }
+        if let Some(name) = &self.timestamp {
+            record.timestamp_ms = Some(time_ms(
+                name,
+                field(name)?,
+                self.timestamp_unit,
+                self.timestamp_zone.as_ref(),
+            )?);
+        }
+        Ok(())
+    }
+}
+
+fn encode(encoder: &Encoder, line: &[u8]) -> Result<Bytes, BadLine> {
+    let misfit = |why: String| {
+        BadLine::new(
+            format!("does not fit the schema: {why}"),
+            "correct the line or the schema",
+        )
+    };
+    let text = str::from_utf8(line).map_err(|_| misfit("it is not UTF-8".to_owned()))?;
+
+    let encoded = encoder.encode(text);
+    if encoded.is_err() && serde_json::from_str::<IgnoredAny>(text).is_err() {
+        // This has advice for arrays and pretty-printed JSON.
+        json_object(line)?;
+    }
+    Ok(encoded.map_err(misfit)?.into())
+}
+
+/// Finds a field by its key, or else by its path.
+fn field_at<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    object.get(path).or_else(|| {
+        path.match_indices('.').find_map(|(at, _)| {
+            field_at(
+                object.get(path.get(..at)?)?.as_object()?,
+                path.get(at + 1..)?,
+            )
+        })
+    })
+}
