@@ -6,13 +6,14 @@ mod task;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use indicatif::ProgressBar;
 use loader_dataset::plan::Plan;
 use loader_dataset::skip::Skip;
-use loader_job::{LoadOptions, LoadReport, LoadSummary, Report};
+use loader_job::{Job, LoadOptions, LoadReport, LoadSummary, Report};
 
 use super::job_bar::JobBar;
 use super::out;
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::text::shell_quoted;
 use crate::{shutdown, stderr};
 
@@ -84,59 +85,63 @@ impl LoadCommand {
         if let Some(TaskCommand::Task(task)) = self.task {
             return task.run().await;
         }
-        let (job, bar) = JobBar::open(&self.job.unwrap_or_default(), self.json)?;
-        let (config, mut options) = (&job.config, LoadOptions::default());
-        (options.create, options.skips) = (self.create, self.skip);
-        (options.accept_gap, options.accept_cluster) = (self.accept_gap, self.accept_cluster);
-        options.continue_at = self.continue_at;
-        (options.accept_table, options.stop) = (self.accept_table, shutdown::on_signal()?);
-        (options.topic, options.on_yarn) = (self.topic, self.on == EngineChoice::Yarn);
+
+        let (job, bar) = JobBar::open(&self.job.clone().unwrap_or_default(), self.json)?;
+        let options = self.options()?;
         if self.dry_run || self.plan_only {
-            let more = match loader_store::s3::is_bucket_uri(&config.output.dataset) {
-                true => {
-                    job.session()
-                        .locate(&config.output.dataset)
-                        .await?
-                        .task_arguments()
-                        .await?
-                }
-                false => String::new(),
-            };
-            let print = |report: Report<(Plan, String)>| match &report.details {
-                (plan, uri) if self.plan_only => plan.tasks.iter().try_for_each(|task| {
-                    out::verbatim(&format!(
-                        "--plan {} --task {}{more}",
-                        shell_quoted(uri),
-                        task.task
-                    ))
-                }),
-                (plan, _) if self.json => out::json_of(&report, plan),
-                (plan, _) => {
-                    print::print_plan(&config.of_dataset(&report.dataset), &report.dataset, plan)
-                }
-            };
-            let plans = job.plan(options, self.plan_only);
-            return plans.for_each(print).await.outcome();
+            self.plan(&job, options).await
+        } else {
+            self.load(&job, options, &bar).await
         }
+    }
+
+    fn options(&self) -> Result<LoadOptions, Failure> {
+        let mut options = LoadOptions::default();
+        options.topic.clone_from(&self.topic);
+        options.create = self.create;
+        options.accept_gap = self.accept_gap;
+        options.accept_cluster = self.accept_cluster;
+        options.accept_table = self.accept_table;
+        options.continue_at.clone_from(&self.continue_at);
+        options.skips.clone_from(&self.skip);
+        options.on_yarn = self.on == EngineChoice::Yarn;
+        options.stop = shutdown::on_signal()?;
+        Ok(options)
+    }
+
+    /// Prints each dataset's plan, or stores it and prints the arguments of its tasks.
+    async fn plan(&self, job: &Job, options: LoadOptions) -> Outcome {
+        // A task has no job file, so its arguments must lead it to the bucket.
+        let dataset = &job.config.output.dataset;
+        let mut store_arguments = String::new();
+        if loader_store::s3::is_bucket_uri(dataset) {
+            let place = job.session().locate(dataset).await?;
+            store_arguments = place.task_arguments().await?;
+        }
+
+        let print = |report: Report<(Plan, String)>| {
+            let (plan, uri) = &report.details;
+            if self.plan_only {
+                let uri = shell_quoted(uri);
+                let mut tasks = plan.tasks.iter().map(|task| task.task);
+                tasks.try_for_each(|task| {
+                    out::verbatim(&format!("--plan {uri} --task {task}{store_arguments}"))
+                })
+            } else if self.json {
+                out::json_of(&report, plan)
+            } else {
+                let config = job.config.of_dataset(&report.dataset);
+                print::print_plan(&config, &report.dataset, plan)
+            }
+        };
+        let plans = job.plan(options, self.plan_only);
+        plans.for_each(print).await.outcome()
+    }
+
+    async fn load(&self, job: &Job, options: LoadOptions, bar: &ProgressBar) -> Outcome {
         let mut summary = LoadSummary::default();
         let print = |report: Report<LoadReport>| {
-            let printed = bar.suspend(|| match self.json {
-                true => out::json_of(&report, &report),
-                false => print::print_loaded(
-                    &config.of_dataset(&report.dataset),
-                    &report.dataset,
-                    &report.details,
-                ),
-            });
-            if let Some(alert) = report.details.alert.filter(|_| {
-                report
-                    .details
-                    .manifest
-                    .as_ref()
-                    .is_some_and(|run| run.raises_alert())
-            }) {
-                bar.suspend(|| super::warn(&format!("{}: {alert}", report.dataset)));
-            }
+            let printed = bar.suspend(|| self.print_report(job, &report));
             bar.inc(1);
             summary.add(report);
             printed
@@ -145,6 +150,7 @@ impl LoadCommand {
         if summary.datasets.len() < 2 {
             return outcome;
         }
+
         // The summary is the last line, after every error.
         let exit = outcome.unwrap_or_else(|failure| {
             failure.print();
@@ -152,5 +158,25 @@ impl LoadCommand {
         });
         stderr::line(&summary.to_string());
         Ok(exit)
+    }
+
+    fn print_report(&self, job: &Job, report: &Report<LoadReport>) -> std::io::Result<()> {
+        let Report {
+            dataset, details, ..
+        } = report;
+        let printed = if self.json {
+            out::json_of(report, report)
+        } else {
+            print::print_loaded(&job.config.of_dataset(dataset), dataset, details)
+        };
+
+        // The alert goes to standard error, even if standard output is closed.
+        if let Some(alert) = details.alert
+            && let Some(run) = &details.manifest
+            && run.raises_alert()
+        {
+            super::warn(&format!("{dataset}: {alert}"));
+        }
+        printed
     }
 }

@@ -12,6 +12,7 @@ use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
 use loader_dataset::skip::Skip;
 use loader_pipeline::error::{Error, Exit};
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, store_patience};
 use loader_pipeline::run::session::Session;
@@ -52,7 +53,7 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
-    fn session(&self, Job { config, .. }: &Job) -> Result<Session, Error> {
+    fn session(&self, config: &JobConfig) -> Result<Session, Error> {
         let session = Session::new(config, store_patience(&config.engine, &self.stop));
         match self.on_yarn {
             true => session.on_yarn(),
@@ -64,11 +65,13 @@ impl LoadOptions {
     async fn loads(&self, session: &Session, worst: &mut Worst) -> Result<Vec<Load>, Failure> {
         let search = async {
             let targets = targets::at_source(session).await?;
-            Ok((targets, !self.create && targets::has_begun(session).await?))
+            let has_begun = !self.create && targets::has_begun(session).await?;
+            Ok((targets, has_begun))
         };
         let found = self.stop.run_until_cancelled(search).await;
         let (mut targets, has_begun) = found.unwrap_or(Err(Error::Stopped))?;
         select_topic(session.job(), &mut targets.found, self.topic.as_deref())?;
+
         let is_loaded = |topic| targets.found.iter().any(|one| one.topics.contains(topic));
         if let Some(skip) = self.skips.iter().find(|skip| !is_loaded(&skip.topic)) {
             let problem = format!("cannot skip {skip}: the job does not load that topic");
@@ -77,12 +80,15 @@ impl LoadOptions {
         for pattern in targets.unmatched.iter().filter(|_| self.topic.is_none()) {
             worst.add(Err(unmatched(pattern)));
         }
+
         let load = |target: &Target| {
             let mut load = Load::new(session.job(), target, now_ms());
             load.create = self.create || (has_begun && target.is_from_pattern(session.job()));
-            (load.accept_gap, load.accept_cluster) = (self.accept_gap, self.accept_cluster);
+            load.accept_gap = self.accept_gap;
+            load.accept_cluster = self.accept_cluster;
             load.continue_at.clone_from(&self.continue_at);
-            (load.accept_table, load.stop) = (self.accept_table, self.stop.clone());
+            load.accept_table = self.accept_table;
+            load.stop = self.stop.clone();
             load.skips.clone_from(&self.skips);
             load.skips.retain(|skip| load.topics.contains(&skip.topic));
             load
@@ -95,20 +101,26 @@ impl Job {
     /// Publishes the new records as one run of each dataset, and brings the tables up to date.
     pub fn load(&self, options: LoadOptions) -> Operation<'_, Report<LoadReport>> {
         Operation::new(move |mut results| async move {
-            let (job, session, started) = (&self.config, options.session(self)?, Instant::now());
+            let job = &self.config;
+            let session = options.session(&self.config)?;
+            let started = Instant::now();
+
+            // A failure here does not return, because the metrics and the hook must report it.
             let loads = options.loads(&session, &mut results.worst).await;
             let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
             let summary = self
                 .load_all(&session, loads.unwrap_or_default(), &mut results)
                 .await;
             self.progress.end_steps();
+
             let mut worst = results.worst;
             let maintenance = Box::pin(self.maintain_due(&session, &summary, &mut worst));
             options.stop.run_until_cancelled(maintenance).await;
+
             if let Some(config) = &job.metrics {
-                let (file, took) = (&config.file, started.elapsed());
+                let took = started.elapsed();
                 let whole = options.topic.is_none().then(|| (worst.exit(), took));
-                worst.add_aside(metrics::write(file, &job.name, &summary, whole));
+                worst.add_aside(metrics::write(&config.file, &job.name, &summary, whole));
             }
             if let Some(config) = &job.hooks {
                 worst.add_aside(hooks::run(config, &job.name, &summary, &worst).await);
@@ -125,7 +137,7 @@ impl Job {
         stores: bool,
     ) -> Operation<'_, Report<(Plan, String)>> {
         Operation::new(move |mut results| async move {
-            let session = options.session(self)?;
+            let session = options.session(&self.config)?;
             let loads = options.loads(&session, &mut results.worst).await?;
             for load in &loads {
                 if load.stop.is_cancelled() {
@@ -141,7 +153,9 @@ impl Job {
                         results.report(self.report(&load.location, loads.len(), plan));
                     }
                     Ok(None) | Err(Error::NoRecords { .. }) => {}
-                    Err(error) => results.worst.add(Err(naming(load, error.into()))),
+                    Err(error) => results
+                        .worst
+                        .add(Err(with_dataset_name(load, error.into()))),
                 }
             }
             Ok(results.worst)
@@ -155,16 +169,20 @@ impl Job {
         loads: Vec<Load>,
         results: &mut Results<'_, Report<LoadReport>>,
     ) -> LoadSummary {
-        let turns = Arc::new(Semaphore::new(session.datasets_at_once()));
-        let (count, mut running, mut summary) = (loads.len(), Vec::new(), LoadSummary::default());
+        let permits = Arc::new(Semaphore::new(session.datasets_at_once()));
+        let count = loads.len();
+        let mut running = Vec::new();
+        let mut summary = LoadSummary::default();
         for mut load in loads {
             load.progress = self.progress.of_load(&load.location, count);
-            let (location, mut own) = (load.location.clone(), JoinSet::new());
-            own.spawn(load_in_turn(session.clone(), load, Arc::clone(&turns)));
-            running.push((location, own));
+            let location = load.location.clone();
+            let mut task = JoinSet::new();
+            task.spawn(load_in_turn(session.clone(), load, Arc::clone(&permits)));
+            running.push((location, task));
         }
-        for (location, mut own) in running {
-            match own.join_next().await {
+
+        for (location, mut task) in running {
+            match task.join_next().await {
                 Some(Ok((details, outcome))) => {
                     let report = self.report(&location, count, details);
                     summary.add(report.clone());
@@ -202,28 +220,36 @@ impl Job {
 async fn load_in_turn(
     session: Session,
     mut load: Load,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) -> (LoadReport, Outcome) {
-    let _turn = turns.acquire().await;
+    let _permit = permits.acquire().await;
+    // The wait may have been long, and the plan's time decides which event times are plausible.
     load.now_ms = now_ms();
     let loaded = match load.stop.is_cancelled() {
         true => Err(Error::Stopped),
-        false => load.publish(&session).await,
+        false => load.run_without_tables(&session).await,
     };
+
     let updated = load.update_tables(&session, &loaded).await;
     let (mut report, outcome) = LoadReport::new(loaded, updated);
+
+    // Without a new run, the newest one says whether an alert is still open.
     if report.outcome == LoadOutcome::Nothing
         && (load.job.quarantine.is_some() || load.job.metrics.is_some())
         && let Ok(place) = session.locate(&load.location).await
         && let Ok(newest) = latest_if_any(&place).await
     {
-        (report.alert, report.knows_alert) = (newest.and_then(|run| run.alert), true);
+        report.alert = newest.and_then(|run| run.alert);
+        report.knows_alert = true;
     }
-    (report, outcome.map_err(|failure| naming(&load, failure)))
+    (
+        report,
+        outcome.map_err(|failure| with_dataset_name(&load, failure)),
+    )
 }
 
 /// Adds the dataset to the failure of its load, if the job has one per topic.
-fn naming(load: &Load, failure: Failure) -> Failure {
+fn with_dataset_name(load: &Load, failure: Failure) -> Failure {
     match load.location == load.job.output.dataset || failure.exit() == Exit::Partial {
         true => failure,
         false => failure.concerning(format!("cannot load {}", load.location)),

@@ -152,7 +152,8 @@ impl Staging {
         failpoint!("plan.before_write");
         // Create `tasks/` before the plan. Otherwise a run that takes the plan over could find no directory
         // for its tasks and conclude that it was fenced.
-        let (store, bytes) = (&*self.location.store, envelope::encode(plan)?);
+        let store = &*self.location.store;
+        let bytes = envelope::encode(plan)?;
         let written = async {
             ops::make_directory(store, &self.paths.tasks()).await?;
             let file =
@@ -400,7 +401,8 @@ impl Staging {
             let StoredPlan::Valid(plan) = stored_plan(&self.location, &other).await else {
                 continue;
             };
-            let (mut renewed, mut has_warned) = (None, false);
+            let mut renewed = None;
+            let mut has_warned = false;
             while plan.writes_in_place()
                 && plan.job != job
                 && let Some(lease) = store.stat(&other.lease()).await?

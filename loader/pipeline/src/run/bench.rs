@@ -87,7 +87,7 @@ pub fn round<'a>(load: &'a Load, patience: &'a Patience) -> BoxFuture<'a, Result
             ..load.clone()
         };
         let before = process_cpu();
-        let outcome = load.publish(&session()).await?;
+        let outcome = load.run_without_tables(&session()).await?;
         round.load = process_cpu() - before;
         let Outcome::Published(manifest) = outcome else {
             let problem = "there is nothing to measure: the topics have no records";

@@ -190,7 +190,8 @@ impl Session {
 
     /// Returns the memory of each of a run's tasks. A job's only dataset also has that of the threads without a task.
     pub(crate) fn memory(&self, tasks: usize) -> TaskMemory {
-        let (job, mut memory) = (self.job(), self.shared.memory.clone());
+        let job = self.job();
+        let mut memory = self.shared.memory.clone();
         if placeholder(job).is_none()
             || (job.source.topics.len() == 1 && !job.source.has_patterns())
         {
@@ -199,8 +200,8 @@ impl Session {
                 tasks.min(threads(job)),
                 job.output.parquet.row_group_bytes,
             );
-            (memory.prefetch_bytes, memory.max_closing) =
-                (among_fewer.prefetch_bytes, among_fewer.max_closing);
+            memory.prefetch_bytes = among_fewer.prefetch_bytes;
+            memory.max_closing = among_fewer.max_closing;
         }
         memory
     }

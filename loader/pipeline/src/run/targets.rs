@@ -66,7 +66,8 @@ pub struct Targets {
 /// [`Error::Config`] for an invalid name; [`Error::Source`].
 pub fn at_source(session: &Session) -> BoxFuture<'_, Result<Targets, Error>> {
     Box::pin(async move {
-        let (job, mut matched) = (session.job(), BTreeSet::new());
+        let job = session.job();
+        let mut matched = BTreeSet::new();
         let selection = selection(job)?;
         if job.source.has_patterns() {
             let client = session.client().await?;
@@ -235,7 +236,8 @@ fn targets(job: &JobConfig, topics: Vec<TopicName>) -> Vec<Target> {
 
 /// Gives the topics with one original name one dataset.
 async fn by_original_name(session: &Session, topics: &[TopicName]) -> Result<Vec<Target>, Error> {
-    let (client, mut by_location) = (session.client().await?, BTreeMap::<_, Vec<_>>::new());
+    let client = session.client().await?;
+    let mut by_location = BTreeMap::<_, Vec<_>>::new();
     let mut add = |location, topic| by_location.entry(location).or_default().push(topic);
     let mut absent = Vec::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {

@@ -30,7 +30,8 @@ impl<'a> Attempt<'a> {
         staging: &'a StagingLayout,
         task: u32,
     ) -> Result<Self, Error> {
-        let (store, directory) = (&*location.store, staging.attempt(task, Uuid::new_v4()));
+        let store = &*location.store;
+        let directory = staging.attempt(task, Uuid::new_v4());
         for path in [&staging.task(task), &directory] {
             let made = ops::make_directory(store, path).await;
             made.map_err(|error| fenced_if_gone(staging, error))?;
@@ -45,7 +46,8 @@ impl<'a> Attempt<'a> {
 
     /// Stores the report, and makes this the task's result unless another attempt was first.
     pub async fn finish(self, report: &AttemptReport) -> Result<(), Error> {
-        let (bytes, target) = (envelope::encode(report)?, self.directory.join(REPORT));
+        let bytes = envelope::encode(report)?;
+        let target = self.directory.join(REPORT);
         if self.store.as_bucket().is_some() {
             failpoint!("task.reported");
             let done = self.staging.done(report.task);
@@ -113,7 +115,8 @@ pub async fn finished(
     let reads = paths
         .iter()
         .map(|path| envelope::read::<AttemptReport>(&*location.store, path).boxed());
-    let (reports, mut done) = (ops::concurrently(reads.collect()).await?, BTreeMap::new());
+    let reports = ops::concurrently(reads.collect()).await?;
+    let mut done = BTreeMap::new();
     for ((task, path), report) in plan.tasks.iter().zip(paths).zip(reports) {
         let Some(report) = report else { continue };
         if !report.is_of(task) {

@@ -42,27 +42,43 @@ pub(super) async fn take_over(
     dead: &StorePath,
 ) -> loader_store::Result<Uuid> {
     let old = StagingLayout::at(dead.clone());
-    let (plan, run) = (
-        bucket.read(&old.plan()).await?,
-        begin_staging(location, bucket).await?,
-    );
-    let (new, reports) = (
-        location.layout.staging(run),
-        bucket.list_keys(&old.tasks(), "", None).await?,
-    );
-    let copies = reports
-        .iter()
-        .filter(|key| key.name() == DONE)
-        .filter_map(|key| {
-            let target = new.directory().join(key.path.relative_to(dead)?);
-            Some(async move { bucket.put(&target, bucket.read(&key.path).await?).await }.boxed())
-        });
-    ops::concurrently(copies.collect()).await?;
+    // Read the plan before the reports, so that a change of plan in between can be noticed.
+    let plan = bucket.read(&old.plan()).await?;
+
+    let run = begin_staging(location, bucket).await?;
+    let new = location.layout.staging(run);
+    copy_finished_reports(bucket, &old, &new).await?;
+
     // A driver that was only slow may have planned again, and then the reports belong to another plan.
     if bucket.read(&old.plan()).await? == plan {
         bucket.put(&new.plan(), plan).await?;
     }
-    bucket.delete(dead).await.map(|_| run)
+
+    // The old area goes last, so that a kill loses no finished task.
+    bucket.delete(dead).await?;
+    Ok(run)
+}
+
+async fn copy_finished_reports(
+    bucket: &S3Store,
+    old: &StagingLayout,
+    new: &StagingLayout,
+) -> loader_store::Result<()> {
+    let keys = bucket.list_keys(&old.tasks(), "", None).await?;
+    let mut copies = Vec::new();
+    for key in keys.iter().filter(|key| key.name() == DONE) {
+        let Some(relative) = key.path.relative_to(old.directory()) else {
+            continue;
+        };
+        let target = new.directory().join(relative);
+        let copy = async move {
+            let report = bucket.read(&key.path).await?;
+            bucket.put(&target, report).await
+        };
+        copies.push(copy.boxed());
+    }
+    ops::concurrently(copies).await?;
+    Ok(())
 }
 
 /// Claims the manifest's number. Returns false if another run has it.
@@ -70,18 +86,18 @@ pub(super) async fn publish(
     location: &DatasetLocation,
     manifest: &Manifest,
 ) -> Result<bool, Error> {
-    let (store, number, bytes) = (
-        &*location.store,
-        manifest.number,
-        envelope::encode(manifest)?,
-    );
+    let store = &*location.store;
+    let number = manifest.number;
+    let bytes = envelope::encode(manifest)?;
     let key = location.layout.manifest(number);
+
     failpoint!("publish.before");
     match ops::with_retries(store, || store.put(&key, bytes.clone())).await {
+        Ok(()) => Ok(true),
         Err(StoreError::AlreadyExists { .. }) => Ok(false),
         Err(source) if source.kind() == ErrorKind::Ambiguous => {
             Err(Error::PublishUnknown { number, source })
         }
-        claimed => Ok(claimed.map(|()| true)?),
+        Err(error) => Err(error.into()),
     }
 }

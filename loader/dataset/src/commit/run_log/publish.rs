@@ -47,15 +47,19 @@ pub async fn publish(
     mut base: Option<Manifest>,
 ) -> Result<Manifest, Error> {
     for _ in 0..MAX_RENAMES {
+        // A load that was paused ends here if another one has published its offsets meanwhile.
         check_base(plan, base.as_ref())?;
         if let Some(base) = &base {
             rewind_cleanup::finish(location, base).await?;
         }
+
+        // The number is the one after `base`, so it is free only while `base` is the newest run.
         let manifest = compose(plan, completed, staging.run(), base.as_ref());
         let number = manifest.number;
         if let Some(published) = publish_as(location, staging, completed, manifest).await? {
             return Ok(published);
         }
+
         tracing::info!(%number, "another run was published first, rebasing");
         base = latest_manifest(location).await?;
     }
@@ -72,17 +76,22 @@ pub async fn publish_as(
     manifest: Manifest,
 ) -> Result<Option<Manifest>, Error> {
     require_placed_files(location, &manifest).await?;
-    let is_published = match location.is_in_bucket() {
-        true => super::claims::publish(location, &manifest).await?,
-        false => rename_into_place(location, staging, completed, &manifest).await?,
+
+    let is_published = if location.is_in_bucket() {
+        super::claims::publish(location, &manifest).await?
+    } else {
+        rename_into_place(location, staging, completed, &manifest).await?
     };
-    if is_published {
-        failpoint!("publish.after");
-        write_last(location, manifest.number).await;
-        failpoint!("publish.last_written");
-        mark_published(location, &manifest).await;
+    if !is_published {
+        return Ok(None);
     }
-    Ok(is_published.then_some(manifest))
+
+    // The run is visible. The hint and the markers only follow it, so their failure is no error.
+    failpoint!("publish.after");
+    write_last(location, manifest.number).await;
+    failpoint!("publish.last_written");
+    mark_published(location, &manifest).await;
+    Ok(Some(manifest))
 }
 
 /// Checks that the files outside the run still exist. A sweep, or another engine's removal of orphans, may have taken them.
@@ -91,29 +100,22 @@ async fn require_placed_files(
     manifest: &Manifest,
 ) -> Result<(), Error> {
     let places = location.run_files(manifest.number, manifest.table.as_ref());
-    let files = Vec::from_iter(
-        manifest
-            .files
-            .iter()
-            .filter_map(|file| Some((places.outside(&file.path)?, file.bytes))),
-    );
-    let found = ops::concurrently(
-        files
-            .iter()
-            .map(|(path, _)| location.store.stat(path))
-            .collect(),
-    )
-    .await?;
-    match files
+    let placed: Vec<_> = manifest
+        .files
         .iter()
-        .zip(found)
-        .find(|((_, bytes), found)| found.as_ref().is_none_or(|found| found.len != *bytes))
-    {
-        Some(((path, _), _)) => Err(Error::Outdated {
-            what: format!("{} was deleted", location.store.uri(path)),
-        }),
-        None => Ok(()),
+        .filter_map(|file| Some((places.outside(&file.path)?, file.bytes)))
+        .collect();
+    let lookups = placed.iter().map(|(path, _)| location.store.stat(path));
+    let entries = ops::concurrently(lookups.collect()).await?;
+
+    for ((path, bytes), entry) in placed.iter().zip(entries) {
+        if entry.is_none_or(|entry| entry.len != *bytes) {
+            return Err(Error::Outdated {
+                what: format!("{} was deleted", location.store.uri(path)),
+            });
+        }
     }
+    Ok(())
 }
 
 /// Returns false if another run has the number.
@@ -124,6 +126,7 @@ async fn rename_into_place(
     manifest: &Manifest,
 ) -> Result<bool, Error> {
     assemble(location, staging, completed, manifest).await?;
+
     let publisher = Publisher {
         location,
         staging,
@@ -132,7 +135,7 @@ async fn rename_into_place(
     for round in 0..MAX_RENAMES {
         match publisher.rename(manifest.number).await? {
             RenameOutcome::Taken => return Ok(false),
-            RenameOutcome::Again => tokio::time::sleep(RETRY_BACKOFF * round.min(20)).await,
+            RenameOutcome::NotRenamed => tokio::time::sleep(RETRY_BACKOFF * round.min(20)).await,
             RenameOutcome::Published => return Ok(true),
         }
     }
@@ -147,6 +150,7 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
         let number = base.map_or(RunNumber(0), |manifest| manifest.number);
         return Err(Error::Moved { number, moved });
     }
+
     let Some(other) = base.filter(|base| plan.base != Some(base.run_ref())) else {
         return Ok(());
     };
@@ -158,6 +162,7 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
             ),
         });
     }
+
     let is_dropped = |change: &SchemaChange| matches!(change, SchemaChange::Dropped { .. });
     let keeps_columns = check_change_ignoring_case(&other.schema, &plan.schema)
         .is_ok_and(|changes| !changes.iter().any(is_dropped));
@@ -184,7 +189,7 @@ enum RenameOutcome {
     /// Another run has the number.
     Taken,
     /// The rename did not happen and can be retried.
-    Again,
+    NotRenamed,
 }
 
 impl Publisher<'_> {
@@ -196,6 +201,7 @@ impl Publisher<'_> {
             Ok(()) => return Ok(RenameOutcome::Published),
             Err(error) => error,
         };
+
         match refused {
             loader_store::Error::AlreadyExists { .. } => self.check_target_owner(number).await,
             loader_store::Error::NotFound { .. } => self.check_published(number).await,
@@ -223,11 +229,12 @@ impl Publisher<'_> {
             made => made?,
         }
         failpoint!("publish.settled");
+
         if exists(self.location, &self.location.layout.run(number)).await? {
             return self.check_target_owner(number).await;
         }
         if exists(self.location, &self.staging.paths().out(number)).await? {
-            return Ok(RenameOutcome::Again);
+            return Ok(RenameOutcome::NotRenamed);
         }
         self.check_published(number).await
     }

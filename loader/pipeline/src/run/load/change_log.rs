@@ -31,7 +31,8 @@ impl Load {
         let Some(config) = &self.job.current else {
             return Ok(());
         };
-        let (last, mut current) = (last_load(place, newest).await?, PlannedCurrent::default());
+        let last = last_load(place, newest).await?;
+        let mut current = PlannedCurrent::default();
         current.key = config.key_in(&plan.schema);
         check_columns(&plan.schema, &current.key, last.as_ref())?;
         self.check_job_changes(&mut current, &plan.schema, last.as_ref())?;

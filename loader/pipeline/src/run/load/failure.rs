@@ -55,7 +55,8 @@ impl LoadFailure {
 
     /// Removes the message, which may quote a record.
     pub(crate) async fn withhold_message(place: &DatasetLocation) -> Result<(), Error> {
-        let (store, path) = (&*place.store, place.layout.failed());
+        let store = &*place.store;
+        let path = place.layout.failed();
         match Self::read(place).await {
             Some(note) => {
                 let error = "an erasure has removed the message".to_owned();

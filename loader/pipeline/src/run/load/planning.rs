@@ -22,13 +22,19 @@ use crate::run::targets::{has_begun, is_matched};
 use crate::source::infer::{self, InferenceInput, PinnedSchema, SampleSource};
 use crate::source::one_registry::check_one_registry;
 use crate::source::schemas::SchemaResolver;
-use crate::source::snapshot;
+use crate::source::snapshot::{self, SourceSnapshot};
 
 /// The maximum planning attempts while other runs keep publishing first.
 const MAX_PLANS: u32 = 20;
 
+/// A plan, and the run that it continues.
+pub(super) struct PlannedRun {
+    pub(super) plan: Plan,
+    pub(super) newest: Option<Manifest>,
+}
+
 impl Load {
-    pub(super) async fn dataset(
+    pub(super) async fn open_or_create_dataset(
         &self,
         session: &Session,
         place: &DatasetLocation,
@@ -62,6 +68,7 @@ impl Load {
         let snapshot = snapshot::take(client, &self.job, &self.topics, None, None).await?;
         let snapshot = snapshot.without_missing()?;
         check_one_registry(client, &self.job, &snapshot).await?;
+
         let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
         let schema = match infer::first_columns(client, &self.job, &snapshot).await {
             Err(error)
@@ -76,7 +83,9 @@ impl Load {
             schema => schema?,
         };
         check_schema(&self.job, &schema)?;
-        let (job, grouping) = (&self.job.name, self.job.grouping.clone());
+
+        let job = &self.job.name;
+        let grouping = self.job.grouping.clone();
         let mut dataset = Dataset::new(job, &snapshot.cluster_id, schema, grouping, self.now_ms);
         dataset.schema_inferred = !self.job.declares_columns();
         Ok(dataset)
@@ -89,24 +98,12 @@ impl Load {
         staging: Option<&StagingLayout>,
         newest: Option<&Manifest>,
     ) -> Result<Plan, Error> {
-        let (job, client) = (&self.job, &driver.client);
+        let job = &self.job;
+        let client = &driver.client;
         let pins = newest.filter(|manifest| manifest.pins());
         check_job(&driver.dataset, job, newest)?;
-        let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
-        let mut source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
-        if let Some(newest) = newest {
-            source
-                .confirm_earlier_positions(client, job, (&driver.place, newest))
-                .await?;
-        }
-        if let Some(path) = &self.continue_at {
-            Box::pin(source.continue_replaced_topics(client, (job, newest), path, self.accept_gap))
-                .await?;
-        }
-        if self.accept_gap {
-            Box::pin(source.locate_gaps(client, job, newest, &self.skips)).await?;
-        }
-        check_one_registry(client, job, &source).await?;
+
+        let source = self.query_source(driver, newest).await?;
         let mut plan = plan(&PlanRequest {
             job,
             schema: &driver.dataset.schema,
@@ -118,12 +115,15 @@ impl Load {
         if let Some(newest) = newest {
             Box::pin(self.refuse_new_cluster(driver, newest, &source, &plan)).await?;
         }
+
+        // The skips come first, because a gap that they cover needs no consent.
         plan.skips = checked_skips(&self.skips, &plan.partitions)?;
         if self.accept_gap {
             source.skip_gaps(&mut plan);
         } else {
             source.refuse_gaps(&plan)?;
         }
+
         let registry = job.source.registry.as_ref();
         let schemas = SchemaResolver::new(&plan.source, registry, Some(&driver.place), staging);
         let partitions = plan.partitions.clone();
@@ -135,6 +135,8 @@ impl Load {
         let input = InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
         set_columns(&mut plan, &input, (&driver.place, &self.location), pins).await?;
         Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
+
+        // The tables come last, because they take their columns from the plan.
         let access = Access::Write.or_if(self.accept_table, Access::Accept);
         let planning = Planning {
             at: DatasetHead::new(&driver.place, newest, access),
@@ -148,48 +150,85 @@ impl Load {
         Ok(plan)
     }
 
+    /// Asks the source for its logs, and how they continue the positions of `newest`.
+    async fn query_source(
+        &self,
+        driver: &Driver,
+        newest: Option<&Manifest>,
+    ) -> Result<SourceSnapshot, Error> {
+        let job = &self.job;
+        let client = &driver.client;
+        let complete_at = completeness::boundary_ms(&self.job, self.now_ms);
+        let mut source = snapshot::take(client, job, &self.topics, newest, complete_at).await?;
+
+        if let Some(newest) = newest {
+            source
+                .confirm_earlier_positions(client, job, (&driver.place, newest))
+                .await?;
+        }
+        if let Some(path) = &self.continue_at {
+            Box::pin(source.continue_replaced_topics(client, (job, newest), path, self.accept_gap))
+                .await?;
+        }
+        if self.accept_gap {
+            Box::pin(source.locate_gaps(client, job, newest, &self.skips)).await?;
+        }
+        check_one_registry(client, job, &source).await?;
+        Ok(source)
+    }
+
     /// Stores a plan that has the finished tasks of a dead run, if they still fit.
-    pub(super) async fn resumed_plan(
+    pub(super) async fn store_resumed_plan(
         &self,
         driver: &Driver,
         staging: &Staging,
-        ResumedRun { plan, newest, .. }: ResumedRun,
-    ) -> Result<(Plan, Option<Manifest>), Error> {
-        let done = finished(&driver.place, staging, &plan).await?;
+        dead: ResumedRun,
+    ) -> Result<PlannedRun, Error> {
+        let ResumedRun { plan, newest, .. } = dead;
+        let reports = finished(&driver.place, staging, &plan).await?;
+        let done = reports.into_keys().collect();
+
         // The claim served as the acknowledged write between the two reads of the newest run.
-        let (base, done) = (newest.as_ref(), done.into_keys().collect());
-        let now = self.plan(driver, Some(staging.paths()), base).await?;
-        if let Some(merged) = resumption::merge(&plan, &done, now, self.accepts_expiry(base)) {
+        let base = newest.as_ref();
+        let fresh_plan = self.plan(driver, Some(staging.paths()), base).await?;
+        if let Some(merged) = resumption::merge(&plan, &done, fresh_plan, self.accepts_expiry(base))
+        {
             staging.replace_plan(&merged).await?;
-            return Ok((merged, newest));
+            return Ok(PlannedRun {
+                plan: merged,
+                newest,
+            });
         }
+
         if !done.is_empty() {
             tracing::warn!(
                 "discarding the finished tasks of an earlier load: a log, its leader, the columns or --skip have changed since"
             );
         }
         staging.drop_plan().await?;
-        self.stored_plan(driver, staging).await
+        self.store_new_plan(driver, staging).await
     }
 
     /// Reads the newest run, plans, stores the plan and reads again, until the newest run is unchanged.
-    pub(super) async fn stored_plan(
+    pub(super) async fn store_new_plan(
         &self,
         driver: &Driver,
         staging: &Staging,
-    ) -> Result<(Plan, Option<Manifest>), Error> {
+    ) -> Result<PlannedRun, Error> {
         for _ in 0..MAX_PLANS {
             let newest = latest_manifest(&driver.place).await?;
             let plan = self
                 .plan(driver, Some(staging.paths()), newest.as_ref())
                 .await?;
             if !plan.is_worth_publishing() {
-                return Ok((plan, newest));
+                return Ok(PlannedRun { plan, newest });
             }
+
+            // An acknowledged write between the two reads proves that the manifest of the first is durable.
             staging.write_plan(&plan).await?;
             if is_still_newest(&driver.place, newest.as_ref().map(|run| run.number)).await? {
                 failpoint!("plan.settled");
-                return Ok((plan, newest));
+                return Ok(PlannedRun { plan, newest });
             }
             staging.drop_plan().await?;
         }

@@ -10,7 +10,7 @@ use loader_dataset::layout::{Layout, StagingLayout};
 use loader_store::{S3Settings, Stores};
 use loader_store::{StoreConfig, StorePath};
 
-use super::confirm_topics;
+use super::same_topics::confirm_topics;
 use crate::error::{Error, config, refused};
 use crate::job::EngineConfig;
 use crate::run::engine::attempts;
