@@ -1,23 +1,36 @@
-//! After seeded loads, rewinds, prunes, merges and erasures, every reader agrees with a model of the dataset.
+//! After seeded loads, retries, rewinds, prunes, merges and erasures, every reader agrees with a model of the dataset.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 
 use serde_json::Value;
+use test_support::{S3Kind, S3Server};
 
 use super::{HOUR_MS, PAST_MS, Server, audit, broker_with, directory, job, numbers, send};
 use crate::harness::{Job, Loaded, OurBroker, assert_success, seeds};
 use crate::rng::Rng;
 
 const DAYS: i64 = 4;
+const SETTINGS: &str = "[audit]\nkeep = '6d'\n[output.parquet]\nrow_group_rows = 2\n\
+                        [records]\nbad_records = 'reject'\n[limits]\nmax_rejected_percent = 100\n";
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Load,
+    /// A load that rejects the oldest day, and the retry that brings it in.
+    Retry,
     Rewind,
     PruneRuns,
     PruneDays,
     Merge,
     Erase,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Kind {
+    Plain,
+    Table,
+    Bucket,
 }
 
 /// The fate of a record whose run was not rewound.
@@ -36,26 +49,37 @@ struct Model {
     /// The age of each record in days. Its index is its offset and its column `n`.
     ages: Vec<i64>,
     rows: Vec<Row>,
+    /// The loads that were followed by a retry.
+    retried_runs: BTreeSet<u64>,
     /// The age above which rows are pruned.
     max_age: i64,
 }
 
 #[test]
 fn readers_agree_on_a_plain_dataset() {
-    (0..2).for_each(|seed| play(seed, false));
+    (0..2).for_each(|seed| play(seed, Kind::Plain));
 }
 
 #[test]
 fn readers_agree_on_a_table() {
-    (0..2).for_each(|seed| play(seed, true));
+    (0..2).for_each(|seed| play(seed, Kind::Table));
+}
+
+/// `tests/run` skips the modules of this name if it has no S3 server.
+mod buckets {
+    #[test]
+    fn readers_agree() {
+        super::play(2, super::Kind::Bucket);
+    }
 }
 
 #[test]
 #[ignore = "20 seeds; run: tests/long agreement [--seeds A..B]"]
 fn long_agreement() {
     for seed in seeds(0..20) {
-        play(seed, false);
-        play(seed, true);
+        play(seed, Kind::Plain);
+        play(seed, Kind::Table);
+        play(seed, Kind::Bucket);
     }
 }
 
@@ -84,7 +108,8 @@ fn by_run(lines: &str, field: &str) -> BTreeMap<u64, u64> {
     sums
 }
 
-fn play(seed: u64, is_table: bool) {
+fn play(seed: u64, kind: Kind) {
+    let is_table = kind != Kind::Plain;
     let broker = broker_with(&[]);
     let table = if is_table {
         keep(DAYS - 1)
@@ -92,14 +117,23 @@ fn play(seed: u64, is_table: bool) {
         String::new()
     };
     let mut model = Model {
-        job: job(&broker, &(table + "[audit]\nkeep = '6d'\n")),
+        job: job(&broker, &(table + SETTINGS)),
         broker,
         rng: Rng(seed),
         is_table,
         ages: Vec::new(),
         rows: Vec::new(),
+        retried_runs: BTreeSet::new(),
         max_age: DAYS - 1,
     };
+    let server = (kind == Kind::Bucket).then(|| S3Server::start(S3Kind::Minio).unwrap());
+    if let Some(server) = &server {
+        model.job.edit(&model.job.dataset, "s3://lake/model");
+        for (name, value) in server.variables() {
+            model.job.set(name, &value);
+        }
+    }
+
     let own = if is_table {
         Step::Merge
     } else {
@@ -108,7 +142,7 @@ fn play(seed: u64, is_table: bool) {
     let mut steps = [
         Step::Load,
         Step::Load,
-        Step::Load,
+        Step::Retry,
         Step::Rewind,
         Step::PruneDays,
         Step::Erase,
@@ -118,10 +152,7 @@ fn play(seed: u64, is_table: bool) {
     steps[1..].sort_by_cached_key(|_| model.rng.next());
     for (index, step) in steps.iter().enumerate() {
         model.take(*step);
-        model.compare(&format!(
-            "seed {seed}, table {is_table}: {:?}",
-            &steps[..=index]
-        ));
+        model.compare(&format!("seed {seed}, {kind:?}: {:?}", &steps[..=index]));
     }
     model.job.verify();
 }
@@ -130,9 +161,14 @@ impl Model {
     fn take(&mut self, step: Step) {
         let runs = Vec::from_iter(BTreeSet::from_iter(self.rows.iter().map(|row| row.run)));
         match step {
-            Step::Load => self.load(),
+            Step::Load => {
+                self.load("9d");
+            }
+            Step::Retry => self.reject_and_retry(),
             Step::Rewind => {
-                let to = self.rng.pick(&runs);
+                let mut complete_runs = runs;
+                complete_runs.retain(|run| !self.retried_runs.contains(run));
+                let to = self.rng.pick(&complete_runs);
                 self.job
                     .prints("rewind", &["--to", &to.to_string(), "--allow-erased"]);
                 self.rows.retain(|row| row.run <= to);
@@ -164,7 +200,7 @@ impl Model {
     }
 
     /// Loads two records of each day in any order, so that the files of different days overlap in their offsets.
-    fn load(&mut self) {
+    fn load(&mut self, max_past: &str) -> u64 {
         let names =
             Vec::from_iter((0..DAYS).map(|age| (age, format!("web{}-{age}/1", self.ages.len()))));
         let (mut order, mut records, mut seen) = (
@@ -183,17 +219,7 @@ impl Model {
         for (age, name) in &names {
             Server::new(&self.broker, name).count(time_ms(*age), 1..=2);
         }
-        let mut load = self.job.load_command(&[]);
-        if self.is_table {
-            // The table has to take records that are older than it keeps.
-            load.envs(
-                ["GROUPING__MAX_PAST", "ICEBERG__KEEP"]
-                    .map(|key| (format!("LOGFERRY__JOB__{key}"), "9d")),
-            );
-        }
-        let run = Loaded::from(load.output().unwrap()).expect(0).json["run"]
-            .as_u64()
-            .unwrap();
+        let run = self.publish(self.job.load_command(&[]), max_past);
         self.rows.resize(
             self.ages.len(),
             Row {
@@ -201,6 +227,44 @@ impl Model {
                 ..Row::default()
             },
         );
+        run
+    }
+
+    fn reject_and_retry(&mut self) {
+        let first = self.rows.len();
+        let load = self.load(&format!("{}h", 24 * (DAYS - 1)));
+        self.retried_runs.insert(load);
+
+        let mut retry = self.job.command("retry");
+        retry.arg("--json");
+        let run = self.publish(retry, "9d");
+        for (row, age) in self.rows.iter_mut().zip(&self.ages).skip(first) {
+            if *age == DAYS - 1 {
+                row.run = run;
+            }
+        }
+    }
+
+    /// Runs a command that takes records up to an age, and returns the number of its run.
+    fn publish(&self, mut command: Command, max_past: &str) -> u64 {
+        command.env("LOGFERRY__JOB__GROUPING__MAX_PAST", max_past);
+        if self.is_table {
+            // The table has to take records that are older than it keeps.
+            command.env("LOGFERRY__JOB__ICEBERG__KEEP", "9d");
+        }
+        let published = Loaded::from(command.output().unwrap()).expect(0);
+        published.json["run"].as_u64().unwrap()
+    }
+
+    /// Returns the column `n` of the rows that pass a filter.
+    fn select(&self, filter: &str) -> Vec<u64> {
+        let statement = format!("select n from job where {filter} order by n");
+        let answer = self.job.sql(&["--no-tail"], &statement).output().unwrap();
+        assert_success(&answer);
+        let answer = String::from_utf8(answer.stdout).unwrap();
+        objects(&answer)
+            .map(|row| row["n"].as_u64().unwrap())
+            .collect()
     }
 
     fn prune_days(&mut self) {
@@ -227,14 +291,14 @@ impl Model {
             live.push(n);
             *of_run.entry(row.run).or_default() += 1;
         }
-        let answer = job
-            .sql(&["--no-tail"], "select n from job order by n")
-            .output()
-            .unwrap();
-        assert_success(&answer);
-        let answer = String::from_utf8(answer.stdout).unwrap();
-        let selected = Vec::from_iter(objects(&answer).map(|row| row["n"].as_u64().unwrap()));
-        assert_eq!(selected, live, "sql, {what}");
+        assert_eq!(self.select("true"), live, "sql, {what}");
+
+        let third = self.rows.len() as u64 / 3;
+        let filter = format!("n >= {third} and _offset < 2 * {third}");
+        let mut middle = live.clone();
+        middle.retain(|n| (third..2 * third).contains(n));
+        assert_eq!(self.select(&filter), middle, "{filter}, {what}");
+
         assert_eq!(
             by_run(&job.prints("history", &["--json"]), "live_rows"),
             of_run,

@@ -149,7 +149,7 @@ fn random_changes_of_a_growing_topic_equal_their_model() {
     for seed in seeds(0..2) {
         let (table, mut random) = (
             fixture(&format!(
-                "{DEBEZIUM}[limits]\nmax_offsets_per_partition = 15\n"
+                "{DEBEZIUM}[limits]\nmax_offsets_per_partition = 15\n[output.parquet]\nrow_group_rows = 3\n"
             )),
             Rng(seed),
         );
@@ -188,6 +188,15 @@ fn random_changes_of_a_growing_topic_equal_their_model() {
             if round % 2 == 0 {
                 while table.job.load().expect(0).manifest().is_object() {}
                 table.assert_current(&json!(Vec::from_iter(&model)));
+
+                let first = 5 + 2 * round;
+                let statement = format!(
+                    "select text from job_current where id >= {first} and id < {first} + 6 order by id"
+                );
+                let expected = model
+                    .range(first..first + 6)
+                    .map(|(_, text)| json!({"text": text}).to_string() + "\n");
+                assert_eq!(table.query(&[], &statement), expected.collect::<String>());
             }
         }
     }

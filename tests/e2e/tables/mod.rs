@@ -17,6 +17,7 @@ mod missing_runs;
 mod owner;
 mod readers;
 mod rewind;
+mod skipping;
 mod types;
 mod undone_erasures;
 

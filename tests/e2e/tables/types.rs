@@ -67,6 +67,32 @@ fn columns(has_spark: bool) -> Vec<(&'static str, Value)> {
     columns
 }
 
+/// Asserts that a filter for each value of each ordered column finds all its rows.
+fn assert_skipping_loses_nothing(table: &Fixture, columns: &[(&str, Value)]) {
+    let mut counts = Vec::new();
+    for (at, (kind, values)) in columns.iter().enumerate() {
+        for value in values.as_array().unwrap() {
+            let text = value.to_string().replace('"', "'");
+            let literal = match *kind {
+                "int32" | "int64" | "string" | "date" => text,
+                "timestamp_ms" | "local_timestamp_ms" => format!("to_timestamp_millis({text})"),
+                "timestamp_us" | "local_timestamp_us" => format!("to_timestamp_micros({text})"),
+                _ if kind.starts_with("decimal") => format!("cast({text} as {kind})"),
+                _ => continue,
+            };
+            counts.push(format!(
+                "select 'c{at}' as name, count(*) as n from job where c{at} = {literal}"
+            ));
+        }
+    }
+    // Two of the twelve rows are null.
+    let statement = format!(
+        "select name from ({}) group by name having sum(n) <> 10",
+        counts.join(" union all ")
+    );
+    assert_eq!(table.query(&["--no-tail"], &statement), "");
+}
+
 /// Returns the number of filters that were compared.
 fn compare(has_spark: bool) -> u64 {
     let columns = columns(has_spark);
@@ -116,6 +142,7 @@ fn compare(has_spark: bool) -> u64 {
             job.load().expect(0);
         }
     }
+    assert_skipping_loses_nothing(&table, &columns);
     let mut filters = 0;
     for is_merged in [false, true] {
         if is_merged {

@@ -1,0 +1,92 @@
+//! A filter skips a table's files and row groups, and that changes no answer.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use super::current::CURRENT;
+use super::{Fixture, TABLE};
+use crate::harness::{assert_has, events, files_below};
+
+/// Overwrites the pages of each row group whose ids exclude the given one, and prints how many groups there are.
+const DAMAGE_OTHER_GROUPS: &str = "
+import sys, pyarrow.parquet as pq
+footer = pq.read_metadata(sys.argv[1])
+with open(sys.argv[1], 'r+b') as file:
+    for group in map(footer.row_group, range(footer.num_row_groups)):
+        ids = group.column(footer.schema.names.index('id'))
+        if not ids.statistics.min <= int(sys.argv[2]) <= ids.statistics.max:
+            file.seek(ids.dictionary_page_offset or ids.data_page_offset)
+            file.write(bytes(ids.total_compressed_size))
+print(footer.num_row_groups)";
+
+impl Fixture {
+    /// Asserts how many files a filter opens, and the one row that it finds.
+    #[track_caller]
+    fn assert_lookup(&self, filter: &str, files: usize, n: u64) {
+        let statement = format!("select n from job where {filter}");
+        let plan = self.query(&["--no-tail"], &format!("explain {statement}"));
+        assert_has(&plan, &format!("files={files},"));
+        assert_eq!(
+            self.query(&["--no-tail"], &statement).trim(),
+            json!({"n": n}).to_string()
+        );
+    }
+}
+
+#[test]
+fn a_lookup_opens_one_of_a_tables_24_files() {
+    let table = Fixture::new(TABLE);
+    table.broker.add(&events(0, 120_000, 5_000));
+    table.job.load().expect(0);
+
+    table.assert_lookup("_offset = 60001", 1, 60_001);
+    table.assert_lookup("n = 60001", 1, 60_001);
+    table.assert_lookup("abs(n) = 60001", 24, 60_001);
+}
+
+#[test]
+fn bounds_follow_columns_whose_names_were_swapped() {
+    let table = Fixture::in_rest_catalog(
+        "[grouping]\n[schema]\ncolumns = [{name='n', type='int32'}, {name='m', type='int32'}]\n",
+    );
+    for n in 1..4 {
+        table.broker.add(&[json!({"n": n, "m": -n})]);
+        table.job.load().expect(0);
+    }
+    for (old, new) in [("n", "x"), ("m", "n"), ("x", "m")] {
+        table.ask(&json!(["rename", old, new]));
+    }
+    table.ask(&json!(["widen", "m"]));
+
+    // The job's names stay those of its runs, also in a file that another engine writes with the table's names.
+    table.assert_lookup("n = 2", 1, 2);
+    table.ask(&json!(["compact"]));
+    table.assert_lookup("n = 2 and m = -2", 1, 2);
+}
+
+#[test]
+fn a_key_is_found_in_one_row_group_despite_deletes_before_it() {
+    let table = Fixture::new(&format!(
+        "{TABLE}{CURRENT}[output.parquet]\nrow_group_rows = 10\n"
+    ));
+    let rows = (100..340).map(|id| format!("{id}|{}", json!({"id": id})));
+    table.broker.add_keyed(0, &rows.collect::<Vec<_>>());
+    table.job.load().expect(0);
+    let mut files = files_below(&Path::new(&table.job.dataset).join("_current"));
+    files.retain(|file| file.extension().is_some_and(|end| end == "parquet"));
+    assert_eq!(files.len(), 1);
+
+    // In its row group, 221 has the position that 101 has in the file.
+    table.broker.add_keyed(0, &["101|", "222|"]);
+    table.job.load().expect(0);
+    let groups =
+        test_support::python().run(DAMAGE_OTHER_GROUPS, &[files[0].to_str().unwrap(), "221"]);
+    assert_eq!(groups.unwrap().trim(), "24");
+
+    let lookup = |id: u64| format!("select id from job_current where id = {id}");
+    assert_eq!(table.query(&[], &lookup(221)), "{\"id\":221}\n");
+    assert_eq!(table.query(&[], &lookup(222)), "");
+    let in_damaged_group = table.job.sql(&[], &lookup(230)).output().unwrap();
+    assert!(!in_damaged_group.status.success());
+}
