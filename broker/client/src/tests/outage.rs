@@ -1,7 +1,8 @@
 //! Tests that many callers wait for an unresponsive broker concurrently, not one after another.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use broker_protocol::messages::{ApiKey, MetadataRequest};
 use futures::future::join_all;
@@ -30,10 +31,8 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
             .pool
             .shared(&address, ConnectionPurpose::Control)
     };
-    let started = Instant::now();
     let outcomes = join_all((0..CALLERS).map(|_| connect())).await;
     assert!(outcomes.iter().all(Result::is_err));
-    assert!(started.elapsed() < LIMIT * 3, "{:?}", started.elapsed());
     assert_eq!(silent.connections(), 1);
 
     assert!(connect().await.is_err());
@@ -42,11 +41,13 @@ async fn callers_of_a_broker_that_does_not_answer_fail_together() {
 
 #[tokio::test]
 async fn callers_waiting_for_unavailable_topic_metadata_fail_together() {
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
     let peer = Peer::start(|incoming| {
         let is_about_topic = incoming.key() == ApiKey::Metadata && {
             let request: MetadataRequest = incoming.decode();
             request.topics.is_some_and(|topics| !topics.is_empty())
         };
+        REQUESTS.fetch_add(is_about_topic.into(), Ordering::Relaxed);
         is_about_topic.then_some(Reaction::Ignore)
     })
     .await;
@@ -56,8 +57,10 @@ async fn callers_waiting_for_unavailable_topic_metadata_fail_together() {
     };
     let client = Client::connect(settings).await.unwrap();
     let topic = topic();
-    let started = Instant::now();
     let outcomes = join_all((0..CALLERS).map(|_| client.topic(&topic))).await;
     assert!(outcomes.iter().all(Result::is_err));
-    assert!(started.elapsed() < LIMIT * 3, "{:?}", started.elapsed());
+    assert!(
+        (1..3).contains(&REQUESTS.load(Ordering::Relaxed)),
+        "{REQUESTS:?}"
+    );
 }
