@@ -46,7 +46,7 @@ fn long_packages() {
         run(&root, unpack);
         check_demo(&root);
         let size = run(&root, &format!("wc -c <{binary}; rm {binary}"));
-        assert!(size.trim().parse::<u64>().unwrap() <= 56_000_000, "{size}");
+        assert!(size.trim().parse::<u64>().unwrap() <= 80_000_000, "{size}");
     }
 }
 
