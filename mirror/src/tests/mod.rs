@@ -1,4 +1,4 @@
-//! Tests faults that cannot be triggered on demand in real sources and targets. See `tests/e2e/mirror.rs` for
+//! Tests faults that cannot be triggered on demand in real sources and targets. See `tests/e2e/mirror/mod.rs` for
 //! tests with real ones.
 
 mod source;

@@ -20,8 +20,8 @@ use tokio::runtime::Runtime;
 
 use super::*;
 use crate::harness::{assert_success, pause, spawn};
+use crate::mirror::process::Process;
 use crate::mirror::{end_of, records_of};
-use crate::mirror_process::Process;
 
 const PARTITIONS: i32 = 2;
 /// The records of each producer in each beat.

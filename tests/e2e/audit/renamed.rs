@@ -11,9 +11,9 @@ use super::sites::{Right, WITH_ACLS, open_up, restrict};
 use super::*;
 use crate::datacentres::{blocks_of, renaming, run};
 use crate::harness::{assert_has, assert_success, catching, list, pause, seeds, spawn};
+use crate::mirror::load::cluster_id;
+use crate::mirror::process::Process;
 use crate::mirror::{end_of, wait_for};
-use crate::mirror_load::cluster_id;
-use crate::mirror_process::Process;
 use crate::rng::Rng;
 
 /// Returns each topic's name and verdict, and the tier of its first finding.

@@ -12,8 +12,8 @@ use test_support::{random_topic, zookeeper};
 
 use super::*;
 use crate::harness::assert_success;
+use crate::mirror::process::Process;
 use crate::mirror::{end_of, wait_for};
-use crate::mirror_process::Process;
 
 /// Settings under which everything is allowed until a topic has ACLs.
 pub(crate) const WITH_ACLS: &[(&str, &str)] = &[(

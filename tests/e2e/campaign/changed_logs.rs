@@ -11,9 +11,9 @@ use rustix::process::Signal;
 use test_support::{Kafka, KafkaOptions, TransactionEnd, random_topic, wait_until, zookeeper};
 
 use crate::harness::{Job, OurBroker, assert_success, catching, logferry, now_ms, pause, seeds};
+use crate::mirror::load::cluster_id;
+use crate::mirror::process::Process;
 use crate::mirror::{PATIENCE, block_on, connect, end_of};
-use crate::mirror_load::cluster_id;
-use crate::mirror_process::Process;
 use crate::rng::Rng;
 
 #[derive(Debug, Clone, Copy)]

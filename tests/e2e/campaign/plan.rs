@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_support::{Fault, TransactionEnd};
 
-use crate::kills::STEPS;
+use crate::commit::kills::STEPS;
 use crate::rng::Rng;
 
 /// A kind of fault.

@@ -90,7 +90,7 @@ impl<'a> Run<'a> {
     /// Runs all steps, calling `done` after each, then verifies the dataset. Returns the number of records.
     pub(super) fn all(&mut self, mut done: impl FnMut(usize, &Step, &Outcome)) -> u64 {
         let plan = self.plan;
-        // The model of a table's snapshots knows no retries. `crate::retry` has a campaign for those.
+        // The model of a table's snapshots knows no retries. `crate::maintenance::retry` has a campaign for those.
         self.ledger.has_old_times = self.table.is_none();
         // The files of a table leave their runs, so its snapshots are checked instead.
         let watch = self.table.is_none().then(|| match plan.on_hdfs {

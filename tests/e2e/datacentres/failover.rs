@@ -6,8 +6,8 @@ use broker_client::{ProducerConfig, ProducerRecord};
 use tokio::runtime::Runtime;
 
 use super::*;
+use crate::mirror::groups::{commit, offsets};
 use crate::mirror::{connect, end_of};
-use crate::mirror_groups::{commit, offsets};
 
 #[test]
 #[expect(

@@ -13,15 +13,15 @@ use test_support::wait_until;
 use crate::harness::{
     Job, Loaded, OurBroker, assert_has, assert_success, events, logferry, produce,
 };
+use crate::mirror::load::cluster_id;
+use crate::mirror::process::{self, Process};
 use crate::mirror::{PATIENCE, wait_for};
-use crate::mirror_load::cluster_id;
-use crate::mirror_process::{self, Process};
 
 /// Returns the file of a mirror that renames all topics.
 pub(crate) fn renaming(source: &str, target: &str, rule: &str) -> String {
     format!(
         "{}rename = '{rule}'\n",
-        mirror_process::file(source, target, &["*"], "")
+        process::file(source, target, &["*"], "")
     )
 }
 

@@ -38,7 +38,7 @@ fn a_name_that_is_taken_too_long_or_changed_stops_only_its_topic() {
             "must be a name that contains {topic}",
         ),
     ] {
-        let (output, said) = mirror_process::run(
+        let (output, said) = process::run(
             &["check"],
             &renaming(&source.address, &offline.address, rule),
         );
@@ -90,7 +90,7 @@ fn a_chain_of_renames_keeps_its_origin_and_is_never_copied_back() {
     assert_eq!(job.select("_cluster")[0][0], cluster_id(&dc1.address));
     assert_has(&job.prints("schema", &["--ddl", "hive"]), "`t`");
 
-    let (_, said) = mirror_process::run(
+    let (_, said) = process::run(
         &["check"],
         &renaming(&world.address, &dc1.address, "world.{topic}"),
     );

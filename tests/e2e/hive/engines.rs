@@ -8,8 +8,8 @@ use test_support::{Metastore, MetastoreOptions, Python, jars};
 use super::files::{AVRO, HIVE_3, avro_tables_spell_names_as_their_files_do};
 use super::types::reads_every_type;
 use super::{Shown, all_scenarios, hive};
-use crate::filtered_reads::FilteredDataset;
 use crate::harness::{assert_has, assert_success};
+use crate::load::filtered_reads::FilteredDataset;
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/hive/programs");
 /// Set in the copy of a test that runs in its own network namespace.

@@ -4,8 +4,8 @@ use std::fs;
 
 use test_support::{kafka, python, random_topic};
 
-use crate::flights::{BY_DAY, json_lines, schema};
 use crate::harness::{Job, OurBroker, assert_success, create_topic, produce, seeds};
+use crate::load::flights::{BY_DAY, json_lines, schema};
 use crate::rng::Rng;
 
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/sql");

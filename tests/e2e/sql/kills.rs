@@ -8,8 +8,8 @@ use test_support::{kafka, random_topic, wait_until};
 
 use super::{Running, printed, rows, sql, while_repeating};
 use crate::harness::{Job, OurBroker, assert_success, create_topic, now_ms, pause, produce, seeds};
+use crate::mirror::process;
 use crate::mirror::{PATIENCE, end_of};
-use crate::mirror_process;
 use crate::rng::Rng;
 
 const KEYS: u64 = 5;
@@ -272,7 +272,7 @@ fn check_outage(target: &str, outage: Duration) {
     let produce = |_| originals.produce("VIEWS", "id", (0..10).map(|id| json!({"id": id})));
     produce(0);
     let mut mirror =
-        mirror_process::Process::start(&source.address, target, &[&copies.expand("VIEWS")], "");
+        process::Process::start(&source.address, target, &[&copies.expand("VIEWS")], "");
     let has_rows = |name: &str, least: u64| {
         let count = copies
             .sql(

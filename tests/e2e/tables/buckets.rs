@@ -423,7 +423,7 @@ fn a_current_state_table_and_a_backup_live_in_a_bucket() {
         &Fixture::new(&[SHORT_LEASE, TABLE, super::current::CURRENT].concat())
             .in_bucket(&server, "changes"),
     );
-    let mut backup = Fixture::new(crate::restore::RAW).in_bucket(&server, "backup");
+    let mut backup = Fixture::new(crate::maintenance::restore::RAW).in_bucket(&server, "backup");
     backup.load_runs(2);
     assert_eq!(
         backup.run("restore", &["--into=copy"]).expect(0).json["records"],

@@ -48,7 +48,11 @@ impl Campaign<'_> {
         let (command, steps) = match random.below(10) {
             0..5 => (
                 self.fixture.add().load_command(&[]),
-                [LOAD_STEPS, random.pick(&[&[][..], crate::kills::STEPS])].concat(),
+                [
+                    LOAD_STEPS,
+                    random.pick(&[&[][..], crate::commit::kills::STEPS]),
+                ]
+                .concat(),
             ),
             5..7 => (
                 self.fixture.command("maintain", &[]),
@@ -71,7 +75,7 @@ impl Campaign<'_> {
                 (
                     self.fixture
                         .command("rewind", &["--to", &to, "--allow-erased"]),
-                    crate::rewind::STEPS.to_vec(),
+                    crate::maintenance::rewind::STEPS.to_vec(),
                 )
             }
         };

@@ -3,8 +3,8 @@
 use test_support::{RestCatalog, S3Server};
 
 use super::minio;
-use crate::guides::{Shell, blocks};
 use crate::harness::{assert_has, events};
+use crate::manual::guides::{Shell, blocks};
 use crate::tables::Fixture;
 
 #[test]

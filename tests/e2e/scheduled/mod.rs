@@ -1,0 +1,6 @@
+//! Loads that run for days and years without a person.
+
+mod daily_jobs;
+mod day_of_cron;
+pub(crate) mod unattended;
+mod year;

@@ -1,0 +1,5 @@
+//! Faults of local disks and HDFS.
+
+mod failover;
+mod faults;
+mod hdfs_faults;
