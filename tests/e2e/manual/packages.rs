@@ -51,12 +51,10 @@ fn long_packages() {
 }
 
 #[test]
-fn the_readme_loads_a_topic() {
+fn the_readme_loads_resumes_and_mirrors_a_topic() {
     let readme = include_str!("../../../README.md");
-    let tour = readme
-        .split("\n## ")
-        .find(|part| part.starts_with("Load a topic"));
-    let blocks = tour.unwrap().split("```sh\n").skip(1);
+    let (tour, _) = readme.split_once("\n## Ask anything").unwrap();
+    let blocks = tour.split("```sh\n").skip(1);
     let script: String = blocks
         .filter_map(|block| block.split("```").next())
         .collect();
@@ -64,9 +62,11 @@ fn the_readme_loads_a_topic() {
     std::fs::copy(env!("CARGO_BIN_EXE_logferry"), bin.path().join("logferry")).unwrap();
     let root = Root::debian().unwrap();
     root.add(bin.path(), "/usr/local/bin").unwrap();
-    let printed = run(&root, &format!("{script}kill $!"));
+    let printed = run(&root, &script);
     assert_has(&printed, "run=000001: 1000 rows");
     assert_has(&printed, "healthy: every offset");
+    assert_has(&printed, "run=000002: 500 rows");
+    assert_has(printed.lines().last().unwrap(), "user_id");
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn long_sql_frames_read_the_arrow_stream() {
 fn the_readme_asks_its_questions() {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
     let readme = include_str!("../../../README.md");
-    let [fill, load, ask] = blocks(readme, "sh")[..] else {
+    let [fill, load, .., ask] = blocks(readme, "sh")[..] else {
         panic!("the README has other blocks");
     };
     let (_, fill) = fill.split_once("&\n").unwrap();
