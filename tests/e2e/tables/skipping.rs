@@ -90,3 +90,21 @@ fn a_key_is_found_in_one_row_group_despite_deletes_before_it() {
     let in_damaged_group = table.job.sql(&[], &lookup(230)).output().unwrap();
     assert!(!in_damaged_group.status.success());
 }
+
+#[test]
+fn a_cast_that_changes_the_order_skips_nothing() {
+    for kind in ["", TABLE] {
+        let dataset = Fixture::new(&format!("[grouping]\n{kind}"));
+        let times = [
+            "2026-01-01T20:00:00Z",
+            "2026-01-02T03:00:00Z",
+            "2026-01-02T21:00:00Z",
+        ];
+        let rows = (-1..).zip(times).map(|(n, ts)| json!({"n": n, "ts": ts}));
+        dataset.broker.add(&rows.collect::<Vec<_>>());
+        dataset.job.load().expect(0);
+
+        dataset.assert_lookup("cast(ts as time) < time '04:00:00'", 1, 0);
+        dataset.assert_lookup("try_cast(n as boolean) < true", 1, 0);
+    }
+}

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{Array as _, ArrayRef, BooleanArray, Int64Array, UInt64Array};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{Field, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
 use datafusion::catalog::Session;
+use datafusion::common::tree_node::TreeNode as _;
 use datafusion::common::{Column, DFSchema, ScalarValue};
-use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::utils::conjunction;
+use datafusion::logical_expr::{Cast, Expr, ExprSchemable as _, TryCast};
 use datafusion::physical_optimizer::pruning::{
     PruningPredicate, PruningPredicateBuilder, PruningStatistics,
 };
@@ -64,8 +65,11 @@ impl Pruner {
     pub(super) fn new(state: &dyn Session, schema: &SchemaRef, filters: &[Expr]) -> Self {
         let predicate = || {
             let columns = DFSchema::try_from(Arc::clone(schema)).ok()?;
+            let usable = filters
+                .iter()
+                .filter(|filter| !has_reordering_cast(filter, &columns));
             let filter = state
-                .create_physical_expr(conjunction(filters.to_vec())?, &columns)
+                .create_physical_expr(conjunction(usable.cloned())?, &columns)
                 .ok()?;
             let builder = PruningPredicateBuilder::new().with_file_schema(Arc::clone(schema));
             builder.try_build(filter).ok().map(Arc::new)
@@ -99,6 +103,31 @@ impl Pruner {
         });
         verdicts.unwrap_or_else(|| vec![true; count])
     }
+}
+
+/// `DataFusion` casts a column's bounds, and takes them for bounds of the cast values. Those of `cast(ts as time)` are not.
+fn has_reordering_cast(filter: &Expr, columns: &DFSchema) -> bool {
+    let found = filter.exists(|part| match part {
+        Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) => Ok(may_reorder(
+            &expr.get_type(columns)?,
+            &part.get_type(columns)?,
+        )),
+        _ => Ok(false),
+    });
+    found.unwrap_or(true)
+}
+
+fn may_reorder(from: &DataType, to: &DataType) -> bool {
+    let is_quantity = |kind: &DataType| {
+        kind.is_numeric()
+            || matches!(
+                kind,
+                DataType::Timestamp(..) | DataType::Date32 | DataType::Date64
+            )
+    };
+    // Between text and another type, `DataFusion` itself uses no bounds.
+    let is_safe = from.is_string() || to.is_string() || (is_quantity(from) && is_quantity(to));
+    !is_safe
 }
 
 /// Returns the part of `range` that is left after cutting off both ends as far as they cannot match.
