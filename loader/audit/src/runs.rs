@@ -67,15 +67,27 @@ pub(crate) struct PrunedSpans {
     pub(crate) spans: BTreeMap<(String, i32), (RangeSet, RangeSet)>,
 }
 
+/// The data files that hold each load's records, by the load's uuid. A file comes with true if it was pruned.
+type FilesByLoad = BTreeMap<Uuid, Vec<(PublishedFile, bool)>>;
+
+/// Adds a run's files. A retry has no offsets of its own, so its rows count for the loads that rejected them.
+fn add_data_files(by_load: &mut FilesByLoad, run: LiveRun) {
+    for (files, is_pruned) in [(run.pruned, true), (run.files, false)] {
+        for file in files.into_iter().filter(|file| file.kind == FileKind::Data) {
+            let load = run.manifest.origin_of(file.task).run.uuid;
+            by_load.entry(load).or_default().push((file, is_pruned));
+        }
+    }
+}
+
 impl PrunedSpans {
-    fn of(run: &LiveRun, before_ms: i64) -> Self {
+    fn of(files: &[(PublishedFile, bool)], before_ms: i64) -> Self {
         let mut spans = BTreeMap::<_, (RangeSet, RangeSet)>::new();
-        for (files, is_pruned) in [(&run.pruned, true), (&run.files, false)] {
-            let data = files.iter().filter(|file| file.kind == FileKind::Data);
-            for range in data.flat_map(|file| &file.ranges) {
+        for (file, is_pruned) in files {
+            for range in &file.ranges {
                 let key = (range.topic.to_string(), range.partition);
                 let (pruned, kept) = spans.entry(key).or_default();
-                let set = if is_pruned { pruned } else { kept };
+                let set = if *is_pruned { pruned } else { kept };
                 set.add(unsigned(range.start)..unsigned(range.end));
             }
         }
@@ -202,17 +214,24 @@ impl DatasetDigest {
 
     /// Reads the runs again whose boundary has moved. Returns true if there was one.
     async fn note_prunes(&mut self, snapshot: &Snapshot<'_>) -> Result<bool, Error> {
-        let (mut known, mut has_changed) = (std::mem::take(&mut self.pruned), false);
-        for run in self.runs.iter().filter(|run| !run.is_pruned) {
+        let mut known = std::mem::take(&mut self.pruned);
+        let mut has_changed = false;
+        let mut files = FilesByLoad::new();
+
+        // The newest come first, so that a load finds the files of its retries.
+        for run in self.runs.iter().rev().filter(|run| !run.is_pruned) {
             let number = RunNumber(run.number);
             let Some(before_ms) = snapshot.pruned_before_ms(number, run.planned_ms) else {
                 continue;
             };
             let pruned = match known.remove(&run.uuid) {
-                Some(pruned) if pruned.before_ms == before_ms => pruned,
+                Some(pruned) if pruned.before_ms == before_ms && !files.contains_key(&run.uuid) => {
+                    pruned
+                }
                 _ => {
                     has_changed = true;
-                    PrunedSpans::of(&snapshot.run(number, RunState::Published).await?, before_ms)
+                    add_data_files(&mut files, snapshot.run(number, RunState::Published).await?);
+                    PrunedSpans::of(&files.remove(&run.uuid).unwrap_or_default(), before_ms)
                 }
             };
             self.pruned.insert(run.uuid, pruned);

@@ -252,8 +252,12 @@ impl Model {
             // The table has to take records that are older than it keeps.
             command.env("LOGFERRY__JOB__ICEBERG__KEEP", "9d");
         }
-        let published = Loaded::from(command.output().unwrap()).expect(0);
-        published.json["run"].as_u64().unwrap()
+        let report = Loaded::from(command.output().unwrap()).expect(0).json;
+        report
+            .get("run")
+            .unwrap_or(&report["published"])
+            .as_u64()
+            .unwrap()
     }
 
     /// Returns the column `n` of the rows that pass a filter.
