@@ -27,6 +27,16 @@
 //! errors, and permanent ones are not retried.
 //!
 //! Not supported: the group protocol of KIP-848, fetch sessions, fetching from followers.
+//!
+//! The modules:
+//! - `range`, `fetch`, `fetch_size`, `frame_buffers`, `read_ahead`, `aborted`, `stream`: reading ranges; a blocking
+//!   iterator over records.
+//! - `consumer`, `assignment`, `position`: a group member; its partitions; their bounds.
+//! - `producer`, `audit`: batching, partitioning, retries, transactions; audit headers and counts.
+//! - `metadata`, `pool`, `single_flight`, `connection`, `backoff`, `tls`, `sasl`: leaders, connections, retries,
+//!   security.
+//! - `manage`: groups, ACLs, quotas, users and transactions for operators; the lists that ACLs may shorten.
+//! - `peer`, `replicas`, `zookeeper`: requests between brokers; reassignments; sessions, and the paper's consumers.
 
 mod aborted;
 mod admin;

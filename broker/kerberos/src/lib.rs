@@ -6,6 +6,9 @@
 //!
 //! The library is loaded on first use, so the program starts without it. With a keytab, tickets stay in this
 //! process's memory and the library renews them. Every call of a client may wait for the KDC: make it on a blocking thread.
+//!
+//! The modules:
+//! - `login`, `keytab`, `sasl`, `server`, `gss`: tickets; both sides of SASL GSSAPI; the calls into the library.
 
 mod error;
 mod gss;

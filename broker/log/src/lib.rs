@@ -17,6 +17,14 @@
 //! Batches are stored and returned byte for byte; only the base offset, the leader epoch and, for log append
 //! time, the timestamp are stamped. This crate does not wait, read a clock, or spawn threads (except in
 //! [`LogDir`]).
+//!
+//! The modules:
+//! - `partition_log`, `append`, `segment`, `index`: one partition on disk.
+//! - `recovery`, `scan`, `repair`, `log_dir`, `checkpoints`: startup checks; replacing a damaged batch; all
+//!   partitions of a directory.
+//! - `producer_state`, `snapshots`, `transactions`: idempotent producers; open and aborted transactions.
+//! - `retention`, `compaction`, `flush_policy`: deleting and flushing.
+//! - `disk`: all file system access; `disk/faulty.rs` injects faults.
 
 mod append;
 mod checkpoint;

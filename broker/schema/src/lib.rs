@@ -4,6 +4,9 @@
 //! SchemaBundle: a text and the texts that it refers to ─► ParsedSchema ─► can this reader read that writer?
 //! ```
 //! This crate is internal, and does no I/O. Only the items that other crates re-export are a stable interface.
+//!
+//! The modules:
+//! - `bundle`, `protobuf`, `json_schema`: a schema in any language; Protobuf's bytes; the rules between two schemas.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

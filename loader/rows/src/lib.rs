@@ -7,6 +7,8 @@
 //! [`columns`] describes the columns, infers them from records and says how they may change.
 //! [`filter`] leaves records out, and [`privacy`] fields; [`aliases`] lets both follow a renamed field.
 //! [`untaken`] counts everything in the records that did not reach a column.
+//! For stored rows, `conform` gives them other columns, `erasure` finds values in them, `current` keeps one for each key,
+//! and `raw_records` turns them back into records.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
 //! records and settings always give the same bytes.

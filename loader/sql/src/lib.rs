@@ -9,7 +9,7 @@
 //!
 //! Each module imports only those before it: `error`, `expressions`, `rows`, `observer`, `settings`, `json`, `spill`,
 //! `statement`, `table`, `catalog`, `pitfalls`, `planner`, `overflow`, `in_subqueries`, `short_circuits`,
-//! `zoned_results`, `context`, `answer`, `stream`, `engine`.
+//! `intervals`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -17,6 +17,12 @@
 //!
 //! **Cancel safety**, for all methods: dropping the future of a read is harmless. Dropping the future of a
 //! change does not undo it: it has happened, has not, or still may, as with [`Error::OutcomeUnknown`].
+//!
+//! The modules:
+//! - `local`, `hdfs`, `error`, `retry`, `ops`: the stores; the outcome of a failed call; retries; atomic writes.
+//! - `hdfs/namenodes`, `hdfs/access`, `hdfs/tokens`: failover; Kerberos and its mistakes; delegation tokens.
+//! - `s3`: buckets: settings, clients, uploads and errors.
+//! - `conformance`, `faulty`: tests that every store passes; fault injection.
 
 use std::ops::Range;
 use std::path::PathBuf;
