@@ -255,7 +255,7 @@ impl Model {
         let report = Loaded::from(command.output().unwrap()).expect(0).json;
         report
             .get("run")
-            .unwrap_or(&report["published"])
+            .unwrap_or_else(|| &report["published"])
             .as_u64()
             .unwrap()
     }
