@@ -80,7 +80,7 @@ def unlink_hidden(crate: Json) -> None:
         kind, inner = tagged(item["inner"])
         if kind not in ("module", "impl", "trait", "struct", "enum"):
             continue
-        shape, content = tagged(inner["kind"]) if kind == "struct" else (None, None)
+        shape, content = tagged(inner["kind"]) if kind == "struct" else ("", {})
         for parent in [inner, content] if shape == "plain" else [inner]:
             for members in parent.keys() & {"items", "impls", "fields", "variants"}:
                 if hidden.intersection(parent[members]):
