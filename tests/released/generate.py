@@ -23,6 +23,7 @@ fn any<T>() -> T {{ loop {{}} }}
 # below a module. Anything else is taken from its crate's root, or in the standard library from its first module.
 FOREIGN_MODULES = {
     "futures::future": "futures::future",
+    "jiff::civil": "jiff::civil",
     "jiff::tz": "jiff::tz",
     "parquet::column::page_store": "parquet::column::page_store",
     "parquet::errors": "parquet::errors",
