@@ -25,6 +25,7 @@
 pub mod ancestry;
 pub mod catalog;
 pub mod commit;
+mod decimal;
 pub mod deletes;
 mod error;
 pub mod evolution;

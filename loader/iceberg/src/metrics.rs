@@ -120,13 +120,7 @@ fn bounds<'a>(
                 Bound::Number(i64::from_le_bytes(bytes.try_into().ok()?).into(), width)
             }
             Statistics::FixedLenByteArray(_) if is_decimal => {
-                let sign = i128::from(bytes.first()?.cast_signed() >> 7);
-                Bound::Number(
-                    bytes
-                        .iter()
-                        .fold(sign, |sum, byte| sum << 8 | i128::from(*byte)),
-                    0,
-                )
+                Bound::Number(crate::decimal::unscaled(bytes)?, 0)
             }
             Statistics::ByteArray(_) if bytes.len() <= MAX_BOUND_BYTES => Bound::Bytes(bytes),
             _ => return None,

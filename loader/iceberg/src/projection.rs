@@ -231,11 +231,7 @@ fn repeated(value: &Datum, data_type: &DataType, rows: usize) -> Option<ArrayRef
             Arc::new(FixedSizeBinaryArray::try_from_iter(repeat_n(bytes, rows)).ok()?)
         }
         (Bytes(bytes), DataType::Decimal128(..)) => {
-            let (first, rest) = bytes.split_first()?;
-            let high = i128::from(first.cast_signed());
-            let unscaled = rest
-                .iter()
-                .fold(high, |high, byte| high << 8 | i128::from(*byte));
+            let unscaled = crate::decimal::unscaled(bytes)?;
             Arc::new(Decimal128Array::from_value(unscaled, rows).with_data_type(data_type.clone()))
         }
         _ => return None,

@@ -56,14 +56,9 @@ fn long(bytes: &[u8]) -> Option<i64> {
         .or_else(|| int(bytes).map(i64::from))
 }
 
-/// Reads a decimal's digits: big-endian two's complement, in as few bytes as they need.
+/// Refuses more bytes than a decimal has, because a wrong bound would skip rows.
 fn unscaled(bytes: &[u8]) -> Option<i128> {
-    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
-    let signed = i128::from(first.cast_signed());
-    Some(
-        rest.iter()
-            .fold(signed, |number, byte| (number << 8) | i128::from(*byte)),
-    )
+    crate::decimal::unscaled(bytes).filter(|_| bytes.len() <= 16)
 }
 
 #[cfg(test)]
