@@ -6,7 +6,9 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{
     MIRROR_ACCEPT_GAPS, MIRROR_ACCEPTED_ENDS, MIRROR_PAUSED,
 };
-use broker_client::{Client, IsolationLevel, ListedOffset, OffsetSpec, Retention, TopicSetting};
+use broker_client::{
+    Client, IsolationLevel, ListedOffset, OffsetSpec, Retention, TopicMetadata, TopicSetting,
+};
 use clap::Args;
 use loader_pipeline::now_ms;
 
@@ -62,14 +64,23 @@ impl Resume {
                 ));
             }
 
-            if self.accept_gaps {
-                warn_of_aborts(&client, topic).await?;
-            }
+            let accepted_ends = if self.accept_gaps {
+                let metadata = existing(&client, topic).await?;
+                let stable =
+                    latest_offsets(&client, &metadata, IsolationLevel::ReadCommitted).await?;
+                let ends =
+                    latest_offsets(&client, &metadata, IsolationLevel::ReadUncommitted).await?;
+                warn_of_aborts(topic, &stable, &ends);
+                Some(accepted_ends(&ends))
+            } else {
+                None
+            };
 
             if self.mode.dry_run {
                 out::line(&format!("{topic} would be resumed"))?;
             } else {
-                self.resume(&client, topic, &settings).await?;
+                self.resume(&client, topic, &settings, accepted_ends.as_deref())
+                    .await?;
             }
             for gap in mirror::unconfirmed_gaps(&settings) {
                 out::line(&format!("  it has lost {topic}-{gap}"))?;
@@ -83,18 +94,15 @@ impl Resume {
         client: &Client,
         topic: &TopicName,
         settings: &[TopicSetting],
+        accepted_ends: Option<&str>,
     ) -> Result<(), Failure> {
-        let ends = match self.accept_gaps {
-            true => Some(end_offsets(client, topic).await?),
-            false => None,
-        };
         let mut changes = vec![
             (MIRROR_PAUSED, None),
             (MIRROR_ACCEPT_GAPS, self.accept_gaps.then_some("true")),
         ];
         // Brokers before 0.10.0 lack this setting.
         if TopicSetting::value_in(settings, MIRROR_ACCEPTED_ENDS).is_some() {
-            changes.push((MIRROR_ACCEPTED_ENDS, ends.as_deref()));
+            changes.push((MIRROR_ACCEPTED_ENDS, accepted_ends));
         }
         client.alter_topic_config(topic, &changes).await?;
 
@@ -108,10 +116,12 @@ impl Resume {
 }
 
 /// Names the open transactions, whose outcome may lie in a gap.
-async fn warn_of_aborts(client: &Client, topic: &TopicName) -> Result<(), Failure> {
-    let stable = latest_offsets(client, topic, IsolationLevel::ReadCommitted).await?;
-    let ends = latest_offsets(client, topic, IsolationLevel::ReadUncommitted).await?;
-    for (partition, offsets) in stable.into_iter().zip(ends).enumerate() {
+fn warn_of_aborts(
+    topic: &TopicName,
+    stable: &[Option<ListedOffset>],
+    ends: &[Option<ListedOffset>],
+) {
+    for (partition, offsets) in stable.iter().zip(ends).enumerate() {
         if let (Some(stable), Some(end)) = offsets
             && stable.offset < end.offset
         {
@@ -121,20 +131,19 @@ async fn warn_of_aborts(client: &Client, topic: &TopicName) -> Result<(), Failur
             ));
         }
     }
-    Ok(())
 }
 
 /// Returns the end of each partition that has a leader.
 async fn latest_offsets(
     client: &Client,
-    topic: &TopicName,
+    topic: &TopicMetadata,
     isolation: IsolationLevel,
 ) -> Result<Vec<Option<ListedOffset>>, Failure> {
-    let partitions = existing(client, topic).await?.partitions;
+    let partitions = &topic.partitions;
     let led = partitions.iter().filter(|one| one.leader.is_some());
     let led: Vec<i32> = led.map(|one| one.partition).collect();
     let mut listed = client
-        .list_offsets(topic, &led, OffsetSpec::Latest, isolation)
+        .list_offsets(&topic.name, &led, OffsetSpec::Latest, isolation)
         .await?;
     Ok((0..)
         .take(partitions.len())
@@ -143,9 +152,7 @@ async fn latest_offsets(
 }
 
 /// Returns the value of [`MIRROR_ACCEPTED_ENDS`]. A partition without a leader gets 0, so its gap raises an alert.
-async fn end_offsets(client: &Client, topic: &TopicName) -> Result<String, Failure> {
-    let listed = latest_offsets(client, topic, IsolationLevel::ReadUncommitted).await?;
-
+fn accepted_ends(listed: &[Option<ListedOffset>]) -> String {
     // Beside a partition that has stopped, one that is current has lost nothing yet, so a gap at its end is a later loss.
     let is_stale = |end: &ListedOffset| {
         Freshness::from_timestamp(end.timestamp)
@@ -158,5 +165,5 @@ async fn end_offsets(client: &Client, topic: &TopicName) -> Result<String, Failu
         Some(end) => end.offset.to_string(),
         None => "0".to_owned(),
     });
-    Ok(ends.collect::<Vec<_>>().join(","))
+    ends.collect::<Vec<_>>().join(",")
 }
