@@ -263,7 +263,7 @@ impl StatusHandle {
     }
 }
 
-/// What a mirror has learnt from the settings of a copy that it writes.
+/// A copy's retention and gaps, as the mirror last read them from its settings.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CopyNotes {

@@ -18,7 +18,7 @@
 //! | `manual` | the README, the guides and the packages work as they are written |
 //! | `mirror` | copies between clusters |
 //! | `scheduled` | loads that run for days and years without a person |
-//! | `source` | where a load starts, and sources that are old or have changed |
+//! | `source` | start offsets, and sources that are old or have changed |
 //! | `sql` | queries over archive and tail, their output and their bad input; windows and joins through kills |
 //! | `store` | faults of local disks and HDFS |
 //! | `tables` | Iceberg tables, in directories and in buckets; their maintenance; erasure |

@@ -32,7 +32,7 @@ pub(super) struct Destination<'a> {
     pub(super) keeps_offsets: bool,
 }
 
-/// What the topic of the wanted name is to this restore.
+/// The progress of this restore in the destination topic.
 enum RestoreState {
     Unfinished,
     Complete,

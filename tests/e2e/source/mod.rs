@@ -1,4 +1,4 @@
-//! Where a load starts, and sources that are old or have changed.
+//! Start offsets, and sources that are old or have changed.
 
 mod changes;
 mod old_formats;

@@ -2,7 +2,7 @@
 
 use super::Manifest;
 
-/// What a run did.
+/// The operation that a run records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RunKind {

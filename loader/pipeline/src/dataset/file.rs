@@ -44,7 +44,7 @@ struct RunFile {
     version: FileVersion,
 }
 
-/// What is known of the bytes at a file's path, which an erasure may replace.
+/// The version of a run's file. An erasure may replace the file under the same path.
 #[derive(Debug, Clone)]
 enum FileVersion {
     /// The description is that of the stored version, which has this checksum.

@@ -29,7 +29,7 @@ pub struct TableLocation {
 }
 
 impl OpenDataset {
-    /// Finds the dataset's directory and those of its tables.
+    /// Lists the directories that hold the dataset and its tables.
     pub fn locations(&self) -> BoxFuture<'_, Result<Locations, Error>> {
         Box::pin(async move {
             let mut found = Locations::default();

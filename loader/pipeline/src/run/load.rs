@@ -370,7 +370,7 @@ pub(crate) async fn export_offsets(
     }
 }
 
-/// What each step of a load works with.
+/// The dataset and the connections that all steps of a load share.
 struct Driver {
     place: DatasetLocation,
     client: Client,

@@ -46,7 +46,7 @@ enum SearchScope {
     WholeLog,
 }
 
-/// What the search has found in one partition.
+/// The result of the search in one partition.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PartitionFindings {
     log: Range<i64>,

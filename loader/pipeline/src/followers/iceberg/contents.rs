@@ -33,7 +33,7 @@ pub struct TableEntry {
 }
 
 impl TableFollower {
-    /// Lets later listings keep the bounds of those of a run's columns that are named.
+    /// Makes later listings keep the bounds of the named columns. `run` supplies their field ids.
     pub(crate) fn keep_bounds(&mut self, run: &Manifest, names: &HashSet<String>) {
         let ids = run.table.as_ref().map_or(&[][..], |pin| &pin.field_ids);
         let columns = run.schema.arrow_with_ids(ids);

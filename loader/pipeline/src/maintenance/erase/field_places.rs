@@ -8,7 +8,7 @@ use loader_rows::erasure::{ErasureFilter, FieldPlace, places_in_table, renamed_p
 use crate::columns::TableSchema;
 use crate::error::{Error, refused};
 
-/// The columns of a run, and those of its data files.
+/// A run's columns, as its manifest declares them and as its data files store them.
 #[derive(Debug, PartialEq)]
 pub(super) struct RunColumns {
     pub(super) schema: TableSchema,

@@ -1,4 +1,4 @@
-//! Checks that the topics which the tasks have read are still those of the plan.
+//! Detects a topic that was recreated between planning and publishing.
 
 use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, RecordMatch};
