@@ -102,6 +102,11 @@ impl S3Server {
 
     /// Starts a server, and installs it first if necessary.
     pub fn start(kind: S3Kind) -> Result<Self> {
+        Self::start_with(kind, &[])
+    }
+
+    /// Starts a server whose bucket is created with more arguments for curl.
+    pub fn start_with(kind: S3Kind, bucket_options: &[&str]) -> Result<Self> {
         let installed = {
             let _lock = cache::lock("s3-servers")?;
             Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../s3-servers")).output()?
@@ -128,9 +133,19 @@ impl S3Server {
             _files: files,
         };
         server.process.wait_ready(Duration::from_secs(120), |_| {
-            Ok(server.request("PUT", "lake", &[]).is_ok())
+            // MinIO takes requests before it has loaded its buckets and users, and loading may undo their changes.
+            let is_ready = kind != S3Kind::Minio || server.is_minio_ready()?;
+            Ok(is_ready && server.request("PUT", "lake", bucket_options).is_ok())
         })?;
         Ok(server)
+    }
+
+    fn is_minio_ready(&self) -> Result<bool> {
+        let url = format!("{}/minio/health/cluster", self.url());
+        let output = Command::new("curl")
+            .args(["-sf", "-m30", "--noproxy", "*", &url])
+            .output()?;
+        Ok(output.status.success())
     }
 
     /// `host:port`.

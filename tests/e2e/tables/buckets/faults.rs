@@ -110,11 +110,8 @@ fn a_multipart_upload_survives_each_failure_of_its_completion() {
 
 #[test]
 fn a_bucket_with_object_lock_takes_loads_and_warns_of_its_versions() {
-    let server = minio();
-    server.request("DELETE", "lake", &[]).unwrap();
-    server
-        .request("PUT", "lake", &["-Hx-amz-bucket-object-lock-enabled: true"])
-        .unwrap();
+    let server =
+        S3Server::start_with(S3Kind::Minio, &["-Hx-amz-bucket-object-lock-enabled: true"]).unwrap();
     let rule =
         "<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>";
     server.request("PUT", "lake?object-lock=", &["-d", &format!("<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>{rule}</ObjectLockConfiguration>")]).unwrap();
