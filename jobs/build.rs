@@ -14,6 +14,13 @@ const ORDER: [&str; 5] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
+    // Tests start the program many thousand times, and relocating it would take half of each start.
+    if env::var_os("CARGO_FEATURE_FAILPOINTS").is_some()
+        && env::var("TARGET")?.ends_with("-linux-gnu")
+    {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
+    }
+
     let mut files = vec![PathBuf::from("tests/cases.md")];
     for dir in ["docs", "jobs/package/systemd"] {
         println!("cargo::rerun-if-changed={dir}");
