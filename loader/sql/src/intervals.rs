@@ -4,6 +4,9 @@
 //! be shorter than any interval with a day. Here a difference is split into days and a time, and intervals compare by their
 //! length, with 24 hours to a day and 30 days to a month.
 
+mod extremes;
+mod keys;
+
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, AsArray as _};
@@ -17,16 +20,20 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{DFSchema, internal_err};
 use datafusion::error::Result as EngineResult;
 use datafusion::functions::expr_fn::{date_part, round};
-use datafusion::logical_expr::expr::{InSubquery, ScalarFunction, SetComparison};
+use datafusion::logical_expr::expr::{
+    AggregateFunction, InSubquery, ScalarFunction, SetComparison,
+};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, Operator,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
     binary_expr, cast, lit, when,
 };
 
+use self::extremes::Extreme;
 use crate::expressions::{self, NodeRule};
 
-const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+pub(crate) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
+const LENGTH_FUNCTION: &str = "interval_length";
 const NANOS_PER_DAY: i128 = 86_400_000_000_000;
 const DAYS_PER_MONTH: i128 = 30;
 /// The seconds by which the `epoch` of a year, 365.25 days, exceeds that of twelve months.
@@ -54,7 +61,7 @@ fn rewrite_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
             rewritten.transformed = true;
         }
     }
-    Ok(rewritten)
+    rewritten.transform_data(keys::rewrite_node)
 }
 
 fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<Expr>> {
@@ -96,13 +103,14 @@ fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<E
                 Arc::new(LogicalPlanBuilder::from(values).project(lengths)?.build()?);
             true
         }
-        // With `distinct`, the keys of the order must stay the arguments.
-        Expr::AggregateFunction(call) if !call.params.distinct => {
-            order_extremes(call.func.name(), &mut call.params.args, input)
-                | sort_by_length(&mut call.params.order_by, input)
-        }
+        Expr::AggregateFunction(call) => rewrite_aggregate(call, input),
         Expr::WindowFunction(call) => {
-            order_extremes(call.fun.name(), &mut call.params.args, input)
+            let extreme = extreme_of(call.fun.name(), &call.params.args, input);
+            if let Some(extreme) = extreme {
+                call.fun = extreme.function().into();
+            }
+            extreme.is_some()
+                | replace_by_lengths(&mut call.params.partition_by, input)
                 | sort_by_length(&mut call.params.order_by, input)
         }
         _ => false,
@@ -121,18 +129,6 @@ fn is_difference(value: &Expr, input: &DFSchema) -> bool {
 fn compares_intervals(expression: &Expr, input: &DFSchema) -> bool {
     use Operator::{Eq, Gt, GtEq, IsDistinctFrom, IsNotDistinctFrom, Lt, LtEq, NotEq};
     let first = match expression {
-        // `DataFusion` can correlate an aggregating subquery only by a bare column.
-        Expr::BinaryExpr(binary)
-            if binary.op == Eq
-                && expression.contains_outer()
-                && binary
-                    .left
-                    .try_as_col()
-                    .or_else(|| binary.right.try_as_col())
-                    .is_some() =>
-        {
-            return false;
-        }
         Expr::BinaryExpr(binary)
             if matches!(
                 binary.op,
@@ -153,25 +149,40 @@ fn length(interval: Expr) -> Expr {
     IntervalForm::Length.call(interval)
 }
 
-/// Returns true if a key has changed.
-fn sort_by_length(keys: &mut [SortExpr], input: &DFSchema) -> bool {
+/// Replaces the intervals among these values, and returns true if there was one.
+fn replace_by_lengths<'a>(
+    values: impl IntoIterator<Item = &'a mut Expr>,
+    input: &DFSchema,
+) -> bool {
     let mut is_changed = false;
-    for key in keys.iter_mut().filter(|key| is_interval(&key.expr, input)) {
-        key.expr = length(key.expr.clone());
+    for value in values.into_iter().filter(|value| is_interval(value, input)) {
+        *value = length(value.clone());
         is_changed = true;
     }
     is_changed
 }
 
-/// Lets `min` and `max` compare days with hours, and returns true if it did. The result keeps its months.
-fn order_extremes(function: &str, arguments: &mut [Expr], input: &DFSchema) -> bool {
+fn sort_by_length(keys: &mut [SortExpr], input: &DFSchema) -> bool {
+    replace_by_lengths(keys.iter_mut().map(|key| &mut key.expr), input)
+}
+
+fn extreme_of(function: &str, arguments: &[Expr], input: &DFSchema) -> Option<Extreme> {
     match (function, arguments) {
-        ("min" | "max", [value]) if is_interval(value, input) => {
-            *value = IntervalForm::Justified.call(value.clone());
-            true
-        }
-        _ => false,
+        ("min", [value]) if is_interval(value, input) => Some(Extreme::Shortest),
+        ("max", [value]) if is_interval(value, input) => Some(Extreme::Longest),
+        _ => None,
     }
+}
+
+/// Returns true if the call has changed.
+fn rewrite_aggregate(call: &mut AggregateFunction, input: &DFSchema) -> bool {
+    if let Some(extreme) = extreme_of(call.func.name(), &call.params.args, input) {
+        call.func = extreme.function();
+        return true;
+    }
+    let has_distinct_intervals =
+        call.params.distinct && replace_by_lengths(&mut call.params.args, input);
+    has_distinct_intervals | sort_by_length(&mut call.params.order_by, input)
 }
 
 fn rewrite_call(call: &ScalarFunction, input: &DFSchema) -> EngineResult<Option<Expr>> {
@@ -247,12 +258,14 @@ impl IntervalForm {
         match self {
             Self::Seconds => split(0, nanos % 60_000_000_000),
             Self::Justified => split(interval.months, nanos),
-            Self::Length => split(
-                0,
-                nanos + i128::from(interval.months) * DAYS_PER_MONTH * NANOS_PER_DAY,
-            ),
+            Self::Length => split(0, length_in_nanos(interval)),
         }
     }
+}
+
+fn length_in_nanos(interval: IntervalMonthDayNano) -> i128 {
+    let days = i128::from(interval.months) * DAYS_PER_MONTH + i128::from(interval.days);
+    days * NANOS_PER_DAY + i128::from(interval.nanoseconds)
 }
 
 /// Splits a time into days and a rest with the same sign.
@@ -279,7 +292,7 @@ impl ScalarUDFImpl for IntervalFunction {
     fn name(&self) -> &'static str {
         match self.form {
             IntervalForm::Justified => "justify_hours",
-            IntervalForm::Length => "interval_length",
+            IntervalForm::Length => LENGTH_FUNCTION,
             IntervalForm::Seconds => "interval_seconds",
         }
     }

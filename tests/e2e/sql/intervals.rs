@@ -18,7 +18,8 @@ const ENDS: [Option<&str>; 9] = [
     None,
 ];
 
-const COLUMNS: [&str; 25] = [
+const COLUMNS: [&str; 26] = [
+    "b - a > '1 day'",
     "b - a > interval '1 day'",
     "b - a = interval '1 day'",
     "b - a < interval '-1 day'",
@@ -106,5 +107,50 @@ fn intervals_compare_by_length_in_subqueries_and_joins() {
             ),
             "{query}"
         );
+    }
+}
+
+#[test]
+fn intervals_of_one_length_are_one_key_and_extremes_keep_their_months() {
+    let broker = OurBroker::start();
+    let table = "with t(n, v) as (values (1, interval '40 days'), (2, interval '1 month'), (3, interval '1 day'), \
+                 (4, interval '24 hours'), (5, null))";
+    for (query, expected) in [
+        (
+            "select extract(day from max(v)), extract(month from min(v)) from t where n < 3",
+            json!([[40, 1]]),
+        ),
+        (
+            "select extract(day from max(v) over (order by n rows 1 preceding)) from t order by n limit 4",
+            json!([[40], [40], [0], [1]]),
+        ),
+        (
+            "select extract(month from v), count(*) from t group by v order by v",
+            json!([[0, 2], [1, 1], [0, 1], [null, 1]]),
+        ),
+        (
+            "select v is null, count(*) from t where n in (3, 4) group by rollup (v) order by 1",
+            json!([[false, 2], [true, 2]]),
+        ),
+        ("select count(distinct v) from t", json!([[3]])),
+        (
+            "select count(*) from (select v from t union select v from t)",
+            json!([[4]]),
+        ),
+        (
+            "select distinct on (v) n from t order by v, n",
+            json!([[3], [2], [1], [5]]),
+        ),
+        (
+            "select max(c) from (select count(*) over (partition by v) as c from t)",
+            json!([[2]]),
+        ),
+        (
+            "select (select count(*) from t u where u.v = t.v) from t where n = 3",
+            json!([[2]]),
+        ),
+    ] {
+        let found = rows(sql(&broker.address, &[], &format!("{table} {query}")));
+        assert!(is_same(&found, &expected), "{query}: {found}");
     }
 }

@@ -19,6 +19,7 @@ use super::TypedPlanner;
 use super::paths::text_of;
 use super::value_functions::ValueFunction;
 use crate::expressions::rewrite_node;
+use crate::intervals::INTERVAL;
 use crate::json::JSON;
 use crate::statement::Conversion;
 
@@ -88,6 +89,13 @@ impl TypedPlanner {
                 if *others == DataType::Date32 && value.as_literal().is_none() =>
             {
                 Conversion::Local
+            }
+            DataType::Utf8
+                if matches!(others, DataType::Duration(_) | &INTERVAL)
+                    && !is_arithmetic
+                    && value.as_literal().is_some() =>
+            {
+                return Ok(cast(value.clone(), INTERVAL));
             }
             &JSON if is_arithmetic => Conversion::Number,
             // A float would make neighbouring ids equal.
