@@ -2,7 +2,10 @@
 
 use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
 
+use broker_client::protocol::TopicName;
+use broker_client::{Client, ClientConfig, ProducerConfig, ProducerRecord};
 use test_support::Process;
 
 use super::{JOB_CHECK, MIRROR_CHECK, PATIENCE, Site, new_cluster, start};
@@ -122,6 +125,57 @@ fn each_loss_shows_until_it_is_accepted_and_verify_names_it() {
 #[test]
 fn a_loss_in_a_cluster_does_not_pass_for_compaction() {
     each_loss_shows(Pipeline::start(&cluster_of_one(), "compact,delete"));
+}
+
+#[test]
+fn a_transaction_whose_commit_lies_in_a_gap_is_named_as_lost() {
+    let mut pipeline = Pipeline::start("", "delete");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let connect = |site: &Site| {
+        runtime
+            .block_on(Client::connect(ClientConfig::new(&site.brokers[0])))
+            .unwrap()
+    };
+    let views: TopicName = "views".parse().unwrap();
+    let client = connect(&pipeline.source);
+    let open = runtime.block_on(async {
+        let open = client
+            .transaction("pay", Duration::from_secs(600), ProducerConfig::default())
+            .await
+            .unwrap();
+        let record = ProducerRecord::new(views.clone(), r#"{"n": 100}"#);
+        open.producer().send(record).await.unwrap().await.unwrap();
+        open
+    });
+    pipeline.source.send("views", 101..110);
+    let copy = connect(&pipeline.site);
+    pipeline.site.wait_for(|| {
+        runtime
+            .block_on(copy.fingerprint_at(&views, 0, 109))
+            .unwrap()
+            .is_some()
+    });
+
+    pipeline.without_mirror(|source| {
+        runtime.block_on(open.commit()).unwrap();
+        source.send("views", 110..120);
+        source.expire("views");
+    });
+    pipeline.site.ok("mirror resume views --accept-gaps");
+    pipeline.restart_mirror();
+    pipeline.source.send("views", 120..121);
+    pipeline.site.holds("views", 110);
+
+    pipeline.site.ok("load job.toml --accept-gap");
+    pipeline.is_healthy_with(110);
+    let verified = pipeline.site.ok("verify job.toml");
+    for named in [
+        " 0 aborted",
+        "offsets 100..101 are lost",
+        "views-0@110..121",
+    ] {
+        assert!(verified.contains(named), "{verified}");
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod copy_gaps;
 mod dataset_start;
 mod earlier_positions;
 mod freshness;
+mod loss_search;
 mod replaced_topics;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,11 +6,13 @@ use std::ops::Range;
 
 use broker_client::protocol::TopicName;
 use broker_client::protocol::copies::CopyGap;
+use broker_client::protocol::record::ControlType;
 use broker_client::{Client, FetchOptions, IsolationLevel};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::skip::{self, Skip};
 
+use super::loss_search::LossSearch;
 use super::{SourceSnapshot, TopicSnapshot};
 use crate::error::{Error, log_start_after_expiry};
 use crate::job::JobConfig;
@@ -66,21 +68,22 @@ impl SourceSnapshot {
                 let start = log.next_start(position, topic.topic_id);
                 let unloaded = start..log.job_end();
 
-                let searched: Vec<_> = if holes_are_gaps && start >= log.restored_end {
-                    vec![unloaded]
-                } else {
-                    topic.gaps_in(found.partition, unloaded).collect()
-                };
-                let unskipped =
-                    |offsets| skip::remaining(&skips, &topic.topic, found.partition, offsets);
-                for offsets in searched.into_iter().flat_map(unskipped) {
-                    let holes = find_holes(client, &topic.topic, found.partition, offsets).await?;
-                    located.extend(
-                        holes
-                            .into_iter()
-                            .map(|hole| CopyGap::new(found.partition, hole)),
-                    );
+                let recorded: Vec<_> = topic.gaps_in(found.partition, unloaded.clone()).collect();
+                let every_hole_counts = holes_are_gaps && start >= log.restored_end;
+                if recorded.is_empty() && !every_hole_counts {
+                    continue;
                 }
+
+                let mut search = LossSearch::new(recorded, every_hole_counts, job.source.isolation);
+                for offsets in skip::remaining(&skips, &topic.topic, found.partition, unloaded) {
+                    scan(client, &topic.topic, found.partition, offsets, &mut search).await?;
+                }
+                located.extend(
+                    search
+                        .finish()
+                        .into_iter()
+                        .map(|lost| CopyGap::new(found.partition, lost)),
+                );
             }
             topic.gaps = located;
         }
@@ -138,13 +141,14 @@ impl SourceSnapshot {
     }
 }
 
-/// Returns the parts of `offsets` that no batch with records covers.
-async fn find_holes(
+/// Shows the search each batch with records within `offsets`, and each hole between them.
+async fn scan(
     client: &Client,
     topic: &TopicName,
     partition: i32,
     offsets: Range<i64>,
-) -> Result<Vec<Range<i64>>, Error> {
+    search: &mut LossSearch,
+) -> Result<(), Error> {
     let fetch_from = |start: i64| {
         let options = FetchOptions {
             isolation: IsolationLevel::ReadUncommitted,
@@ -157,7 +161,6 @@ async fn find_holes(
             options,
         )
     };
-    let mut holes = Vec::new();
     let mut position = offsets.start;
     let mut fetch = fetch_from(position);
     loop {
@@ -165,9 +168,15 @@ async fn find_holes(
             Ok(Some(fetched)) => {
                 let header = fetched.batch.header();
                 if header.records_count > 0 {
-                    let hole = position..header.base_offset.min(offsets.end);
-                    if !hole.is_empty() {
-                        holes.push(hole);
+                    search.add_hole(position..header.base_offset.min(offsets.end));
+                    let covered =
+                        header.base_offset.max(position)..header.next_offset().min(offsets.end);
+                    if header.is_control() {
+                        let is_abort =
+                            matches!(fetched.batch.control_type(), Ok(Some(ControlType::Abort)));
+                        search.add_marker(header.producer_id, covered, is_abort);
+                    } else if header.is_transactional() {
+                        search.add_transactional(header.producer_id, covered);
                     }
                     position = header.next_offset();
                 }
@@ -180,13 +189,11 @@ async fn find_holes(
             }
             // The tasks report a damaged batch, with the offsets to skip.
             Err(error) if matches!(error.root(), broker_client::Error::CorruptBatch { .. }) => {
-                return Ok(holes);
+                return Ok(());
             }
             Err(error) => return Err(error.into()),
         }
     }
-    if position < offsets.end {
-        holes.push(position..offsets.end);
-    }
-    Ok(holes)
+    search.add_hole(position..offsets.end);
+    Ok(())
 }
