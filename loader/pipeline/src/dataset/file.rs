@@ -18,8 +18,9 @@ use loader_dataset::removals::Removals;
 use loader_dataset::{DatasetLocation, Error as DatasetError};
 use loader_rows::conform::{Matching, conform, field_id};
 
-use crate::error::Error;
+use crate::error::{Error, refused};
 use crate::followers::iceberg::checksums::ChecksumCheck;
+use crate::followers::iceberg::follower::{TableFollower, TableState};
 use crate::followers::iceberg::{TableFile, read_columns};
 
 /// A file of rows or of rejected records.
@@ -113,6 +114,28 @@ impl DatasetFile {
             event_time_ms: file.min_event_time_ms.zip(file.max_event_time_ms),
             version,
         })))
+    }
+
+    /// Lists a table for a copy. It refuses with this advice if the table lacks the `newest` run, whose rows the copy would miss.
+    pub(crate) async fn all_of_table(
+        table: &TableFollower,
+        newest: RunNumber,
+        advice: &str,
+    ) -> Result<(TableState, Vec<Self>), Error> {
+        let (state, live) = table.open_listed().await?;
+        if state.position.run < newest {
+            return Err(refused(
+                format!("the table {} lacks {}", table.name(), newest.directory()),
+                advice,
+            ));
+        }
+        let files = TableFile::all(table, &live).await?;
+        Ok((state, files.into_iter().map(Self::from).collect()))
+    }
+
+    /// Returns true if a table owns the file. It may then hold the rows of several runs.
+    pub const fn is_of_table(&self) -> bool {
+        matches!(self.0, Owner::Table(_))
     }
 
     pub(crate) const fn stored(&self) -> &StoredFile {

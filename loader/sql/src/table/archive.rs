@@ -45,7 +45,7 @@ pub(crate) struct Archive {
     files: Vec<DataFile>,
     pub(super) summary: RunSummary,
     pub(super) removals: Removals,
-    pub(super) is_table: bool,
+    is_table: bool,
     /// True for a current-state table, which has no directories.
     is_current: bool,
 }

@@ -119,7 +119,6 @@ impl DataFile {
         &self,
         place: &DatasetLocation,
         removals: &Removals,
-        is_table: bool,
         error: DatasetError,
     ) -> Error {
         let is_missing = matches!(
@@ -127,7 +126,7 @@ impl DataFile {
             DatasetError::Store(loader_store::Error::NotFound { .. })
         );
         let change = match self.source.run() {
-            Some(run) if !is_table => change_of_run(place, run, removals).await,
+            Some(run) if !self.source.is_of_table() => change_of_run(place, run, removals).await,
             _ => is_missing.then(|| {
                 format!(
                     "{} is missing, as it is if its snapshot expired",

@@ -193,7 +193,7 @@ impl TableScan {
             Ok(stored) => stored,
             Err(error) => {
                 return Err(file
-                    .read_failed(&archive.place, &archive.removals, archive.is_table, error)
+                    .read_failed(&archive.place, &archive.removals, error)
                     .await);
             }
         };
@@ -202,7 +202,7 @@ impl TableScan {
             let (archive, file) = source.clone();
             async move {
                 Err(file
-                    .read_failed(&archive.place, &archive.removals, archive.is_table, error)
+                    .read_failed(&archive.place, &archive.removals, error)
                     .await)
             }
         });

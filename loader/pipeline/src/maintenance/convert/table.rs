@@ -20,7 +20,7 @@ use super::span::Span;
 use crate::dataset::{DatasetFile, OpenDataset};
 use crate::error::{Error, refused};
 use crate::followers::iceberg::position::Position;
-use crate::followers::iceberg::{TableFile, run_column};
+use crate::followers::iceberg::run_column;
 use crate::followers::{Access, DatasetHead};
 
 /// One snapshot of the old table.
@@ -93,19 +93,10 @@ impl OldTable {
         else {
             return Ok(None);
         };
-        let (state, live) = follower.open_listed().await?;
-        if state.position.run < newest.number {
-            return Err(refused(
-                format!(
-                    "the old table {} lacks {}",
-                    follower.name(),
-                    newest.number.directory()
-                ),
-                "let a load of the old job finish, and convert again",
-            ));
-        }
+        let advice = "let a load of the old job finish, and convert again";
+        let (state, files) = DatasetFile::all_of_table(&follower, newest.number, advice).await?;
         let retried = trace_runs(old, &state.position).await?;
-        let files = TableFile::all(&follower, &live).await?;
+
         let columns = state.metadata().schema()?;
         for field in columns.fields.iter().filter(|field| {
             newest
@@ -119,7 +110,7 @@ impl OldTable {
             );
         }
         Ok(Some(Self {
-            files: files.into_iter().map(DatasetFile::from).collect(),
+            files,
             retried,
             field_ids: columns.all_fields().map(|field| field.id).collect(),
         }))

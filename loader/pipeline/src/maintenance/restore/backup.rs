@@ -16,9 +16,8 @@ use uuid::Uuid;
 
 use super::file::BackupFile;
 use super::{ArchivedTopic, RecordSelection};
-use crate::dataset::{OpenDataset, Snapshot};
+use crate::dataset::{DatasetFile, OpenDataset, Snapshot};
 use crate::error::{Error, Exit, refused};
-use crate::followers::iceberg::TableFile;
 
 /// The records that a dataset has.
 #[derive(Debug)]
@@ -189,24 +188,14 @@ impl Backup {
         let Some(follower) = snapshot.table().await? else {
             return Ok(());
         };
-        let (state, live) = follower.open_listed().await?;
-        if state.position.run < newest.number {
-            return Err(refused(
-                format!(
-                    "the table {} lacks {}",
-                    follower.name(),
-                    newest.number.directory()
-                ),
-                "run `logferry maintain JOB`, which needs no broker",
-            ));
-        }
-        for file in TableFile::all(&follower, &live).await? {
+        let advice = "run `logferry maintain JOB`, which needs no broker";
+        let (_, files) = DatasetFile::all_of_table(&follower, newest.number, advice).await?;
+        for file in files {
             if file
-                .run
+                .run()
                 .is_none_or(|run| (self.selection.first_run..=newest.number).contains(&run))
             {
-                self.files
-                    .push(BackupFile::of_table(file.into(), newest).await?);
+                self.files.push(BackupFile::of_table(file, newest).await?);
             }
         }
         Ok(())

@@ -26,8 +26,6 @@ pub(super) struct BackupFile {
     pub(super) rows: u64,
     /// In the order of the columns of rejected records.
     columns: Fields,
-    /// True if it may hold several runs, so that each row is read with its own.
-    has_run_column: bool,
     /// Its offsets, if a manifest lists them.
     ranges: Vec<FileRange>,
 }
@@ -89,7 +87,6 @@ impl BackupFile {
                 source: DatasetFile::of_run(place, run, &file, &schema)?,
                 rows: file.rows,
                 columns,
-                has_run_column: false,
                 ranges: file.ranges,
             })
         };
@@ -101,7 +98,6 @@ impl BackupFile {
             rows: source.live_rows().await?,
             source,
             columns: columns_of(newest, FileKind::Data),
-            has_run_column: true,
             ranges: Vec::new(),
         })
     }
@@ -109,7 +105,7 @@ impl BackupFile {
     /// Reads the first of the columns. A table adds the run of each row.
     pub(super) async fn read(&self, columns: usize) -> Result<FileRows, Error> {
         let wanted = Fields::from_iter(self.columns.iter().take(columns).cloned());
-        let wanted = if self.has_run_column {
+        let wanted = if self.source.is_of_table() {
             run_column::append_to(&wanted)
         } else {
             Arc::new(Schema::new(wanted))
