@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests fail as the tests do")]
 
 use std::sync::{Arc, LazyLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use loader_store::{Error, ErrorKind, Store, StoreConfig, StorePath, Stores, conformance, open};
@@ -268,9 +268,13 @@ fn a_refused_connection_is_unreachable_within_seconds() {
     RUNTIME.block_on(async {
         let port = test_support::free_ports(1).unwrap()[0];
         let location = format!("hdfs://127.0.0.1:{port}/a");
-        let (store, path) = open(&location, &StoreConfig::default()).await.unwrap();
+        // A call that kept trying would end in `Timeout` instead.
+        let config = StoreConfig {
+            operation_timeout: Duration::from_secs(15),
+            ..StoreConfig::default()
+        };
+        let (store, path) = open(&location, &config).await.unwrap();
         let target = StorePath::new("/to").unwrap();
-        let begun = Instant::now();
         let (read, renamed, put) = tokio::join!(
             store.stat(&path),
             store.rename_no_overwrite(&path, &target),
@@ -281,11 +285,6 @@ fn a_refused_connection_is_unreachable_within_seconds() {
             assert_eq!(error.kind(), ErrorKind::Unavailable);
             assert!(chain(&error).contains(&port.to_string()), "{error}");
         }
-        assert!(
-            begun.elapsed() < Duration::from_secs(15),
-            "{:?}",
-            begun.elapsed()
-        );
     });
 }
 
@@ -479,7 +478,6 @@ async fn stopped_namenode(hdfs: &mut Hdfs) {
     let created_file = root.join("created");
     store.put(&file, bytes("x")).await.unwrap();
     hdfs.pause(HdfsNode::NameNode).unwrap();
-    let begun = Instant::now();
     let (stat, list, read, renamed, created) = tokio::join!(
         store.stat(&file),
         store.list(&root),
@@ -487,13 +485,11 @@ async fn stopped_namenode(hdfs: &mut Hdfs) {
         store.rename_no_overwrite(&file, &new),
         store.create(&created_file),
     );
-    assert!(
-        begun.elapsed() < Duration::from_secs(5),
-        "{:?}",
-        begun.elapsed()
-    );
     for error in [stat.unwrap_err(), list.unwrap_err(), read.unwrap_err()] {
-        assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
+        assert!(
+            matches!(error, Error::Timeout { after, .. } if after == operation_timeout),
+            "{error:?}"
+        );
         assert_eq!(error.kind(), ErrorKind::Retriable);
     }
     for error in [renamed.unwrap_err(), created.map(drop).unwrap_err()] {

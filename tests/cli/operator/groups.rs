@@ -1,6 +1,6 @@
 //! `logferry groups`, the lag on the admin pages, and the cost of a group's pattern to others.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use broker_client::protocol::messages::ConsumerGroupHeartbeatRequest;
 use broker_client::{ProducerConfig, ProducerRecord};
@@ -196,30 +196,23 @@ fn slow_patterns_delay_no_write() {
         }
         let producer = client.producer(ProducerConfig::default()).unwrap();
         let write = async || {
-            let (begun, record) = (
-                Instant::now(),
-                ProducerRecord::new("t".parse().unwrap(), "x"),
-            );
+            let record = ProducerRecord::new("t".parse().unwrap(), "x");
             producer
                 .send(record.with_key("k"))
                 .await
                 .unwrap()
                 .await
                 .unwrap();
-            begun.elapsed()
         };
         write().await;
         let heartbeats = join_all((0..10).map(|_| node.call(joining("(?:.*a){500}"))));
         let later = async {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            write().await
+            write().await;
         };
         tokio::select! {
             _ = heartbeats => panic!("the write waited for all patterns, or they are not slow"),
-            took = later => {
-                println!("the write took {took:?}");
-                assert!(took < Duration::from_secs(3), "{took:?}");
-            }
+            () = later => {}
         }
     });
 }

@@ -152,14 +152,9 @@ async fn a_waiting_fetch_is_woken_by_an_append() {
     waiting.send(&request, 12).await;
     // Long enough for the fetch to find nothing and wait; it must be right also if it did not.
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let began = Instant::now();
     wire.append("orders", 1, batch(&["a"])).await;
+    // This gives up long before `max_wait_ms`.
     let (_, response) = waiting.receive::<FetchRequest>(12).await;
-    assert!(
-        began.elapsed() < Duration::from_secs(5),
-        "woken late: {:?}",
-        began.elapsed()
-    );
     assert_eq!(
         values_of(&response.responses[0].partitions[1]),
         [(0, "a".to_owned())]

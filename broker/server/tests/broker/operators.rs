@@ -1,9 +1,6 @@
 //! Metrics and health over HTTP, tested with raw sockets.
 
-use std::{
-    net::SocketAddr,
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Duration};
 
 use broker_protocol::messages::DeleteTopicsRequest;
 use broker_server::{Broker, Listeners};
@@ -207,10 +204,12 @@ async fn idle_connections_do_not_lock_out_other_clients() {
         let _sent = stream.write_all(b"GET /healthz HTTP/1.1\r\nhost").await;
         silent.push(stream);
     }
-    let begun = Instant::now();
     assert_eq!(get(admin, "/healthz").await.0, 200);
-    // Faster than the shortest timeout of an idle connection.
-    assert!(begun.elapsed() < Duration::from_secs(2), "answered at once");
+    let is_open = |stream: &TcpStream| matches!(stream.try_read(&mut [0]), Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
+    assert!(
+        silent.iter().any(is_open),
+        "the request has waited for their timeout"
+    );
     let ended = async {
         for stream in &mut silent {
             let mut rest = Vec::new();
@@ -218,8 +217,9 @@ async fn idle_connections_do_not_lock_out_other_clients() {
             let _read = stream.read_to_end(&mut rest).await;
         }
     };
-    let limit = Duration::from_secs(8);
-    timeout(limit, ended).await.expect("all are closed in time");
+    timeout(crate::support::PATIENCE, ended)
+        .await
+        .expect("all are closed in time");
 }
 
 #[tokio::test]
