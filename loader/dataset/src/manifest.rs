@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use arrow_schema::SchemaRef;
 use broker_protocol::ids::{TopicId, TopicName};
-use broker_protocol::record::RecordFingerprint;
+use broker_protocol::record::{ContentHash, RecordFingerprint};
 use loader_rows::columns::TableSchema;
 use loader_rows::encode::parquet::Compatibility;
 use loader_rows::partitioner::{Grouping, OwnerRules};
@@ -80,6 +80,9 @@ pub struct PartitionState {
     /// The last data record that was read before `end`, which identifies the log. Builds before 0.8.0 ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_record: Option<RecordFingerprint>,
+    /// That record's key and value, by which it is found in a new cluster. Builds before 0.10.0 ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_content: Option<ContentHash>,
     /// The last marker after that record that aborted a transaction. Another cluster may have committed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_abort: Option<RecordFingerprint>,
@@ -131,6 +134,7 @@ impl PartitionState {
             end: offset,
             leader_epoch: -1,
             last_record: None,
+            last_content: None,
             last_abort: None,
             epoch_starts: Vec::new(),
             copy_of: None,

@@ -304,7 +304,7 @@ pub mod manifest {
         PartitionState => new::PartitionState: [Serialize, Deserialize] {
             same { key: PartitionKey, topic_id: Option<TopicId>, start: i64, end: i64, leader_epoch: i32 }
             blank |old| new::PartitionState::new(old.key.clone(), 0);
-            optional |state| (state.last_record, state.last_abort, state.epoch_starts) = Default::default();
+            optional |state| (state.last_record, state.last_content, state.last_abort, state.epoch_starts) = Default::default();
         }
 
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -572,7 +572,7 @@ pub mod report {
             same { task: u32, rejected_samples: Vec<String>, unknown_fields: u64, event_time_from: Vec<u64>, untaken: Untaken }
             converted { ranges: Vec<manifest::LoadedRange>, files: BTreeMap<String, manifest::PublishedFile> }
             blank |_| Default::default();
-            optional |report| (report.last_records, report.last_aborts, report.epoch_starts) = Default::default();
+            optional |report| (report.last_records, report.last_contents, report.last_aborts, report.epoch_starts) = Default::default();
         }
     }
 

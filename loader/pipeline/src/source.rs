@@ -4,6 +4,7 @@ pub(crate) mod connection;
 pub mod continuity;
 pub mod infer;
 pub(crate) mod known_positions;
+pub(crate) mod loaded_records;
 pub(crate) mod moved_records;
 pub(crate) mod one_registry;
 pub(crate) mod schemas;

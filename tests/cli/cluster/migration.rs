@@ -22,7 +22,7 @@ impl Migration {
         let (mut site, _old) = Site::with_views(2);
         let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(3);
         site.job("views", "");
-        for (partition, numbers) in [(0, 0..40), (1, 50..100), (0, 40..50)] {
+        for (partition, numbers) in [(0, 0..10), (0, 10..40), (1, 50..100), (0, 40..50)] {
             site.send(&format!("views -p {partition} --time {time}"), numbers);
             site.ok("load job.toml --create");
         }
@@ -140,4 +140,26 @@ fn other_partitions_get_no_offsets() {
         let error = migration.refusal(&["has other partitions"]);
         assert!(!error.contains("printf"), "{error}");
     }
+}
+
+#[test]
+fn a_copy_with_the_new_brokers_times_is_recognised() {
+    let migration = Migration::to("views", 2);
+    migration
+        .site
+        .ok("topics config views --set message.timestamp.type=LogAppendTime");
+    migration.copy(0, 30..45);
+    migration.refusal(&["views-0 lacks the last loaded record"]);
+
+    migration.copy(0, 45..50);
+    migration.copy(1, 50..150);
+    migration.follow(&migration.refusal(&["views:0:20", "views:1:50"]));
+    migration.site.has_loaded(150);
+}
+
+#[test]
+fn a_copy_that_is_many_loads_behind_is_waited_for() {
+    let migration = Migration::to("views", 2);
+    migration.copy(0, 5..15);
+    migration.refusal(&["views-0 lacks the last loaded record", "wait"]);
 }

@@ -17,6 +17,7 @@
 mod batch;
 mod builder;
 mod codec;
+mod content_hash;
 mod control;
 mod filter;
 mod fingerprint;
@@ -32,6 +33,7 @@ pub use batch::{
 };
 pub use builder::{BatchBuilder, EncodedHeaders};
 pub use codec::{Compression, UnknownCompression};
+pub use content_hash::ContentHash;
 pub use control::{ControlRecord, ControlType, control_batch};
 pub use filter::{retain_records, without_records};
 pub use fingerprint::{InvalidFingerprint, RecordFingerprint};

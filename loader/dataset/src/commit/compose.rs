@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_protocol::record::RecordFingerprint;
+use broker_protocol::record::{ContentHash, RecordFingerprint};
 use loader_rows::untaken::Untaken;
 use uuid::Uuid;
 
@@ -66,6 +66,14 @@ impl CompletedTasks {
             .values()
             .filter(|report| report.has_read(&planned.topic));
         reports.filter_map(|report| report.last_records.get(&planned.partition).copied())
+    }
+
+    /// Returns the hash of the last of [`Self::records_read`], unless an earlier release has run its task.
+    fn last_content(&self, planned: &PlannedPartition) -> Option<ContentHash> {
+        let last = self.reports.values().rfind(|report| {
+            report.has_read(&planned.topic) && report.last_records.contains_key(&planned.partition)
+        })?;
+        last.last_contents.get(&planned.partition).copied()
     }
 
     /// Returns the last marker of an aborted transaction that the tasks read in a partition.
@@ -201,6 +209,10 @@ fn positions(
         let continued = before.as_ref().filter(|_| !plan.has_gap(&key));
         let read = completed.records_read(planned).next_back();
         state.last_record = read.or_else(|| continued?.last_record);
+        state.last_content = match read {
+            Some(_) => completed.last_content(planned),
+            None => continued.and_then(|before| before.last_content),
+        };
         let abort = completed
             .last_abort(planned)
             .or_else(|| continued?.last_abort);
@@ -287,6 +299,7 @@ fn moved_state(
         end: loaded.map_or(planned.start, |range| range.end),
         leader_epoch: epoch,
         last_record: None,
+        last_content: None,
         last_abort: None,
         epoch_starts: Vec::new(),
         copy_of: None,

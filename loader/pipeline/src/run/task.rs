@@ -158,6 +158,9 @@ fn report(
         report
             .last_records
             .extend(range.last_record.map(by_partition));
+        if let Some(content) = range.last_content {
+            report.last_contents.insert(range.loaded.partition, content);
+        }
         report
             .last_aborts
             .extend(range.last_abort.map(by_partition));

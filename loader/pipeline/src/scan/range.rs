@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use broker_client::protocol::record::{
-    RecordBatch as KafkaRecordBatch, RecordFingerprint, Records,
+    ContentHash, RecordBatch as KafkaRecordBatch, RecordFingerprint, Records,
 };
 use broker_client::{BatchKind, FetchedBatch, IsolationLevel, RangeFetch};
 use loader_dataset::manifest::LoadedRange;
@@ -190,6 +190,7 @@ impl<'a> RangeReader<'a> {
             let read = records.into_iter().map_while(Result::ok);
             let last = read.filter(|record| wanted.contains(&record.offset)).last();
             self.tally.last_record = last.as_ref().map(RecordFingerprint::of);
+            self.tally.last_content = last.as_ref().map(ContentHash::of);
         }
     }
 
@@ -257,6 +258,7 @@ pub(crate) struct RangeCounts {
     pub(crate) untaken: Untaken,
     /// The last data record that was read.
     pub(crate) last_record: Option<RecordFingerprint>,
+    pub(crate) last_content: Option<ContentHash>,
     /// The last marker of a transaction whose records were left out.
     pub(crate) last_abort: Option<RecordFingerprint>,
     /// The first data record of each leader epoch.
@@ -274,6 +276,7 @@ impl RangeCounts {
             loaded: LoadedRange::new(range.topic.clone(), range.partition, range.start..range.end),
             untaken: Untaken::default(),
             last_record: None,
+            last_content: None,
             last_abort: None,
             epoch_starts: BTreeMap::new(),
             position: range.start,

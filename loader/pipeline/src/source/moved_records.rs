@@ -7,16 +7,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use broker_client::protocol::TopicName;
-use broker_client::protocol::record::RecordFingerprint;
-use broker_client::{BatchKind, Client, FetchOptions, OffsetSpec};
+use broker_client::{Client, OffsetSpec};
 use futures::{StreamExt as _, TryStreamExt as _};
 use loader_dataset::manifest::PartitionState;
 
+use super::loaded_records::{CopiedRecord, LoadedRecords, read_copy};
 use super::snapshot::TopicSnapshot;
 use crate::error::Error;
 use crate::job::JobConfig;
 use crate::job::clients::isolation;
-use crate::scan::range::decompressed_cap;
 
 /// A first search begins this long before the last load, and [`OFFSETS_BEFORE`] earlier still, and runs to the log's end.
 const TIME_BEFORE_MS: i64 = 3_600_000;
@@ -33,8 +32,8 @@ pub(crate) struct RecordSearch<'a> {
     pub(crate) topic: &'a TopicSnapshot,
     /// The positions in the old cluster.
     pub(crate) positions: Vec<&'a PartitionState>,
-    /// A few loaded records that are looked for in every partition, in case the copy is behind or partitioned otherwise.
-    pub(crate) probes: Vec<RecordFingerprint>,
+    /// Loaded records that are looked for in every partition, in case the copy is behind or partitioned otherwise.
+    pub(crate) probes: LoadedRecords,
     pub(crate) last_load_ms: i64,
     /// True if the load is about to read the whole topic, which justifies searching all of it.
     pub(crate) is_exhaustive: bool,
@@ -149,49 +148,33 @@ impl RecordSearch<'_> {
             .positions
             .iter()
             .find(|state| state.key.partition == partition);
-        let last = position.and_then(|state| state.last_record);
-        let options = FetchOptions {
-            isolation: isolation(self.job.source.isolation),
-            prefetch_bytes: None,
+
+        let compare = |copied: &CopiedRecord<'_>| {
+            let offset = copied.record.offset;
+            let time_ms = copied.record.timestamp;
+            findings.oldest_ms = Some(findings.oldest_ms.unwrap_or(time_ms).min(time_ms));
+
+            let is_last = position.is_some_and(|position| copied.is_last_of(position));
+            if is_last && findings.places.len() < MAX_PLACES {
+                findings.places.push(offset);
+                findings.time_ms = Some(time_ms);
+            }
+
+            // Without its time, a later record that repeats an old key and value would pass for a loaded one.
+            let may_be_repetition = copied.has_new_time && !findings.places.is_empty();
+            if is_last || (!may_be_repetition && self.probes.contains(copied)) {
+                findings.last_loaded = findings.last_loaded.max(Some(offset));
+            }
         };
-
-        let mut fetch = self.client.fetch_range(
-            self.topic.topic.clone(),
+        read_copy(
+            self.client,
+            self.job,
+            &self.topic.topic,
             partition,
-            offsets.clone(),
-            options,
-        );
-        while let Some(fetched) = fetch.next().await? {
-            if fetched.kind != BatchKind::Data {
-                continue;
-            }
-            // A load reports a batch that cannot be read.
-            let Ok(records) = fetched.batch.records(decompressed_cap(0)) else {
-                continue;
-            };
-            for mut record in records.iter().map_while(Result::ok) {
-                let offset = record.offset;
-                if !offsets.contains(&offset) {
-                    continue;
-                }
-                let time_ms = record.timestamp;
-                findings.oldest_ms = Some(findings.oldest_ms.unwrap_or(time_ms).min(time_ms));
-
-                let mut equals = |loaded: &RecordFingerprint| {
-                    record.offset = loaded.offset;
-                    RecordFingerprint::of(&record) == *loaded
-                };
-                let is_last = last.as_ref().is_some_and(&mut equals);
-                if is_last && findings.places.len() < MAX_PLACES {
-                    findings.places.push(offset);
-                    findings.time_ms = Some(time_ms);
-                }
-                if is_last || self.probes.iter().any(equals) {
-                    findings.last_loaded = findings.last_loaded.max(Some(offset));
-                }
-            }
-        }
-        Ok(())
+            offsets,
+            compare,
+        )
+        .await
     }
 }
 
@@ -277,6 +260,7 @@ fn next_offset(
 
 #[cfg(test)]
 mod tests {
+    use broker_client::protocol::record::RecordFingerprint;
     use loader_dataset::manifest::PartitionKey;
 
     use super::*;

@@ -17,6 +17,7 @@ fn offsets_only(mut positions: Vec<PartitionState>) -> Vec<PartitionState> {
     for position in &mut positions {
         (
             position.last_record,
+            position.last_content,
             position.last_abort,
             position.epoch_starts,
         ) = Default::default();

@@ -4,7 +4,6 @@
 //! offsets. Only the records tell the last case, in which loading the cluster as a further one would double them.
 
 use broker_client::protocol::TopicName;
-use broker_client::protocol::record::RecordFingerprint;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, PartitionState};
@@ -14,12 +13,12 @@ use loader_dataset::{DatasetLocation, Error as DatasetError};
 use super::{Driver, Load};
 use crate::error::{Error, refused};
 use crate::job::StartAt;
+use crate::source::loaded_records::LoadedRecords;
 use crate::source::moved_records::{Proposal, RecordSearch};
 use crate::source::snapshot::SourceSnapshot;
 
-/// The job's newest loads from which probes are taken.
-const PROBED_LOADS: usize = 3;
-const PROBES_PER_LOAD: usize = 4;
+/// Probed runs lie apart by their distance from the last load, divided by this. A year of hourly loads has about 70 of them.
+const PROBE_DENSITY: u64 = 8;
 const GUIDE: &str = "`logferry docs move-to-a-new-cluster`";
 
 /// The result of the search in all topics.
@@ -49,10 +48,14 @@ impl Load {
         {
             return Ok(());
         }
-        let loads = self.own_loads(&driver.place, newest).await?;
-        let Some(last_load) = loads.first() else {
+        let Some(last_load) = self.last_own_load(&driver.place, newest).await? else {
             return Ok(());
         };
+
+        let mut earlier_runs = Vec::new();
+        for number in probed_runs(last_load.number) {
+            earlier_runs.extend(read_positions(&driver.place, number).await?);
+        }
 
         let mut migration = Migration::default();
         for topic in &source.topics {
@@ -65,7 +68,7 @@ impl Load {
                 client: &driver.client,
                 job: &self.job,
                 topic,
-                probes: probes(&loads, &positions),
+                probes: probes(&earlier_runs, &positions),
                 positions,
                 last_load_ms: last_load.planned_at_ms,
                 is_exhaustive: self.accept_cluster && self.job.source.start == StartAt::Earliest,
@@ -84,35 +87,46 @@ impl Load {
         if self.accept_cluster && !migration.reloads_records {
             return Ok(());
         }
-        Err(migration.refusal(last_load, &source.cluster_id))
+        Err(migration.refusal(&last_load, &source.cluster_id))
     }
 
-    /// Returns this job's newest loads, newest first and without their files.
-    async fn own_loads(
+    async fn last_own_load(
         &self,
         place: &DatasetLocation,
         newest: &Manifest,
-    ) -> Result<Vec<Manifest>, Error> {
-        let mut loads = Vec::new();
+    ) -> Result<Option<Manifest>, Error> {
         for number in (1..=newest.number.0).rev() {
-            let mut run = match read_manifest(place, RunNumber(number)).await {
-                // A load requires only the newest manifest to be valid.
-                Err(DatasetError::Damaged { .. } | DatasetError::Inconsistent { .. }) => continue,
-                read => read?,
-            };
-            if run.job == self.job.name
+            if let Some(run) = read_positions(place, RunNumber(number)).await?
+                && run.job == self.job.name
                 && run.kind().may_be_load()
                 && has_cluster(newest, &run.cluster_id)
             {
-                run.files.clear();
-                loads.push(run);
-            }
-            if loads.len() == PROBED_LOADS {
-                break;
+                return Ok(Some(run));
             }
         }
-        Ok(loads)
+        Ok(None)
     }
+}
+
+/// Reads a manifest without its files; `None` if it is damaged, because a load requires only the newest to be valid.
+async fn read_positions(
+    place: &DatasetLocation,
+    number: RunNumber,
+) -> Result<Option<Manifest>, Error> {
+    let mut run = match read_manifest(place, number).await {
+        Err(DatasetError::Damaged { .. } | DatasetError::Inconsistent { .. }) => return Ok(None),
+        read => read?,
+    };
+    run.files = Vec::new();
+    Ok(Some(run))
+}
+
+/// Returns runs from the whole history, newest first, because the copy may be far behind.
+fn probed_runs(last_load: RunNumber) -> impl Iterator<Item = RunNumber> {
+    std::iter::successors(Some(last_load), move |run| {
+        let step = ((last_load.0 - run.0) / PROBE_DENSITY).max(1);
+        (run.0 > 1).then(|| RunNumber(run.0.saturating_sub(step).max(1)))
+    })
 }
 
 fn has_cluster(run: &Manifest, cluster_id: &str) -> bool {
@@ -140,21 +154,19 @@ fn positions_of<'a>(
     }
 }
 
-/// Picks a few records that these loads have read, and that no rewind has taken back.
-fn probes(loads: &[Manifest], positions: &[&PartitionState]) -> Vec<RecordFingerprint> {
-    let mut probes = Vec::new();
-    for run in loads {
-        let mut records: Vec<RecordFingerprint> = Vec::new();
-        for position in positions {
-            let Some(state) = run.partition(&position.key) else {
-                continue;
-            };
-            let known = state.last_record.iter().chain(state.epoch_starts.first());
-            records.extend(
-                known.filter(|record| record.offset < position.end && !probes.contains(*record)),
-            );
+/// Returns records that these runs have read, and that no rewind has taken back.
+fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
+    let mut probes = LoadedRecords::default();
+    for position in positions {
+        let states = runs.iter().filter_map(|run| run.partition(&position.key));
+        for state in states.filter(|state| state.end <= position.end) {
+            if let Some(last) = state.last_record {
+                probes.insert(last, state.last_content);
+            }
+            if let Some(first) = state.epoch_starts.first() {
+                probes.insert(*first, None);
+            }
         }
-        probes.extend(records.into_iter().take(PROBES_PER_LOAD));
     }
     probes
 }
@@ -206,5 +218,17 @@ impl Migration {
                 "if the copy is behind, wait and load again; otherwise {choose} as {GUIDE} describes, {load}"
             ),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn probes_reach_the_first_run_of_a_year_through_few_manifests() {
+        let runs: Vec<_> = probed_runs(RunNumber(8_760)).map(|run| run.0).collect();
+        assert!(runs.starts_with(&[8_760, 8_759, 8_758]) && runs.ends_with(&[1]));
+        assert!((60..80).contains(&runs.len()), "{runs:?}");
     }
 }

@@ -10,6 +10,7 @@ use loader_dataset::manifest::PartitionState;
 use super::{SourceSnapshot, TopicSnapshot};
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
+use crate::source::loaded_records::{CopiedRecord, read_copy};
 use crate::source::start_offsets::file;
 
 const CORRECT_OR_ACCEPT: &str = "correct the offset, or add --accept-gap to use it anyway";
@@ -83,7 +84,7 @@ impl SourceSnapshot {
                             CORRECT_OR_ACCEPT,
                         ));
                     }
-                    require_last_loaded_before(client, name, state, start).await?;
+                    require_last_loaded_before(client, job, name, state, start).await?;
                 }
                 log.continue_at = Some(start);
             }
@@ -110,26 +111,32 @@ fn is_replaced(state: &PartitionState, topic: &TopicSnapshot, cluster_id: &str) 
 
 async fn require_last_loaded_before(
     client: &Client,
+    job: &JobConfig,
     topic: &TopicName,
     state: &PartitionState,
     start: i64,
 ) -> Result<(), Error> {
-    let (partition, Some(last)) = (state.key.partition, state.last_record) else {
+    let partition = state.key.partition;
+    if state.last_record.is_none() {
         return Ok(());
-    };
+    }
     if start > 0 {
-        match client
-            .fingerprint_as_if_at(topic, partition, start - 1, last.offset)
+        if client
+            .fingerprint_at(topic, partition, start - 1)
             .await?
+            .is_none()
         {
-            Some(before) if before == last => return Ok(()),
-            Some(_) => {}
-            None => {
-                tracing::warn!(
-                    "offset {start} of {topic}-{partition} cannot be checked, because the record before it is gone"
-                );
-                return Ok(());
-            }
+            tracing::warn!(
+                "offset {start} of {topic}-{partition} cannot be checked, because the record before it is gone"
+            );
+            return Ok(());
+        }
+
+        let mut is_last = false;
+        let compare = |before: &CopiedRecord<'_>| is_last = before.is_last_of(state);
+        read_copy(client, job, topic, partition, start - 1..start, compare).await?;
+        if is_last {
+            return Ok(());
         }
     }
     Err(refused(
