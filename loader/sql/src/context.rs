@@ -28,8 +28,9 @@ use datafusion_functions_json::functions::json_union_to_text;
 
 use crate::error::Error;
 use crate::in_subqueries::NULL_AWARE_IN_SUBQUERIES;
-use crate::intervals::INTERVAL_LENGTHS;
+use crate::intervals::{INTERVAL_LENGTHS, frames_by_groups};
 use crate::json::{JSON, JSON_MARK};
+use crate::lossy_casts::PRESERVED_CASTS;
 use crate::overflow::OVERFLOW_CHECKS;
 use crate::planner::{TypedPlanner, json_in_node};
 use crate::short_circuits::{self, PRESERVED_CASES};
@@ -84,6 +85,7 @@ impl Context {
             .with_analyzer_rule(Arc::new(OVERFLOW_CHECKS))
             .with_analyzer_rule(Arc::new(INTERVAL_LENGTHS))
             .with_analyzer_rule(Arc::new(PRESERVED_CASES))
+            .with_analyzer_rule(Arc::new(PRESERVED_CASTS))
             .with_analyzer_rule(Arc::new(NULL_AWARE_IN_SUBQUERIES))
             .build();
 
@@ -135,6 +137,7 @@ impl Context {
         read_only
             .verify_plan(&plan)
             .map_err(|_| statement::writes())?;
+        let plan = plan.transform_up_with_subqueries(frames_by_groups)?.data;
         Ok(plan.transform_up_with_subqueries(json_in_node)?.data)
     }
 

@@ -26,7 +26,7 @@ use datafusion::logical_expr::expr::{
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ExprSchemable as _, LogicalPlan, LogicalPlanBuilder, Operator,
     ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, SortExpr, Volatility,
-    binary_expr, cast, lit, when,
+    WindowFrameBound, WindowFrameUnits, binary_expr, cast, lit, when,
 };
 
 use self::extremes::Extreme;
@@ -44,6 +44,27 @@ pub(crate) const INTERVAL_LENGTHS: NodeRule = NodeRule {
     name: "interval_lengths",
     rewrite: rewrite_node,
 };
+
+/// Replaces a `range` without distances by the equal frame of `groups`, because type coercion refuses a range of intervals.
+pub(crate) fn frames_by_groups(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
+    expressions::rewrite_node(node, |mut part, input| {
+        if let Expr::WindowFunction(call) = &mut part
+            && let Some(key) = call.params.order_by.first()
+            && (is_interval(&key.expr, input) || is_difference(&key.expr, input))
+            && call.params.window_frame.units == WindowFrameUnits::Range
+            && !is_distance(&call.params.window_frame.start_bound)
+            && !is_distance(&call.params.window_frame.end_bound)
+        {
+            call.params.window_frame.units = WindowFrameUnits::Groups;
+            return Ok(Transformed::yes(part));
+        }
+        Ok(Transformed::no(part))
+    })
+}
+
+fn is_distance(bound: &WindowFrameBound) -> bool {
+    !bound.is_unbounded() && *bound != WindowFrameBound::CurrentRow
+}
 
 fn rewrite_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
     let mut rewritten = expressions::rewrite_node(node, rewrite)?;
@@ -109,7 +130,9 @@ fn rewrite(mut expression: Expr, input: &DFSchema) -> EngineResult<Transformed<E
             if let Some(extreme) = extreme {
                 call.fun = extreme.function().into();
             }
+            let is_count = call.fun.name() == "count";
             extreme.is_some()
+                | (is_count && replace_by_lengths(&mut call.params.args, input))
                 | replace_by_lengths(&mut call.params.partition_by, input)
                 | sort_by_length(&mut call.params.order_by, input)
         }
@@ -180,9 +203,11 @@ fn rewrite_aggregate(call: &mut AggregateFunction, input: &DFSchema) -> bool {
         call.func = extreme.function();
         return true;
     }
-    let has_distinct_intervals =
-        call.params.distinct && replace_by_lengths(&mut call.params.args, input);
-    has_distinct_intervals | sort_by_length(&mut call.params.order_by, input)
+    if call.params.distinct {
+        // Other functions return their arguments, which must keep their months.
+        return call.func.name() == "count" && replace_by_lengths(&mut call.params.args, input);
+    }
+    sort_by_length(&mut call.params.order_by, input)
 }
 
 fn rewrite_call(call: &ScalarFunction, input: &DFSchema) -> EngineResult<Option<Expr>> {

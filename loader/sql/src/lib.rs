@@ -25,6 +25,7 @@ mod expressions;
 mod in_subqueries;
 mod intervals;
 pub mod json;
+mod lossy_casts;
 mod observer;
 mod overflow;
 mod pitfalls;

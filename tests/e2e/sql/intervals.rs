@@ -18,7 +18,9 @@ const ENDS: [Option<&str>; 9] = [
     None,
 ];
 
-const COLUMNS: [&str; 26] = [
+const COLUMNS: [&str; 28] = [
+    "rank() over (order by b - a)",
+    "count(*) over (order by coalesce(b - a, interval '24 hours'))",
     "b - a > '1 day'",
     "b - a > interval '1 day'",
     "b - a = interval '1 day'",
@@ -133,6 +135,10 @@ fn intervals_of_one_length_are_one_key_and_extremes_keep_their_months() {
             json!([[false, 2], [true, 2]]),
         ),
         ("select count(distinct v) from t", json!([[3]])),
+        (
+            "select count(distinct v) over () from t limit 1",
+            json!([[3]]),
+        ),
         (
             "select count(*) from (select v from t union select v from t)",
             json!([[4]]),

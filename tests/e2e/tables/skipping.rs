@@ -108,3 +108,46 @@ fn a_cast_that_changes_the_order_skips_nothing() {
         dataset.assert_lookup("try_cast(n as boolean) < true", 1, 0);
     }
 }
+
+#[test]
+fn a_value_that_widens_a_type_is_not_skipped() {
+    for kind in ["", TABLE] {
+        let dataset = Fixture::new(&format!("# inferred\n[grouping]\n{kind}"));
+        for row in [json!({"n": 1, "a": 3}), json!({"n": 2, "a": 0.5})] {
+            dataset.broker.add(&[row]);
+            dataset.job.load().expect(0);
+        }
+        assert_eq!(
+            dataset
+                .query(&[], "select a / 2 as half from job where n = 1")
+                .trim(),
+            r#"{"half":1.5}"#
+        );
+    }
+}
+
+#[test]
+fn a_filter_keeps_a_cast_that_changes_values() {
+    let table = Fixture::new(&format!(
+        "{TABLE}[grouping]\n[schema]\ncolumns = [{{name='n', type='int64'}}, {{name='d', type='decimal(9,2)'}}, \
+         {{name='clock', type='local_timestamp_ms'}}]\n"
+    ));
+    table.broker.add(&[
+        json!({"n": 7, "d": 2.25, "clock": "2026-01-01T10:00:00"}),
+        json!({"n": 300, "d": 9, "clock": "2026-01-02T10:00:00"}),
+    ]);
+    table.job.load().expect(0);
+
+    for filter in [
+        "try_cast(n as tinyint) > 5",
+        "cast(d as int) = 2",
+        "clock < timestamptz '2026-01-01 09:00:00+00'",
+        "cast(clock as date) < timestamptz '2026-01-01 00:00:00+00'",
+    ] {
+        let found = table.query(
+            &["--time-zone", "Asia/Kolkata"],
+            &format!("select n from job where {filter}"),
+        );
+        assert_eq!(found.trim(), r#"{"n":7}"#, "{filter}");
+    }
+}

@@ -97,6 +97,12 @@ impl TypedPlanner {
             {
                 return Ok(cast(value.clone(), INTERVAL));
             }
+            // `DataFusion` would take the date's midnight in UTC.
+            DataType::Date32
+                if matches!(others, DataType::Timestamp(_, Some(_))) && &*self.zone != "UTC" =>
+            {
+                return Ok(cast(value.clone(), self.instant(TimeUnit::Microsecond)));
+            }
             &JSON if is_arithmetic => Conversion::Number,
             // A float would make neighbouring ids equal.
             &JSON if matches!((operator, other.as_literal()), (Operator::Eq | Operator::NotEq, Some(ScalarValue::Int64(Some(id)))) if id.unsigned_abs() > 1 << f64::MANTISSA_DIGITS) =>

@@ -262,6 +262,7 @@ impl Archive {
     pub(super) fn matching_files(
         &self,
         pruner: &Pruner,
+        may_skip_by_value: bool,
         is_unbounded: impl Fn(&Field) -> bool,
     ) -> Vec<Arc<DataFile>> {
         let (files, keys) = (&self.files, self.keys(None));
@@ -286,7 +287,7 @@ impl Archive {
                     let paths = files.iter().map(|file| file.path.as_str());
                     keys::values(field, paths).ok().map(Bounds::constant)
                 }
-                None if self.is_table && !is_unbounded(field) => listed_bounds(field, files),
+                None if self.is_table && may_skip_by_value => listed_bounds(field, files),
                 None if self.newest.as_ref()?.schema.coordinates => coordinate_bounds(field, files),
                 None => None,
             })

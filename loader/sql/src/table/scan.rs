@@ -62,8 +62,15 @@ impl TableScan {
         threads: usize,
         limit: Option<usize>,
     ) -> Result<Self, Error> {
+        // A value in the rest column may widen its column's type, and so change the answer, even in a row that does not match.
+        let has_fixed_types = !columns
+            .fields()
+            .iter()
+            .any(|column| table.differs_from_stored(column));
         let files = table.archive.as_ref().map(|archive| {
-            archive.matching_files(&pruner, |column| table.differs_from_stored(column))
+            archive.matching_files(&pruner, has_fixed_types, |column| {
+                table.differs_from_stored(column)
+            })
         });
         let files = files.unwrap_or_default();
         for key in columns
@@ -82,16 +89,7 @@ impl TableScan {
                 || "those runs had no column for them, and no rest column".to_owned(),
             );
         }
-        let differing = Vec::from_iter(
-            columns
-                .fields()
-                .iter()
-                .filter(|column| table.differs_from_stored(column)),
-        );
-        let has_bounds = !differing
-            .iter()
-            .any(|column| pruner.mentions(column.name()));
-        let inputs = table.fields.inputs(&columns, !differing.is_empty());
+        let inputs = table.fields.inputs(&columns, !has_fixed_types);
         let ranges = match &table.log {
             Some(log) => log.matching_ranges(&pruner).await?,
             None => Vec::new(),
@@ -112,7 +110,7 @@ impl TableScan {
             table: table.clone(),
             columns,
             inputs,
-            pruner: Arc::new(if has_bounds {
+            pruner: Arc::new(if has_fixed_types {
                 pruner
             } else {
                 Pruner::default()
