@@ -163,3 +163,34 @@ fn a_copy_that_is_many_loads_behind_is_waited_for() {
     migration.copy(0, 5..15);
     migration.refusal(&["views-0 lacks the last loaded record", "wait"]);
 }
+
+#[test]
+fn a_copy_of_the_job_file_is_refused_until_the_records_are_said_to_be_others() {
+    let migration = Migration::to("views", 2);
+    migration.copy(0, 30..50);
+    let site = &migration.site;
+    std::fs::copy(site.path("job.toml"), site.path("other.toml")).unwrap();
+    ends(&site.run("load other.toml"), 2, &["views:0:20"]);
+    site.ok("load other.toml --accept-cluster");
+}
+
+#[test]
+fn a_copy_through_a_producer_that_sets_new_times_is_left_to_a_person() {
+    let migration = Migration::to("views", 2);
+    let site = &migration.site;
+    site.send("views -p 0", 30..50);
+    site.send("views -p 1", 50..150);
+    let error = ends(
+        &site.run("load job.toml"),
+        2,
+        &["with another time, at offset 19", "at offset 49"],
+    );
+
+    let key = error
+        .split('`')
+        .find_map(|part| part.strip_prefix("source."));
+    site.job("views", key.unwrap());
+    crate::write(site.dir.path(), "offsets.txt", "views:0:20\nviews:1:50\n");
+    site.ok("load job.toml --continue-at offsets.txt --accept-gap");
+    site.has_loaded(150);
+}

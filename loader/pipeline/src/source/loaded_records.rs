@@ -1,6 +1,6 @@
 //! Recognises loaded records in a copy of their topic, where they have other offsets.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use broker_client::protocol::TopicName;
@@ -19,7 +19,7 @@ const MAX_UNHASHED: usize = 12;
 /// A record of the copy.
 pub(crate) struct CopiedRecord<'a> {
     pub(crate) record: Record<'a>,
-    content: ContentHash,
+    pub(crate) content: ContentHash,
     /// True if the copy's broker has replaced the time, so that only key and value can be compared.
     pub(crate) has_new_time: bool,
 }
@@ -53,7 +53,7 @@ impl<'a> CopiedRecord<'a> {
 /// A set of records that a dataset has.
 #[derive(Debug, Default)]
 pub(crate) struct LoadedRecords {
-    by_content: HashMap<ContentHash, RecordFingerprint>,
+    by_content: HashMap<ContentHash, HashSet<RecordFingerprint>>,
     /// The first records of leader epochs, and the last records in manifests before 0.10.0.
     unhashed: Vec<RecordFingerprint>,
 }
@@ -61,17 +61,22 @@ pub(crate) struct LoadedRecords {
 impl LoadedRecords {
     pub(crate) fn insert(&mut self, record: RecordFingerprint, content: Option<ContentHash>) {
         if let Some(content) = content {
-            self.by_content.insert(content, record);
+            self.by_content.entry(content).or_default().insert(record);
         } else if self.unhashed.len() < MAX_UNHASHED && !self.unhashed.contains(&record) {
             self.unhashed.push(record);
         }
     }
 
     pub(crate) fn contains(&self, copied: &CopiedRecord<'_>) -> bool {
-        match self.by_content.get(&copied.content) {
-            Some(loaded) => copied.has_new_time || copied.matches(*loaded),
-            None => self.unhashed.iter().any(|loaded| copied.matches(*loaded)),
+        let same_content = self.by_content.get(&copied.content);
+        if copied.has_new_time && same_content.is_some() {
+            return true;
         }
+        same_content
+            .into_iter()
+            .flatten()
+            .chain(&self.unhashed)
+            .any(|loaded| copied.matches(*loaded))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Searches a topic in a new cluster for the records that a dataset has loaded from the old one.
 //!
-//! A tool such as `MirrorMaker` keeps each record's time, key and value, but not its offset. A position holds a checksum of
-//! these for its last record, so the place where that record lies is the place to continue.
+//! A tool such as `MirrorMaker` keeps each record's key and value, and usually its time, but not its offset. A position holds
+//! checksums of these for its last record, so the place where that record lies is the place to continue.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -53,6 +53,10 @@ pub(crate) struct PartitionFindings {
     places: Vec<i64>,
     /// That record's time.
     time_ms: Option<i64>,
+    /// True if the new broker has set that time.
+    has_new_time: bool,
+    /// An offset that has that record's key and value, whatever its time.
+    same_content: Option<i64>,
     /// The lowest time of a record that was read.
     oldest_ms: Option<i64>,
     /// The highest offset that is known to hold a loaded record.
@@ -114,8 +118,11 @@ impl RecordSearch<'_> {
         };
         self.read(partition, start..log.end, &mut findings).await?;
 
-        // A duplicate has the same time, so none lies before the first record of that time.
-        if let Some(time_ms) = findings.time_ms
+        // A duplicate does not lie before the first record of the same time, unless the broker has set the times.
+        if findings.has_new_time && log.start < start {
+            self.read(partition, log.start..start, &mut findings)
+                .await?;
+        } else if let Some(time_ms) = findings.time_ms
             && let Some(first) = self.first_offset_at(partition, time_ms).await?
             && first < start
         {
@@ -158,11 +165,13 @@ impl RecordSearch<'_> {
             if is_last && findings.places.len() < MAX_PLACES {
                 findings.places.push(offset);
                 findings.time_ms = Some(time_ms);
+                findings.has_new_time = copied.has_new_time;
             }
 
-            // Without its time, a later record that repeats an old key and value would pass for a loaded one.
-            let may_be_repetition = copied.has_new_time && !findings.places.is_empty();
-            if is_last || (!may_be_repetition && self.probes.contains(copied)) {
+            if position.is_some_and(|position| position.last_content == Some(copied.content)) {
+                findings.same_content = Some(offset);
+            }
+            if is_last || self.probes.contains(copied) {
                 findings.last_loaded = findings.last_loaded.max(Some(offset));
             }
         };
@@ -175,6 +184,22 @@ impl RecordSearch<'_> {
             compare,
         )
         .await
+    }
+}
+
+/// Counts the last loaded records as found if each partition has their key and value, as after a copy through a producer
+/// that sets new times. A match in only some partitions is taken for chance.
+pub(crate) fn accept_other_times(positions: &[&PartitionState], findings: &mut Findings) {
+    let has_content = |state: &&PartitionState| {
+        state.last_content.is_none()
+            || findings
+                .get(&state.key.partition)
+                .is_some_and(|found| found.same_content.is_some())
+    };
+    if positions.iter().all(has_content) {
+        for found in findings.values_mut() {
+            found.last_loaded = found.last_loaded.or(found.same_content);
+        }
     }
 }
 
@@ -250,6 +275,9 @@ fn next_offset(
         [] if position.last_record.is_none() => {
             Err("has no last loaded record to look for".to_owned())
         }
+        [] if let Some(place) = found.same_content => Err(format!(
+            "has the last loaded key and value with another time, at offset {place}"
+        )),
         [] => Err("lacks the last loaded record".to_owned()),
         _ => Err(format!(
             "has the last loaded record more than once, at the offsets {:?}",
@@ -273,6 +301,7 @@ mod tests {
             time_ms: places.first().map(|_| 50),
             oldest_ms: Some(10),
             last_loaded: places.last().copied(),
+            ..PartitionFindings::default()
         }
     }
 

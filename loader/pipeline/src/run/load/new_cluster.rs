@@ -3,6 +3,8 @@
 //! The brokers may be wrong, or a further datacentre's, or the job may have moved to a cluster that has its history at other
 //! offsets. Only the records tell the last case, in which loading the cluster as a further one would double them.
 
+use std::collections::BTreeSet;
+
 use broker_client::protocol::TopicName;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
@@ -14,7 +16,7 @@ use super::{Driver, Load};
 use crate::error::{Error, refused};
 use crate::job::StartAt;
 use crate::source::loaded_records::LoadedRecords;
-use crate::source::moved_records::{Proposal, RecordSearch};
+use crate::source::moved_records::{Proposal, RecordSearch, accept_other_times};
 use crate::source::snapshot::SourceSnapshot;
 
 /// Probed runs lie apart by their distance from the last load, divided by this. A year of hourly loads has about 70 of them.
@@ -32,8 +34,8 @@ struct Migration {
 }
 
 impl Load {
-    /// Refuses a cluster that is new to the dataset if this job has loaded from another one. Only such a load reads older
-    /// manifests.
+    /// Refuses a cluster that is new to the dataset if this job has loaded from another one, or if it has loaded records.
+    /// Only such a load reads older manifests.
     pub(super) async fn refuse_new_cluster(
         &self,
         driver: &Driver,
@@ -48,46 +50,47 @@ impl Load {
         {
             return Ok(());
         }
-        let Some(last_load) = self.last_own_load(&driver.place, newest).await? else {
-            return Ok(());
+
+        let search = NewClusterSearch {
+            load: self,
+            driver,
+            newest,
+            source,
+            plan,
         };
-
-        let mut earlier_runs = Vec::new();
-        for number in probed_runs(last_load.number) {
-            earlier_runs.extend(read_positions(&driver.place, number).await?);
+        let new = &source.cluster_id;
+        if let Some(last_load) = self.last_own_load(&driver.place, newest).await? {
+            let old = &last_load.cluster_id;
+            let migration = search.run(old, Some(&last_load)).await?;
+            if self.accept_cluster && !migration.reloads_records {
+                return Ok(());
+            }
+            let changed = format!(
+                "job `{}` has loaded this dataset from cluster `{old}`, but its brokers now belong to cluster `{new}`",
+                self.job.name
+            );
+            return Err(migration.refusal(&changed, old));
         }
 
-        let mut migration = Migration::default();
-        for topic in &source.topics {
-            let positions = positions_of(newest, &last_load.cluster_id, &topic.topic);
-            let Some(first) = positions.first() else {
-                continue;
-            };
-            migration.is_renamed |= first.key.topic != topic.topic;
-            let search = RecordSearch {
-                client: &driver.client,
-                job: &self.job,
-                topic,
-                probes: probes(&earlier_runs, &positions),
-                positions,
-                last_load_ms: last_load.planned_at_ms,
-                is_exhaustive: self.accept_cluster && self.job.source.start == StartAt::Earliest,
-            };
-            let findings = search.run().await?;
-            migration
-                .proposal
-                .add_topic(&topic.topic, &search.positions, &findings);
-            migration.reloads_records |= plan.partitions.iter().any(|planned| {
-                let found = findings.get(&planned.partition);
-                planned.topic == topic.topic
-                    && found.is_some_and(|found| found.last_loaded >= Some(planned.start))
-            });
+        // A new job usually adds a datacentre, but it may be a copy of the old job's file.
+        if !self.accept_cluster {
+            let clusters: BTreeSet<_> = newest
+                .partitions
+                .iter()
+                .map(|state| &state.key.cluster_id)
+                .collect();
+            for old in clusters {
+                let migration = search.run(old, None).await?;
+                if migration.reloads_records {
+                    let changed = format!(
+                        "this dataset was loaded from cluster `{old}`, and job `{}` reads cluster `{new}`",
+                        self.job.name
+                    );
+                    return Err(migration.refusal(&changed, old));
+                }
+            }
         }
-
-        if self.accept_cluster && !migration.reloads_records {
-            return Ok(());
-        }
-        Err(migration.refusal(&last_load, &source.cluster_id))
+        Ok(())
     }
 
     async fn last_own_load(
@@ -96,7 +99,7 @@ impl Load {
         newest: &Manifest,
     ) -> Result<Option<Manifest>, Error> {
         for number in (1..=newest.number.0).rev() {
-            if let Some(run) = read_positions(place, RunNumber(number)).await?
+            if let Some(run) = read_without_files(place, RunNumber(number)).await?
                 && run.job == self.job.name
                 && run.kind().may_be_load()
                 && has_cluster(newest, &run.cluster_id)
@@ -108,8 +111,69 @@ impl Load {
     }
 }
 
+/// A load from a cluster that is new to its dataset.
+struct NewClusterSearch<'a> {
+    load: &'a Load,
+    driver: &'a Driver,
+    newest: &'a Manifest,
+    source: &'a SourceSnapshot,
+    plan: &'a Plan,
+}
+
+impl NewClusterSearch<'_> {
+    /// Searches all topics for the records of the `old` cluster. `own_load` is this job's last load from there.
+    async fn run(&self, old: &str, own_load: Option<&Manifest>) -> Result<Migration, Error> {
+        let Self {
+            load,
+            driver,
+            newest,
+            source,
+            plan,
+        } = *self;
+        let last_load = own_load.unwrap_or(newest);
+        let mut earlier_runs = Vec::new();
+        for number in probed_runs(last_load.number) {
+            earlier_runs.extend(read_without_files(&driver.place, number).await?);
+        }
+
+        let mut migration = Migration::default();
+        for topic in &source.topics {
+            let positions = positions_of(newest, old, &topic.topic);
+            let Some(first) = positions.first() else {
+                continue;
+            };
+            migration.is_renamed |= first.key.topic != topic.topic;
+            let search = RecordSearch {
+                client: &driver.client,
+                job: &load.job,
+                topic,
+                probes: probes(&earlier_runs, &positions),
+                positions,
+                last_load_ms: last_load.planned_at_ms,
+                is_exhaustive: load.accept_cluster && load.job.source.start == StartAt::Earliest,
+            };
+            let mut findings = search.run().await?;
+            // Records with other times may be other records, so they change the advice but do not overrule the flag.
+            if own_load.is_some() && !load.accept_cluster {
+                accept_other_times(&search.positions, &mut findings);
+            }
+
+            migration
+                .proposal
+                .add_topic(&topic.topic, &search.positions, &findings);
+            migration.reloads_records |= plan.partitions.iter().any(|planned| {
+                let found = findings.get(&planned.partition);
+                planned.topic == topic.topic
+                    && found.is_some_and(|found| found.last_loaded >= Some(planned.start))
+            });
+        }
+
+        Ok(migration)
+    }
+}
+
 /// Reads a manifest without its files; `None` if it is damaged, because a load requires only the newest to be valid.
-async fn read_positions(
+async fn read_without_files(
     place: &DatasetLocation,
     number: RunNumber,
 ) -> Result<Option<Manifest>, Error> {
@@ -157,9 +221,14 @@ fn positions_of<'a>(
 /// Returns records that these runs have read, and that no rewind has taken back.
 fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
     let mut probes = LoadedRecords::default();
-    for position in positions {
-        let states = runs.iter().filter_map(|run| run.partition(&position.key));
-        for state in states.filter(|state| state.end <= position.end) {
+    for run in runs {
+        for position in positions {
+            let Some(state) = run
+                .partition(&position.key)
+                .filter(|state| state.end <= position.end)
+            else {
+                continue;
+            };
             if let Some(last) = state.last_record {
                 probes.insert(last, state.last_content);
             }
@@ -172,12 +241,7 @@ fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
 }
 
 impl Migration {
-    fn refusal(&self, last_load: &Manifest, new: &str) -> Error {
-        let old = &last_load.cluster_id;
-        let changed = format!(
-            "job `{}` has loaded this dataset from cluster `{old}`, but its brokers now belong to cluster `{new}`",
-            last_load.job
-        );
+    fn refusal(&self, changed: &str, old: &str) -> Error {
         if !self.reloads_records {
             return refused(
                 format!(
@@ -193,7 +257,7 @@ impl Migration {
 
         let Proposal { lines, doubts } = &self.proposal;
         let problem = format!(
-            "{changed}, which has records that are loaded already, so --accept-cluster would double them"
+            "{changed}, which has records that are loaded already, so --accept-cluster alone would double them"
         );
         let save = format!("run `printf '%s\\n' {} >> offsets.txt`", lines.join(" "));
         let load = if self.is_renamed {
@@ -205,7 +269,10 @@ impl Migration {
             )
         };
         if doubts.is_empty() {
-            return refused(problem, format!("to move the job there, {save}, {load}"));
+            return refused(
+                problem,
+                format!("see {GUIDE}; to move the job there, {save}, {load}"),
+            );
         }
         let choose = if lines.is_empty() {
             "choose the offsets".to_owned()
