@@ -70,20 +70,22 @@ impl SourceSnapshot {
 
                 let recorded: Vec<_> = topic.gaps_in(found.partition, unloaded.clone()).collect();
                 let every_hole_counts = holes_are_gaps && start >= log.restored_end;
-                if recorded.is_empty() && !every_hole_counts {
-                    continue;
-                }
+                let end = if every_hole_counts {
+                    unloaded.end
+                } else {
+                    recorded.iter().map(|gap| gap.end).max().unwrap_or(start)
+                };
 
-                let mut search = LossSearch::new(recorded, every_hole_counts, job.source.isolation);
-                for offsets in skip::remaining(&skips, &topic.topic, found.partition, unloaded) {
-                    scan(client, &topic.topic, found.partition, offsets, &mut search).await?;
+                for offsets in skip::remaining(&skips, &topic.topic, found.partition, start..end) {
+                    // A skip may hide a commit, so no transaction stays open across it.
+                    let mut search =
+                        LossSearch::new(recorded.clone(), every_hole_counts, job.source.isolation);
+                    search_range(client, &topic.topic, found.partition, offsets, &mut search)
+                        .await?;
+                    for lost in search.finish() {
+                        located.push(CopyGap::new(found.partition, lost));
+                    }
                 }
-                located.extend(
-                    search
-                        .finish()
-                        .into_iter()
-                        .map(|lost| CopyGap::new(found.partition, lost)),
-                );
             }
             topic.gaps = located;
         }
@@ -142,7 +144,7 @@ impl SourceSnapshot {
 }
 
 /// Shows the search each batch with records within `offsets`, and each hole between them.
-async fn scan(
+async fn search_range(
     client: &Client,
     topic: &TopicName,
     partition: i32,
