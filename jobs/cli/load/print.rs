@@ -109,7 +109,8 @@ pub(super) fn print_loaded(
         )
     }))?;
     if let Some(hive) = (report.tables.hive.as_ref()).filter(|hive| hive.added + hive.dropped > 0) {
-        let (table, added) = (&hive.table, counted(hive.added, "partition"));
+        let table = &hive.table;
+        let added = counted(hive.added, "partition");
         out::line(&format!("{table}: {added} added, {} dropped", hive.dropped))?;
     }
     let tables = report.tables.iceberg.iter().chain(&report.tables.current);

@@ -220,10 +220,9 @@ impl<'a> Destination<'a> {
 
 /// Reads all of a topic, which checks its files.
 async fn count_records(backup: &Backup, topic: &ArchivedTopic) -> Result<u64, Failure> {
-    let (mut deliveries, mut records) = (
-        backup.read(topic, vec![0; topic.ends.len()], Compression::None),
-        0,
-    );
+    let starts = vec![0; topic.ends.len()];
+    let mut deliveries = backup.read(topic, starts, Compression::None);
+    let mut records = 0;
     while let Some(delivery) = deliveries.try_next().await? {
         for batch in delivery.iter().flatten() {
             records += u64::from(batch.header().records_count.unsigned_abs());

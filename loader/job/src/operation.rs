@@ -56,7 +56,8 @@ impl<'a, T: Send + 'a> Operation<'a, T> {
     /// Passes each report to `each` as soon as it is ready, also after a failure. Returns the failures.
     #[must_use = "it holds the failures"]
     pub async fn for_each(self, each: impl FnMut(T) -> io::Result<()> + Send + 'a) -> Worst {
-        let (listener, worst) = (Box::new(each), Worst::default());
+        let listener = Box::new(each);
+        let worst = Worst::default();
         let ended = self.0(Results { listener, worst }).await;
         ended.unwrap_or_else(|failure| {
             let mut worst = Worst::default();

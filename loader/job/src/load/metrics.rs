@@ -127,7 +127,8 @@ fn render(
     summary: &LoadSummary,
     whole: Option<(Option<Exit>, Duration)>,
 ) -> String {
-    let (earlier, mut file) = (BTreeMap::from_iter(samples(before)), Textfile::default());
+    let earlier = BTreeMap::from_iter(samples(before));
+    let mut file = Textfile::default();
     let now = (now_ms() / 1000) as f64;
     // A gauge after the last value gets the time if the load has succeeded, and otherwise keeps its value.
     let mut add = |gauges: &[Gauge], labels: &[(&str, &str)], values: &[f64], succeeded: bool| {

@@ -182,7 +182,8 @@ fn all_loaded(request: &PlanRequest<'_>, partitions: &[PlannedPartition]) -> boo
                 .any(|planned| planned.topic == key.topic && planned.partition == key.partition)
     });
     if let Some(key) = other.filter(|_| loaded) {
-        let (source, topic) = (&request.job.source, &key.topic);
+        let source = &request.job.source;
+        let topic = &key.topic;
         let remedy = match Selection::new(&source.topics, &source.exclude)
             .is_ok_and(|all| all.takes_name(topic))
         {
@@ -333,7 +334,8 @@ mod tests {
             let hours = HourCalendar::of(&grouping).unwrap();
             let start: Timestamp = format!("{day}T00:00:00Z").parse().unwrap();
             let start = hours.last_end(start.as_millisecond()).unwrap();
-            let (mut claimed, mut filled) = (BTreeMap::new(), BTreeMap::new());
+            let mut claimed = BTreeMap::new();
+            let mut filled = BTreeMap::new();
             let mut before = Some(start);
             for now in (start..start + 48 * HOUR_MS).step_by(300_000) {
                 let claims = hours.claim(before, now).unwrap();

@@ -35,10 +35,12 @@ pub(crate) fn check_job(
 pub(crate) async fn set_columns(
     plan: &mut Plan,
     input: &InferenceInput<'_>,
-    (place, location): (&DatasetLocation, &str),
+    place: &DatasetLocation,
+    location: &str,
     pins: Option<&Manifest>,
 ) -> Result<(), Error> {
-    let (job, found) = (input.job, input.describe().await?);
+    let job = input.job;
+    let found = input.describe().await?;
     let warn = |warning: String| tracing::warn!(dataset = location, "{warning}");
     found.warnings.into_iter().for_each(warn);
     if pins.is_none() && job.s3.is_some() && !place.is_in_bucket() {
@@ -47,7 +49,9 @@ pub(crate) async fn set_columns(
             place.uri()
         ));
     }
-    (plan.format, plan.schema, plan.guessed_columns) = (found.format, found.schema, found.guessed);
+    plan.format = found.format;
+    plan.schema = found.schema;
+    plan.guessed_columns = found.guessed;
     if let Some(run) = pins {
         refuse_misfit(&run.schema, &plan.schema)?;
         infer::check_privacy_of_older_runs(place, job, &run.schema, &plan.schema).await?;

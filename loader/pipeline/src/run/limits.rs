@@ -23,7 +23,8 @@ pub(crate) fn check_untaken(completed: &CompletedTasks, plan: &Plan) -> Result<(
 
 /// Fails if more records were rejected than the job allows.
 pub(crate) fn check_rejected(completed: &CompletedTasks, plan: &Plan) -> Result<(), Error> {
-    let (mut rejected, mut records) = (0, 0);
+    let mut rejected = 0;
+    let mut records = 0;
     for range in completed.reports.values().flat_map(|report| &report.ranges) {
         rejected += range.counts.rejected;
         records += range.counts.records() - range.counts.filtered;

@@ -76,7 +76,8 @@ impl TaskMemory {
         let tasks = tasks.clamp(1, max_tasks);
         let share = memory / tasks;
         let part = (share / 16).max(MIN_PART);
-        let (prefetch, pending) = (part.min(MAX_PREFETCH), part.min(MAX_PENDING));
+        let prefetch = part.min(MAX_PREFETCH);
+        let pending = part.min(MAX_PENDING);
         let outgoing = u32::try_from((memory / 8).max(MIN_PART)).unwrap_or(u32::MAX);
         let encoders = (memory / 4) / in_bytes(row_group).max(MIN_ENCODER);
         let encoders = encoders.min(tasks).clamp(1, Semaphore::MAX_PERMITS);

@@ -104,7 +104,8 @@ async fn write_files(
     };
     let files = TaskFiles::new(
         files,
-        (task.task, task.ranges.first()),
+        task.task,
+        task.ranges.first(),
         directory.clone(),
         transform.schema(),
     );

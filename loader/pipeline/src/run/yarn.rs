@@ -115,14 +115,13 @@ async fn scratch_directory(
     job: &JobConfig,
     context: &TaskContext,
 ) -> Result<(DatasetLocation, StorePath), Error> {
-    let (place, own) = (&context.place, context.place.layout.yarn(&context.staging));
+    let place = &context.place;
+    let own = context.place.layout.yarn(&context.staging);
     if !place.is_in_bucket() {
         return Ok((place.clone(), own));
     }
-    let (stores, path) = (
-        crate::job::clients::stores(job, place.store.patience()),
-        format!("/tmp/logferry-{}", own.name()),
-    );
+    let stores = crate::job::clients::stores(job, place.store.patience());
+    let path = format!("/tmp/logferry-{}", own.name());
     let (store, directory) = match stores.open(&format!("hdfs://{path}")).await {
         Err(error) => stores
             .open(&format!("viewfs://{path}"))

@@ -18,7 +18,8 @@ impl<'a> KnownPositions<'a> {
     /// in the cluster that the job continues.
     pub(crate) fn new<'t>(
         states: &'a [PartitionState],
-        (cluster_id, continued): (&str, Option<&str>),
+        cluster_id: &str,
+        continued: Option<&str>,
         topics: impl Iterator<Item = (&'t TopicName, Option<TopicId>)>,
     ) -> Self {
         let (mut by_id, mut by_derived_id) = (HashMap::new(), HashMap::new());

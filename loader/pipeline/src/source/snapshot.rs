@@ -72,7 +72,7 @@ impl SourceSnapshot {
             .topics
             .iter()
             .map(|topic| (&topic.topic, topic.topic_id));
-        KnownPositions::new(states, (&self.cluster_id, continued), topics)
+        KnownPositions::new(states, &self.cluster_id, continued, topics)
     }
 
     /// Returns the id of the cluster that a topic's producers write.
@@ -188,10 +188,8 @@ pub async fn take(
     };
     let known = KnownPositions::new(
         previous.map_or(&[], |manifest| &manifest.partitions),
-        (
-            &snapshot.cluster_id,
-            job.source.continues_cluster.as_deref(),
-        ),
+        &snapshot.cluster_id,
+        job.source.continues_cluster.as_deref(),
         found.iter().map(|topic| (&topic.name, topic.topic_id)),
     );
     let lookup = &OffsetLookup {

@@ -38,12 +38,17 @@ pub async fn assemble(
         out: staging.paths().out(manifest.number),
         places: location.run_files(manifest.number, manifest.table.as_ref()),
     };
-    assembly.take_out_directory().await?;
+
+    assembly.prepare_out_directory().await?;
     failpoint!("assemble.out_made");
+
     assembly.move_files(completed).await?;
     failpoint!("assemble.moved");
+
     assembly.write_documents(manifest).await?;
-    assembly.compare(manifest).await?;
+
+    // This comes last, because the rename publishes whatever the directory holds.
+    assembly.require_listed_files(manifest).await?;
     failpoint!("assemble.compared");
     Ok(())
 }
@@ -61,7 +66,7 @@ impl RunAssembler<'_> {
     }
 
     /// Creates `out-N`, or renames an `out-…` that was started for another run number.
-    async fn take_out_directory(&self) -> Result<(), Error> {
+    async fn prepare_out_directory(&self) -> Result<(), Error> {
         let store = &self.location.store;
         for entry in store.list(self.staging.paths().directory()).await? {
             let begun = crate::layout::StagingLayout::out_number(entry.path.name());
@@ -82,25 +87,19 @@ impl RunAssembler<'_> {
 
     async fn move_files(&self, completed: &CompletedTasks) -> Result<(), Error> {
         self.make_directories(completed).await?;
+
         let mut moves = Vec::new();
         for (task, report) in &completed.reports {
-            moves.extend(
-                report
-                    .files
-                    .iter()
-                    .filter(|(_, file)| self.holds(file))
-                    .map(|(name, file)| {
-                        async {
-                            let from = self.staging.paths().done(*task).join(name);
-                            // The waiting moves stay small.
-                            Box::pin(self.move_file(&from, &self.out.join(&file.path), file.bytes))
-                                .await?;
-                            failpoint!("assemble.file_moved");
-                            Ok(())
-                        }
-                        .boxed()
-                    }),
-            );
+            for (name, file) in report.files.iter().filter(|(_, file)| self.holds(file)) {
+                let moving = async {
+                    let from = self.staging.paths().done(*task).join(name);
+                    // The waiting moves stay small.
+                    Box::pin(self.move_file(&from, &self.out.join(&file.path), file.bytes)).await?;
+                    failpoint!("assemble.file_moved");
+                    Ok(())
+                };
+                moves.push(moving.boxed());
+            }
         }
         ops::concurrently(moves).await.map(drop)
     }
@@ -183,7 +182,7 @@ impl RunAssembler<'_> {
     }
 
     /// Checks that the names and lengths in `out-N` match the manifest exactly.
-    async fn compare(&self, manifest: &Manifest) -> Result<(), Error> {
+    async fn require_listed_files(&self, manifest: &Manifest) -> Result<(), Error> {
         let found = list_files(self.location, &self.out).await?.files;
         let mut expected: BTreeMap<String, Option<u64>> = manifest
             .files

@@ -73,8 +73,7 @@ impl Conversion<'_> {
             plan: Arc::new(plan.clone()),
             memory,
         };
-        let mut files =
-            TaskFiles::new(context, (task, None), paths.done(task), regrouping.schema());
+        let mut files = TaskFiles::new(context, task, None, paths.done(task), regrouping.schema());
         let schema = Arc::clone(regrouping.schema());
         if let Some(table) = table {
             let rows = table.rows_of((span, task), &plan.schema);

@@ -103,7 +103,7 @@ impl<'a> RetryTask<'a> {
                 plan: Arc::new(plan.clone()),
                 memory: memory.clone(),
             };
-            TaskFiles::new(context, (task, None), directory, transform.schema())
+            TaskFiles::new(context, task, None, directory, transform.schema())
         });
         let mut scan = Scan {
             sink: OutcomeSink {

@@ -133,7 +133,7 @@ impl Load {
             partitions: &partitions,
         });
         let input = InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
-        set_columns(&mut plan, &input, (&driver.place, &self.location), pins).await?;
+        set_columns(&mut plan, &input, &driver.place, &self.location, pins).await?;
         Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
 
         // The tables come last, because they take their columns from the plan.
@@ -163,11 +163,11 @@ impl Load {
 
         if let Some(newest) = newest {
             source
-                .confirm_earlier_positions(client, job, (&driver.place, newest))
+                .confirm_earlier_positions(client, job, &driver.place, newest)
                 .await?;
         }
         if let Some(path) = &self.continue_at {
-            Box::pin(source.continue_replaced_topics(client, (job, newest), path, self.accept_gap))
+            Box::pin(source.continue_replaced_topics(client, job, newest, path, self.accept_gap))
                 .await?;
         }
         if self.accept_gap {
@@ -188,7 +188,7 @@ impl Load {
         let reports = finished(&driver.place, staging, &plan).await?;
         let done = reports.into_keys().collect();
 
-        // The claim served as the acknowledged write between the two reads of the newest run.
+        // Taking the dead run over was the acknowledged write between the two reads of the newest run.
         let base = newest.as_ref();
         let fresh_plan = self.plan(driver, Some(staging.paths()), base).await?;
         if let Some(merged) = resumption::merge(&plan, &done, fresh_plan, self.accepts_expiry(base))

@@ -194,10 +194,10 @@ impl Load {
         confirm_records(&driver.client, &plan, completed, newest.as_ref()).await?;
 
         Box::pin(self.check_deletes(driver, &mut plan, completed)).await?;
-        let is_first_claim = newest
+        let has_no_complete_time = newest
             .as_ref()
             .is_none_or(|run| run.complete_before_ms.is_none());
-        if is_first_claim && !completed.partial {
+        if has_no_complete_time && !completed.partial {
             completeness::extend_first_claim(&mut plan, completed, &driver.place).await?;
         }
 

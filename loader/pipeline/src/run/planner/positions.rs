@@ -84,7 +84,8 @@ pub(super) fn decide(request: &PlanRequest<'_>) -> Result<Positions, Error> {
 
 /// The same topic under another cluster id has moved: loading it as a new one would load everything twice.
 fn unconfirmed_move(state: &PartitionState, cluster_id: &str) -> Error {
-    let (topic, old) = (&state.key.topic, &state.key.cluster_id);
+    let topic = &state.key.topic;
+    let old = &state.key.cluster_id;
     Error::Config {
         problems: vec![format!(
             "topic {topic} was loaded into this dataset from cluster `{old}`, but the brokers now belong to cluster \
@@ -123,7 +124,8 @@ fn decide_missing(
     topic: &TopicSnapshot,
     accept_gap: bool,
 ) -> PositionDecision {
-    let (name, partition) = (topic.topic.clone(), state.key.partition);
+    let name = topic.topic.clone();
+    let partition = state.key.partition;
     let mut planned = PlannedPartition::new(name.clone(), partition, 0..0);
     planned.topic_id = topic.topic_id;
     planned.continue_from(state);

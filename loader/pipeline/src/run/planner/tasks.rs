@@ -100,7 +100,8 @@ fn split(
 /// possible.
 fn pack_evenly(ranges: &[SizedRange], task_bytes: u64) -> Vec<&[SizedRange]> {
     let tasks = pack(ranges, task_bytes).len();
-    let (mut too_low, mut enough) = (0, task_bytes);
+    let mut too_low = 0;
+    let mut enough = task_bytes;
     while enough - too_low > 1 {
         let middle = too_low + (enough - too_low) / 2;
         match pack(ranges, middle).len() > tasks {
@@ -113,9 +114,11 @@ fn pack_evenly(ranges: &[SizedRange], task_bytes: u64) -> Vec<&[SizedRange]> {
 
 /// Groups consecutive ranges of different partitions while their bytes stay within `limit`.
 fn pack(ranges: &[SizedRange], limit: u64) -> Vec<&[SizedRange]> {
-    let (mut tasks, mut rest) = (Vec::new(), ranges);
+    let mut tasks = Vec::new();
+    let mut rest = ranges;
     while let Some((_, first_bytes)) = rest.first() {
-        let (mut count, mut sum) = (1, *first_bytes);
+        let mut count = 1;
+        let mut sum = *first_bytes;
         for [(last, _), (next, bytes)] in rest.array_windows() {
             sum = sum.saturating_add(*bytes);
             if sum > limit || last.partition == next.partition {

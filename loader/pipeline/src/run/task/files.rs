@@ -73,7 +73,8 @@ impl TaskFiles {
     /// `first` is the task's first range, if it reads any.
     pub(crate) fn new(
         context: FileContext,
-        (task, first): (u32, Option<&TaskRange>),
+        task: u32,
+        first: Option<&TaskRange>,
         directory: StorePath,
         schema: &SchemaRef,
     ) -> Self {
@@ -200,10 +201,8 @@ impl TaskFiles {
                 .any(|pin| pin.owner.reveals_values());
         let directory = if hides_values { &numbered } else { directory };
         let parts = [if is_for_table { TABLE } else { "" }, directory];
-        let (parent, plan) = (
-            joined(parts.iter().filter(|part| !part.is_empty()), "/"),
-            &self.context.plan,
-        );
+        let parent = joined(parts.iter().filter(|part| !part.is_empty()), "/");
+        let plan = &self.context.plan;
         let (sink, path) = match self
             .context
             .place
@@ -382,7 +381,8 @@ impl OpenFile {
             .collect();
         // Length and checksum are known only once the file is closed.
         let mut published = PublishedFile::new(self.path, self.kind, task);
-        (published.rows, published.ranges) = (rows, ranges);
+        published.rows = rows;
+        published.ranges = ranges;
         (published.min_event_time_ms, published.max_event_time_ms) = self.event_time_ms.unzip();
         Ok((ending, published))
     }

@@ -67,10 +67,12 @@ impl ScanSink for OverlappedFiles {
         else {
             return write.await;
         };
-        let (stop, progress) = (CancellationToken::new(), Arc::clone(&self.progress));
+        let stop = CancellationToken::new();
+        let progress = Arc::clone(&self.progress);
         let write = stop.clone().run_until_cancelled_owned(write);
         let written = tokio::task::spawn_blocking(move || {
-            let (_thread, mut clock) = (thread, StageClock::start(&*progress));
+            let _thread = thread;
+            let mut clock = StageClock::start(&*progress);
             let written = Handle::current().block_on(write);
             clock.lap(Stage::Encode);
             written.unwrap_or(Err(Error::Stopped))

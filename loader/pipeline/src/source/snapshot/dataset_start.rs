@@ -63,7 +63,8 @@ pub(super) async fn offsets(
         let run = read_manifest(&place, number).await?;
         let known = KnownPositions::new(
             &run.partitions,
-            (cluster_id, job.source.continues_cluster.as_deref()),
+            cluster_id,
+            job.source.continues_cluster.as_deref(),
             [(&topic.name, topic.topic_id)].into_iter(),
         );
         let starts: BTreeMap<_, _> = known

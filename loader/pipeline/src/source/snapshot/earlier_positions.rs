@@ -17,7 +17,8 @@ impl SourceSnapshot {
         &mut self,
         client: &Client,
         job: &JobConfig,
-        (location, newest): (&DatasetLocation, &Manifest),
+        location: &DatasetLocation,
+        newest: &Manifest,
     ) -> Result<(), Error> {
         let known = self.positions(&newest.partitions, job.source.continues_cluster.as_deref());
         let mut broken = Vec::new();

@@ -21,7 +21,8 @@ impl SourceSnapshot {
     pub(crate) async fn continue_replaced_topics(
         &mut self,
         client: &Client,
-        (job, newest): (&JobConfig, Option<&Manifest>),
+        job: &JobConfig,
+        newest: Option<&Manifest>,
         path: &Path,
         accept_gap: bool,
     ) -> Result<(), Error> {
