@@ -2,7 +2,7 @@
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
-%global _binary_payload w6.gzdio
+%global _binary_payload w%{gzip_level}.gzdio
 # RHEL in FIPS mode requires SHA-256.
 %global _binary_filedigest_algorithm 8
 # The same files give the same package.

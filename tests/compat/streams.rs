@@ -35,7 +35,8 @@ enum Kill {
 }
 
 #[test]
-fn a_word_count_is_exact_after_a_kill_of_the_application_and_the_broker() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_word_count_is_exact_after_one_kill() {
     check(&mut Target::ours(), 0, 1, &[Kill::Both]);
 }
 

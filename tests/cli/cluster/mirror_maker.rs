@@ -54,7 +54,8 @@ fn shell(site: &Site, script: &str) {
 }
 
 #[test]
-fn a_job_moves_from_the_copy_of_mirror_maker_to_ours() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_job_moves_from_the_copy_of_mirror_maker() {
     let (source, site) = (Site::new(1), Site::new(1));
     let _brokers = [&source, &site].map(|site| start(&site.file(1, "")));
     let guide = include_str!("../../../docs/guides/leave-mirrormaker.md")

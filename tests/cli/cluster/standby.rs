@@ -71,7 +71,8 @@ fn a_standby_takes_over_at_our_broker() {
 }
 
 #[test]
-fn a_standby_takes_over_at_kafka() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_standby_takes_over_at_kafka() {
     takes_over(&Site {
         brokers: vec![kafka().bootstrap().to_owned()],
         ..Site::new(0)

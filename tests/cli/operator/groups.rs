@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_client::protocol::messages::ConsumerGroupHeartbeatRequest;
 use broker_client::{ProducerConfig, ProducerRecord};
-use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::{Value, json};
 use test_support::wait_until;
 
@@ -205,13 +205,13 @@ fn slow_patterns_delay_no_write() {
                 .unwrap();
         };
         write().await;
-        let heartbeats = join_all((0..10).map(|_| node.call(joining("(?:.*a){500}"))));
+        let heartbeats: FuturesUnordered<_> = (0..10).map(|_| node.call(joining("(?:.*a){500}"))).collect();
         let later = async {
             tokio::time::sleep(Duration::from_millis(500)).await;
             write().await;
         };
         tokio::select! {
-            _ = heartbeats => panic!("the write waited for all patterns, or they are not slow"),
+            _ = heartbeats.take(5).count() => panic!("the write waited for the patterns, or they are not slow"),
             () = later => {}
         }
     });

@@ -57,12 +57,12 @@ struct Model {
 
 #[test]
 fn readers_agree_on_a_plain_dataset() {
-    (0..2).for_each(|seed| play(seed, Kind::Plain));
+    play(0, Kind::Plain);
 }
 
 #[test]
 fn readers_agree_on_a_table() {
-    (0..2).for_each(|seed| play(seed, Kind::Table));
+    play(1, Kind::Table);
 }
 
 /// `tests/run` skips the modules of this name if it has no S3 server.

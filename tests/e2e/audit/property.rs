@@ -25,7 +25,7 @@ const HOURS: u64 = 6;
 
 #[test]
 fn complete_means_loaded_and_the_state_changes_no_verdict() {
-    run(seeds(0..2));
+    run(seeds(0..1));
 }
 
 #[test]

@@ -82,8 +82,19 @@ fn without_coordinates(row: &Value) -> Value {
 }
 
 #[test]
-fn every_writer_type_read_as_every_reader_type_equals_java() {
-    let (world, readers) = (holding_all_writers(), all(&MATRIX["readers"]));
+fn every_writer_type_read_as_other_types_equals_java() {
+    compare_reader_types(5);
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+fn long_further_reader_types_equal_java() {
+    compare_reader_types(1);
+}
+
+fn compare_reader_types(nth: usize) {
+    let world = holding_all_writers();
+    let readers: Vec<_> = all(&MATRIX["readers"]).iter().step_by(nth).collect();
     let jobs: Vec<_> = readers
         .iter()
         .map(|reader| load_as(&world, reader, ""))
@@ -115,7 +126,7 @@ fn every_writer_type_read_as_every_reader_type_equals_java() {
     );
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     assert!(
-        equal > 500 && refused > 500,
+        equal > 500 / nth && refused > 500 / nth,
         "{equal} rows, {refused} refusals"
     );
 }

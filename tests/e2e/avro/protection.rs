@@ -62,7 +62,7 @@ fn one_budget_bounds_a_request_and_reads_do_not_wait_for_changes() {
     );
     let body = json!({"schema": wide.to_string()}).to_string();
     let line = "POST /subjects/wide/versions?normalize=true";
-    let changes = [(); 3].map(|()| begin(&world.registry, line, body.len(), body.as_bytes()));
+    let changes = [(); 6].map(|()| begin(&world.registry, line, body.len(), body.as_bytes()));
     test_support::wait_until(Duration::from_secs(120), || !changes.iter().all(is_pending)).unwrap();
     assert_eq!(
         http(&world.registry, "GET /schemas/ids/7", &Value::Null).1["error_code"],

@@ -358,7 +358,17 @@ fn generated(
 
 #[test]
 fn generated_references_and_contexts_give_the_values_of_confluents_java_client() {
-    for seed in crate::harness::seeds(0..2) {
+    compare_generated(0..1);
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+fn long_further_generated_references() {
+    compare_generated(crate::harness::seeds(1..3));
+}
+
+fn compare_generated(seeds: std::ops::Range<u64>) {
+    for seed in seeds {
         let (world, choices) = (Governed::start(), &mut Choices(seed));
         for context in CONTEXTS {
             http(

@@ -72,7 +72,8 @@ fn logs_change_under_a_position_on_our_broker() {
 }
 
 #[test]
-fn logs_change_under_a_position_on_kafka_2_5() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_logs_change_on_kafka_2_5() {
     on_kafka(Some("2.5.1"), 0..1);
 }
 

@@ -61,7 +61,8 @@ fn as_in(event: &Value, stored: Leaves) -> Leaves {
 }
 
 #[test]
-fn the_smallest_job_loads_them_in_24_runs_and_every_value_is_read_back() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_webhooks_in_24_runs_are_read_back() {
     let (events, broker) = (examples(), OurBroker::start());
     broker.create_topic("t", 1, &[]);
     let job = Job::smallest(&broker.address, "t");

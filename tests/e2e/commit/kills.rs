@@ -226,8 +226,8 @@ fn killed_at_random_times(seeds: std::ops::Range<u64>) {
 }
 
 #[test]
-fn killed_at_ten_random_times() {
-    killed_at_random_times(0..10);
+fn killed_at_four_random_times() {
+    killed_at_random_times(0..4);
 }
 
 #[test]

@@ -196,7 +196,8 @@ fn the_manuals_query_over_debeziums_events_equals_the_table() {
 }
 
 #[test]
-fn the_state_is_right_after_an_incremental_snapshot_and_placeholders_are_counted() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_state_after_an_incremental_snapshot() {
     let capture = Capture::start(
         "create table items (id integer primary key, stock integer, body text, blob bytea, details jsonb, numbers int[],
            words text[], ids uuid[]);

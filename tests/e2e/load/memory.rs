@@ -79,7 +79,8 @@ fn scattered(from: u64, to: u64, hours: u64, padding: usize) -> Vec<String> {
 const ENGINE: &str = "[engine]\nmemory = '256MiB'\nthreads = 2\n";
 
 #[test]
-fn five_thousand_hours_in_one_range() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_five_thousand_hours_in_one_range() {
     let broker = OurBroker::start();
     broker.create_topic("events", 1, &[]);
     broker.produce("events", 0, &scattered(0, 20_000, 5_000, 10));
@@ -94,7 +95,8 @@ fn five_thousand_hours_in_one_range() {
 }
 
 #[test]
-fn a_thousand_columns() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_thousand_columns() {
     let broker = OurBroker::start();
     broker.create_topic("wide", 1, &[]);
     let names: Vec<String> = (0..1_000).map(|n| format!("column_{n}")).collect();
@@ -125,7 +127,8 @@ fn a_thousand_columns() {
 }
 
 #[test]
-fn records_of_fifty_megabytes() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_records_of_fifty_megabytes() {
     let broker = OurBroker::start();
     broker.create_topic("large", 2, &["max.message.bytes=60000000"]);
     let now = crate::harness::now_ms();

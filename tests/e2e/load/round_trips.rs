@@ -129,7 +129,8 @@ fn a_thousand_partitions_of_our_broker_share_their_requests() {
 }
 
 #[test]
-fn a_thousand_partitions_of_apache_kafka_share_their_requests() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_partitions_of_apache_kafka_share_requests() {
     a_thousand_partitions_share_their_requests(
         Kafka::start(&KafkaOptions::default()).unwrap().bootstrap(),
     );

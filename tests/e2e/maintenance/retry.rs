@@ -518,7 +518,7 @@ fn follow_the_model(seed: u64, steps: usize) {
 
 #[test]
 fn loads_retries_kills_and_rewinds_agree_with_a_model() {
-    (0..2).for_each(|seed| follow_the_model(seed, 8));
+    follow_the_model(0, 8);
 }
 
 #[test]

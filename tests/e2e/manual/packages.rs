@@ -25,7 +25,7 @@ kill $! && wait $!
 
 #[test]
 fn packages_are_installed_used_and_removed() {
-    let packages = build(&["--binary", env!("CARGO_BIN_EXE_logferry")]);
+    let packages = build(&["--fast", "--binary", env!("CARGO_BIN_EXE_logferry")]);
     check_on_debian(packages.path());
 }
 

@@ -110,9 +110,22 @@ impl<'a> Source<'a> {
 
 #[test]
 fn transactions_read_the_same_in_the_copy_committed_aborted_and_open_over_a_kill_too() {
+    compare_transactions(&["zstd"]);
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+fn long_further_transactions_in_every_codec() {
+    compare_transactions(&CODECS);
+}
+
+fn compare_transactions(codecs: &[&'static str]) {
     // Use a dedicated Kafka, because the test reads its transaction indexes.
     let kafka = Kafka::start(&KafkaOptions::default()).unwrap();
-    let sources = CODECS.map(|codec| Source::new(&kafka, codec));
+    let sources: Vec<_> = codecs
+        .iter()
+        .map(|codec| Source::new(&kafka, codec))
+        .collect();
     let topics: Vec<&str> = sources.iter().map(|source| source.topic.as_str()).collect();
     let mut broker = mirror_of(&kafka, &topics);
     for source in &sources {

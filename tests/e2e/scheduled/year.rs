@@ -17,6 +17,7 @@ use crate::harness::{
     Job, Loaded, OurBroker, assert_has, assert_success, at_time, logferry, now_ms, pause, spawn,
     wait,
 };
+use crate::load::flights::json_lines;
 
 /// Prints the rows with repeated coordinates, those that were never sent, and the flights that are due but missing.
 const COMPARE: &str = r#"
@@ -382,22 +383,30 @@ fn live(hdfs: &Hdfs, flights: &[String], (loads, nth): (usize, usize), is_table:
     );
 }
 
-fn plain_and_table(flights: &[String], loads: (usize, usize)) {
-    let hdfs = Hdfs::start(&HdfsOptions::default()).unwrap();
+fn start_hdfs() -> Hdfs {
+    let hdfs = Hdfs::start(&HdfsOptions {
+        datanodes: 1,
+        ..HdfsOptions::default()
+    })
+    .unwrap();
     hdfs.dfs(&["-mkdir", "/etl"]).unwrap();
     hdfs.dfs(&["-chown", "etl", "/etl"]).unwrap();
-    for is_table in [false, true] {
-        live(&hdfs, flights, loads, is_table);
-    }
+    hdfs
 }
 
 #[test]
 fn each_incident_passes_without_a_person() {
-    plain_and_table(&crate::load::flights::json_lines()[..3_000], (9, 1));
+    live(&start_hdfs(), &json_lines()[..3_000], (9, 1), false);
 }
 
 #[test]
 #[ignore = "takes minutes: tests/long year"]
-fn long_year() {
-    plain_and_table(&crate::load::flights::json_lines(), (520, 7));
+fn long_year_plain() {
+    live(&start_hdfs(), &json_lines(), (520, 7), false);
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long year"]
+fn long_year_table() {
+    live(&start_hdfs(), &json_lines(), (520, 7), true);
 }

@@ -12,7 +12,8 @@ use crate::harness::{Job, Loaded, assert_has, assert_success, events, logferry, 
 use crate::mirror::block_on;
 
 #[test]
-fn every_command_works_with_kafka_2_0() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_every_command_works_with_kafka_2_0() {
     let kafka = every_command_works("2.0.1");
     let zstd = ["--compression", "zstd"];
     let refused = Loaded::from(produce(kafka.bootstrap(), "t", &zstd, &events(0, 1, 50)));

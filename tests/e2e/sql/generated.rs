@@ -23,20 +23,21 @@ struct Question {
 
 #[test]
 fn every_answer_is_that_of_duckdb_or_is_flagged() {
-    compare(0);
+    compare(0, 3);
 }
 
 #[test]
 #[ignore = "minutes: tests/long sql_generated"]
 fn long_sql_generated() {
     for seed in seeds(1..9) {
-        compare(seed);
+        compare(seed, 1);
     }
 }
 
 /// Every fourth seed loads a table, and every fourth writes Avro files.
 #[expect(clippy::print_stdout, reason = "a long test prints its results")]
-fn compare(seed: u64) {
+/// Asks every `nth` question.
+fn compare(seed: u64, nth: usize) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/sql/generated.py");
     let output = python()
         .command()
@@ -67,7 +68,7 @@ fn compare(seed: u64) {
         statement,
         is_exact,
         rows,
-    } in &questions
+    } in questions.iter().step_by(nth)
     {
         for (table, mut command) in [
             ("job", job.sql(&["--strict"], statement)),
@@ -96,6 +97,6 @@ fn compare(seed: u64) {
     }
     println!(
         "seed {seed}: {} equal, {flagged} flagged",
-        2 * questions.len() - flagged
+        2 * questions.len().div_ceil(nth) - flagged
     );
 }

@@ -1,5 +1,6 @@
 //! Questions to public JSON in four dialects, whose answers `DuckDB` computes from the records.
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use serde_json::Value;
@@ -58,7 +59,19 @@ const ADVICE: [[&str; 3]; 9] = [
 ];
 
 #[test]
-fn a_hundred_questions_in_four_dialects_get_the_answers_of_duckdb() {
+fn questions_in_four_dialects_get_the_answers_of_duckdb() {
+    ask_every(7);
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+fn long_further_hundred_questions() {
+    let advised = ask_every(1);
+    assert_eq!(advised.len(), 7, "{advised:?}");
+}
+
+/// Returns the questions that needed the advice of an error.
+fn ask_every(nth: usize) -> BTreeSet<String> {
     let webhooks = node_modules(
         "webhooks",
         include_str!("../columns/webhooks/package.json"),
@@ -98,8 +111,8 @@ fn a_hundred_questions_in_four_dialects_get_the_answers_of_duckdb() {
     let (questions, mut failures): (Vec<Value>, _) =
         (serde_json::from_slice(&output.stdout).unwrap(), Vec::new());
     assert_eq!(questions.len(), 100);
-    let mut advised = std::collections::BTreeSet::new();
-    for question in &questions {
+    let mut advised = BTreeSet::new();
+    for question in questions.iter().step_by(nth) {
         let mut statement = question["statement"].as_str().unwrap().to_owned();
         let mut output = sql(&broker.address, &[], &statement).output().unwrap();
         for [advice, old, new] in ADVICE {
@@ -126,5 +139,5 @@ fn a_hundred_questions_in_four_dialects_get_the_answers_of_duckdb() {
         failures.len(),
         failures.join("\n")
     );
-    assert_eq!(advised.len(), 7, "{advised:?}");
+    advised
 }

@@ -541,7 +541,8 @@ fn print_table(steps: &[&str], table: &BTreeMap<(usize, Fault), Outcome>) {
 }
 
 #[test]
-fn faults_of_hdfs_while_writing_and_publishing() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_faults_of_hdfs_while_writing_and_publishing() {
     faults_at(&["task.started", "publish.before"]);
 }
 

@@ -38,7 +38,11 @@ impl S3Kind {
         let (program, arguments) = match self {
             Self::Minio => (
                 "minio-server/bin/minio",
-                format!("server data --quiet --address {address}"),
+                // Left to itself, it may choose its own port for the console.
+                format!(
+                    "server data --quiet --address {address} --console-address 127.0.0.1:{}",
+                    ports.last().context("no port")?
+                ),
             ),
             Self::Rclone => (
                 "rclone/bin/rclone",

@@ -1,6 +1,6 @@
 //! Metrics and health over HTTP, tested with raw sockets.
 
-use std::{net::SocketAddr, time::Duration};
+use std::net::SocketAddr;
 
 use broker_protocol::messages::DeleteTopicsRequest;
 use broker_server::{Broker, Listeners};
@@ -217,7 +217,7 @@ async fn idle_connections_do_not_lock_out_other_clients() {
             let _read = stream.read_to_end(&mut rest).await;
         }
     };
-    timeout(crate::support::PATIENCE, ended)
+    timeout(PATIENCE, ended)
         .await
         .expect("all are closed in time");
 }

@@ -271,7 +271,8 @@ async fn timeouts_and_ids_beyond_the_limits_are_refused() {
 }
 
 #[tokio::test]
-async fn a_hundred_thousand_ids_are_served_and_loaded_again() {
+#[ignore = "further cases: tests/long further"]
+async fn long_further_a_hundred_thousand_ids_are_loaded_again() {
     const IDS: usize = 100_000;
     let (broker, mut wire) = with_orders().await;
     for first in (0..IDS).step_by(500) {
