@@ -90,10 +90,15 @@ impl Year<'_> {
         bare
     }
 
+    /// The partition that gets the flights of this hour.
+    fn partition(&self) -> usize {
+        usize::try_from(self.hour).unwrap() % self.partitions
+    }
+
     fn send(&self, lines: &[String], more: &[&str]) {
         let file = self.job.dir.path().join("lines");
         fs::write(&file, lines.join("\n")).unwrap();
-        let partition = (usize::try_from(self.hour).unwrap() % self.partitions).to_string();
+        let partition = self.partition().to_string();
         let mut produce = logferry();
         produce
             .args([

@@ -39,8 +39,10 @@ impl Year<'_> {
         retain("retention.bytes=0");
         let mut last = logferry();
         last.args(["cat", "flights", "--last", "1", "-b", &self.broker.address]);
+        last.args(["-p", &self.partition().to_string()]);
         test_support::wait_until(Duration::from_secs(60), || {
-            last.output().unwrap().stdout.is_empty()
+            let output = last.output().unwrap();
+            output.status.success() && output.stdout.is_empty()
         })
         .unwrap();
         retain("retention.bytes=-1");
