@@ -38,7 +38,7 @@ impl S3Kind {
         let (program, arguments) = match self {
             Self::Minio => (
                 "minio-server/bin/minio",
-                // Left to itself, it may choose its own port for the console.
+                // Otherwise MinIO may choose the server's port for its console, and refuse to start.
                 format!(
                     "server data --quiet --address {address} --console-address 127.0.0.1:{}",
                     ports.last().context("no port")?
