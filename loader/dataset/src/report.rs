@@ -40,7 +40,7 @@ pub struct AttemptReport {
     /// The same for the markers of aborted transactions. Since version 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_aborts: BTreeMap<i32, RecordFingerprint>,
-    /// A hash of the key and value of each of the `last_records`. Builds before 0.10.0 ignore it.
+    /// A hash of the key and value of each of the `last_records`.  Since 0.10.0; only the build of a plan reads its reports.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_contents: BTreeMap<i32, ContentHash>,
     /// The first data record of each leader epoch in a range, by partition and epoch. Since version 3.

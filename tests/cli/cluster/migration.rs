@@ -180,6 +180,8 @@ fn a_copy_through_a_producer_that_sets_new_times_is_left_to_a_person() {
     let site = &migration.site;
     site.send("views -p 0", 30..50);
     site.send("views -p 1", 50..150);
+    std::fs::copy(site.path("job.toml"), site.path("other.toml")).unwrap();
+    ends(&site.run("load other.toml"), 2, &["with another time"]);
     let error = ends(
         &site.run("load job.toml"),
         2,

@@ -51,17 +51,29 @@ impl Load {
             return Ok(());
         }
 
+        let own_load = self.last_own_load(&driver.place, newest).await?;
+        if own_load.is_none() && self.accept_cluster {
+            return Ok(());
+        }
+
+        let last_load = own_load.as_ref().unwrap_or(newest);
+        let mut earlier_runs = Vec::new();
+        for number in probed_runs(last_load.number) {
+            earlier_runs.extend(read_without_files(&driver.place, number).await?);
+        }
         let search = NewClusterSearch {
             load: self,
+            earlier_runs: &earlier_runs,
+            last_load_ms: last_load.planned_at_ms,
             driver,
             newest,
             source,
             plan,
         };
         let new = &source.cluster_id;
-        if let Some(last_load) = self.last_own_load(&driver.place, newest).await? {
+        if own_load.is_some() {
             let old = &last_load.cluster_id;
-            let migration = search.run(old, Some(&last_load)).await?;
+            let migration = search.run(old).await?;
             if self.accept_cluster && !migration.reloads_records {
                 return Ok(());
             }
@@ -73,21 +85,19 @@ impl Load {
         }
 
         // A new job usually adds a datacentre, but it may be a copy of the old job's file.
-        if !self.accept_cluster {
-            let clusters: BTreeSet<_> = newest
-                .partitions
-                .iter()
-                .map(|state| &state.key.cluster_id)
-                .collect();
-            for old in clusters {
-                let migration = search.run(old, None).await?;
-                if migration.reloads_records {
-                    let changed = format!(
-                        "this dataset was loaded from cluster `{old}`, and job `{}` reads cluster `{new}`",
-                        self.job.name
-                    );
-                    return Err(migration.refusal(&changed, old));
-                }
+        let clusters: BTreeSet<_> = newest
+            .partitions
+            .iter()
+            .map(|state| &state.key.cluster_id)
+            .collect();
+        for old in clusters {
+            let migration = search.run(old).await?;
+            if migration.reloads_records {
+                let changed = format!(
+                    "this dataset was loaded from cluster `{old}`, and job `{}` reads cluster `{new}`",
+                    self.job.name
+                );
+                return Err(migration.refusal(&changed, old));
             }
         }
         Ok(())
@@ -114,6 +124,9 @@ impl Load {
 /// A load from a cluster that is new to its dataset.
 struct NewClusterSearch<'a> {
     load: &'a Load,
+    /// The runs whose records are looked for.
+    earlier_runs: &'a [Manifest],
+    last_load_ms: i64,
     driver: &'a Driver,
     newest: &'a Manifest,
     source: &'a SourceSnapshot,
@@ -121,20 +134,17 @@ struct NewClusterSearch<'a> {
 }
 
 impl NewClusterSearch<'_> {
-    /// Searches all topics for the records of the `old` cluster. `own_load` is this job's last load from there.
-    async fn run(&self, old: &str, own_load: Option<&Manifest>) -> Result<Migration, Error> {
+    /// Searches all topics for the records of the `old` cluster.
+    async fn run(&self, old: &str) -> Result<Migration, Error> {
         let Self {
             load,
+            earlier_runs,
+            last_load_ms,
             driver,
             newest,
             source,
             plan,
         } = *self;
-        let last_load = own_load.unwrap_or(newest);
-        let mut earlier_runs = Vec::new();
-        for number in probed_runs(last_load.number) {
-            earlier_runs.extend(read_without_files(&driver.place, number).await?);
-        }
 
         let mut migration = Migration::default();
         for topic in &source.topics {
@@ -147,14 +157,14 @@ impl NewClusterSearch<'_> {
                 client: &driver.client,
                 job: &load.job,
                 topic,
-                probes: probes(&earlier_runs, &positions),
+                probes: probes(earlier_runs, &positions),
                 positions,
-                last_load_ms: last_load.planned_at_ms,
+                last_load_ms,
                 is_exhaustive: load.accept_cluster && load.job.source.start == StartAt::Earliest,
             };
             let mut findings = search.run().await?;
             // Records with other times may be other records, so they change the advice but do not overrule the flag.
-            if own_load.is_some() && !load.accept_cluster {
+            if !load.accept_cluster {
                 accept_other_times(&search.positions, &mut findings);
             }
 
