@@ -11,16 +11,22 @@ use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
 
-/// Copy a plain dataset or a table into a new Iceberg table, positions included.
+/// Copy a plain dataset or a table into a new Iceberg table, or under other columns, positions included.
 ///
 /// The old dataset is only read. Run the command again to take the runs that it has gained meanwhile.
 #[derive(Debug, Args)]
 pub(super) struct Convert {
-    /// Job file of the new dataset, with `[iceberg]`.
+    /// Job file of the new dataset, with `[iceberg]` unless it is reshaped.
     job: PathBuf,
     /// Location of the old dataset, with the job's placeholder if it has one.
     #[arg(long, value_name = "LOCATION")]
     from: String,
+    /// Give the rows the job's columns, also from the rest column, and decode raw and rejected records.
+    #[arg(long)]
+    reshape: bool,
+    /// Reshape only the dataset of this topic.
+    #[arg(long, requires = "reshape")]
+    topic: Option<String>,
     /// Print the result as JSON, and no progress.
     #[arg(long)]
     json: bool,
@@ -29,7 +35,12 @@ pub(super) struct Convert {
 impl Convert {
     pub(super) async fn run(self) -> Outcome {
         let (job, _) = JobBar::open(&self.job, self.json)?;
-        out::reports(job.convert(&self.from), (self.json, None), print).await
+        let copies = if self.reshape {
+            job.reshape(&self.from, self.topic.as_deref())
+        } else {
+            job.convert(&self.from)
+        };
+        out::reports(copies, (self.json, None), print).await
     }
 }
 
@@ -39,5 +50,13 @@ fn print(location: &str, report: &ConversionReport) -> std::io::Result<()> {
     let through = report.through.map(RunNumber::directory).unwrap_or_default();
     out::line(&format!(
         "{name}: copied {runs} with {rows}; it has {from} up to {through}"
-    ))
+    ))?;
+    super::columns::print_untaken(&report.untaken)?;
+    if report.runs_without_rest > 0 {
+        out::line(&format!(
+            "{} had no rest column, so fields without a column were never stored; only a load from the topic brings them back",
+            counted(report.runs_without_rest, "run")
+        ))?;
+    }
+    out::lines(report.alert.map(|alert| alert.to_string()))
 }

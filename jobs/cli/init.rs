@@ -1,26 +1,32 @@
 //! `logferry init`
 
 mod policies;
+mod topic;
 
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use broker_client::protocol::ids::TopicName;
+use broker_client::selection::is_pattern;
 use broker_client::{Client, ClientConfig};
 use broker_registry::client::RegistrySettings;
 use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
+use loader_pipeline::job::DriftConfig;
+use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::job::{
     CurrentConfig, IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming,
     RecordsConfig, SourceConfig,
 };
 use loader_pipeline::joined;
+use loader_pipeline::run::targets::at_source;
 use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
 use self::policies::Policies;
+use self::topic::TopicSettings;
 use super::columns::{as_toml, quoted};
 use super::formats::{self, FormatArguments, registry_config};
 use super::{Brokers, out, warn};
@@ -32,6 +38,12 @@ const ICEBERG: &str = r#"
 # The table lies in the dataset's `_iceberg`. For a catalog, and for expiry, see `logferry docs tables`.
 maintain_every = "1d"
 "#;
+
+const DRIFT: &str = "[drift]
+# Values such as 10.0 fill an integer column, new fields get columns, and other changes raise an alert.
+# A time's offset stays in the rest column. See `logferry docs when-the-data-changes`.
+
+";
 
 const QUARANTINE: &str = "[quarantine]
 # Bad records are set aside, and `logferry retry` brings them in after you have corrected the job.
@@ -47,8 +59,8 @@ const CURRENT: &str = r#"[current]
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
 pub(super) struct Init {
-    /// Topic.
-    topic: TopicName,
+    /// Topic, or a pattern such as `app.*`, whose topics each get a dataset.
+    topic: String,
     /// Directory of the dataset, local, on HDFS or at `s3://` [default: warehouse/TOPIC in this directory].
     #[arg(long, value_name = "LOCATION")]
     dataset: Option<String>,
@@ -61,6 +73,9 @@ pub(super) struct Init {
     /// Also keep a table with the newest row of each key. It implies --iceberg.
     #[arg(long)]
     current: bool,
+    /// Keep JSON's own types and names, guess no event time, and leave `[drift]` out.
+    #[arg(long)]
+    no_guess: bool,
     #[command(flatten)]
     brokers: Brokers,
     #[command(flatten)]
@@ -104,9 +119,10 @@ impl Init {
 
     pub(super) async fn run(self) -> Outcome {
         let topic = self.topic.as_str();
+        let directory = if is_pattern(topic) { "{topic}" } else { topic };
         let dataset = match &self.dataset {
             Some(dataset) => dataset.clone(),
-            None => std::path::absolute(Path::new("warehouse").join(topic))?
+            None => std::path::absolute(Path::new("warehouse").join(directory))?
                 .display()
                 .to_string(),
         };
@@ -115,40 +131,27 @@ impl Init {
         let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
         job.iceberg = (self.iceberg || self.current).then(IcebergConfig::default);
         self.describe_records(&mut job)?;
-        let stated = self.records.format();
-        let client = Client::connect(config.clone()).await?;
-        let topics = std::slice::from_ref(&self.topic);
-        // A detected text or raw format is not adopted. Inference as JSON then fails, and names the likely formats.
-        let has_fields = |found: &RecordsConfig| {
-            stated.is_some() || !matches!(found.format, RecordFormat::Text | RecordFormat::Raw)
-        };
-        if let Some(detected) = infer::detect(&client, &job, topics, stated)
-            .await?
-            .filter(has_fields)
-        {
-            job.records = detected;
-        }
-        if self.current {
-            job.current = Some(CurrentConfig::default());
-            job.records.key_format = infer::detect_key_format(&client, &job, topics).await?;
-        }
-        let found = infer::propose(&client, &job, topics).await?;
-        if let Some(reason) = found
-            .first_reason
-            .as_ref()
-            .filter(|_| found.bad_records + found.tombstones == found.records)
-        {
-            return Err(Failure::usage(format!("none of the {} sampled records can be loaded; the first: {reason}", found.bad_records))
-.try_this("the topic probably has another format, schema or framing; look at it with `logferry cat`, and correct --format, --schema or --registry"));
-        }
-        let policies = Policies::of(&found, &job, jiff::Timestamp::now().as_millisecond());
-        policies.warnings.iter().for_each(|warning| warn(warning));
-        let schema = found.schema;
-        let text = job_text(&config, &job, &schema, &policies);
+        job.current = self.current.then(CurrentConfig::default);
+        job.drift = (!self.no_guess).then(DriftConfig::default);
 
-        let file = self
-            .output
-            .unwrap_or_else(|| format!("{topic}.toml").into());
+        let draft = if is_pattern(topic) {
+            self.draft_for_pattern(&config, job).await?
+        } else {
+            self.draft_for_topic(&config, job).await?
+        };
+        let Draft {
+            text,
+            contents,
+            preview,
+        } = draft;
+        let stem = match topic
+            .split_once(['*', '?'])
+            .map(|(prefix, _)| prefix.trim_end_matches(['.', '-', '_']))
+        {
+            Some("") => "topics",
+            prefix => prefix.unwrap_or(topic),
+        };
+        let file = self.output.unwrap_or_else(|| format!("{stem}.toml").into());
         if file == Path::new("-") {
             out::verbatim(&text)?;
             return Ok(None);
@@ -160,20 +163,127 @@ impl Init {
                 Failure::usage(format!("cannot write {name}: {error}"))
                     .try_this("name a new file with --output, or print the job with --output -")
             })?;
-        let columns = counted(schema.columns.len(), "column");
+
         out::line(&format!(
-            "wrote {name} with {columns}; check it, then run: logferry load {name} --create"
+            "wrote {name} with {contents}; check it, then run: logferry load {name} --create"
         ))?;
+        out::lines(preview.iter().map(|line| format!("  {line}")))?;
         Ok(None)
+    }
+
+    async fn draft_for_topic(
+        &self,
+        config: &ClientConfig,
+        job: JobConfig,
+    ) -> Result<Draft, Failure> {
+        let topic: TopicName = self
+            .topic
+            .parse()
+            .map_err(|error| Failure::usage(format!("invalid topic: {error}")))?;
+        let client = Client::connect(config.clone()).await?;
+        let own = TopicSettings::find(&client, job, &topic, self.records.format()).await?;
+        own.policies
+            .warnings
+            .iter()
+            .for_each(|warning| warn(warning));
+        Ok(Draft {
+            text: job_text(
+                config,
+                &own.job,
+                &schema_text(&own.job, &own.schema),
+                &own.policies,
+            ),
+            contents: counted(own.schema.columns.len(), "column"),
+            preview: own.preview,
+        })
+    }
+
+    async fn draft_for_pattern(
+        &self,
+        config: &ClientConfig,
+        mut job: JobConfig,
+    ) -> Result<Draft, Failure> {
+        if placeholder(&job).is_none() {
+            job.output.dataset = format!("{}/{{topic}}", job.output.dataset.trim_end_matches('/'));
+        }
+        let session = loader_job::Job::from(job.clone()).session();
+        let topics = Vec::from_iter(
+            at_source(&session)
+                .await?
+                .found
+                .into_iter()
+                .flat_map(|target| target.topics),
+        );
+        if topics.is_empty() {
+            return Err(loader_job::unmatched(&self.topic));
+        }
+
+        let client = session.client().await?;
+        let mut overrides = String::new();
+        let mut preview = Vec::new();
+        let mut formats = Vec::new();
+        for topic in &topics {
+            match TopicSettings::find(&client, job.clone(), topic, self.records.format()).await {
+                Ok(own) => {
+                    for warning in &own.policies.warnings {
+                        warn(&format!("{topic}: {warning}"));
+                    }
+                    overrides += &override_text(topic, &own);
+                    preview.extend(own.preview.last().map(|line| format!("{topic}: {line}")));
+                    formats.push(own.job.records);
+                }
+                Err(failure) if failure.exit() == loader_job::Exit::Usage => warn(&format!(
+                    "{topic} gets no settings of its own; unless it is empty, give it some, or list it in `source.exclude`: {}",
+                    failure.line()
+                )),
+                Err(failure) => return Err(failure),
+            }
+        }
+
+        // Later topics probably have the format that all present ones share.
+        formats.dedup_by_key(|records| format_keys(records));
+        if let [shared] = &formats[..] {
+            job.records = shared.clone();
+        }
+        let policies = Policies::of(&infer::JobProposal::default(), &job, 0);
+        let text = job_text(
+            config,
+            &job,
+            "# Loads infer the columns of each topic. Today's topics have their own settings below.",
+            &policies,
+        );
+        Ok(Draft {
+            text: text + &overrides,
+            contents: counted(topics.len(), "topic"),
+            preview,
+        })
     }
 }
 
-fn job_text(
-    config: &ClientConfig,
-    job: &JobConfig,
-    schema: &TableSchema,
-    policies: &Policies,
-) -> String {
+/// A job file, and what `init` prints about it.
+struct Draft {
+    text: String,
+    contents: String,
+    preview: Vec<String>,
+}
+
+/// Returns the tables of `[overrides]` for one topic.
+fn override_text(topic: &TopicName, own: &TopicSettings) -> String {
+    let Policies {
+        time_column,
+        window,
+        other_times,
+        records,
+        limits,
+        ..
+    } = &own.policies;
+    let table = format!("[overrides.{}.", quoted(topic.as_str()));
+    let format = format_keys(&own.job.records);
+    let limits = limits.replacen('[', &table, 1);
+    format!("\n\n{table}grouping]\nevent_time = [{time_column}\"record timestamp\"]\n{window}{other_times}\n{table}records]\n{format}{records}{limits}").trim_end().to_owned()
+}
+
+fn job_text(config: &ClientConfig, job: &JobConfig, schema: &str, policies: &Policies) -> String {
     let brokers: Vec<_> = config
         .bootstrap
         .iter()
@@ -203,7 +313,9 @@ fn job_text(
             + &registry_tables(job),
         dataset = quoted(&job.output.dataset),
         iceberg = if job.table().is_some() { ICEBERG } else { "" },
-        schema = schema_text(job, schema),
+        schema = schema,
+        other_times = policies.other_times,
+        drift = if job.drift.is_some() { DRIFT } else { "" },
         format = format_keys(&job.records),
         time_column = policies.time_column,
         window = policies.window,
@@ -246,10 +358,9 @@ fn format_keys(records: &RecordsConfig) -> String {
 }
 
 fn schema_text(job: &JobConfig, schema: &TableSchema) -> String {
-    const INFERRED: &str = r#"# These columns come from the first and the newest records of every partition. Check the types now,
-# because a published column can only be widened: times look like "string" or "int64" here and may be
-# "timestamp_ms"; amounts may be "decimal(12,2)". The rest column keeps all other fields as JSON.
-# Without this table, new fields become columns by themselves.
+    const INFERRED: &str = r#"# These columns come from the first and the newest records of every partition. Check the types now:
+# amounts may be "decimal(12,2)", and a later change needs `logferry convert --reshape`.
+# The rest column keeps all other values as JSON.
 "#;
     const GOVERNED: &str = "# The columns follow the records' schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless the job has a `subject` or a `schema_file`. To fix today's columns, remove the # below.\n#\n# ";
     const LINES: &str = "# The columns follow the lines. To fix or to change their types, remove the # below.\n#\n# ";

@@ -176,6 +176,14 @@ impl LoadCommand {
             && run.raises_alert()
         {
             super::warn(&format!("{dataset}: {alert}"));
+            if let Some(drift) = &run.drift {
+                stderr::lines(super::drift::lines(
+                    &job.config.of_dataset(dataset),
+                    dataset,
+                    &drift.raised(),
+                    true,
+                ));
+            }
         }
         printed
     }

@@ -15,6 +15,7 @@ mod convert;
 mod dataset;
 mod demo;
 mod docs;
+mod drift;
 mod erase;
 mod files;
 mod groups;
@@ -124,6 +125,11 @@ pub fn main() -> ExitCode {
     let matches = Cli::command()
         .try_get_matches()
         .or_else(|_| help::by_task(Cli::command()).try_get_matches());
+    if let Some((_, command)) = matches.as_ref().ok().and_then(clap::ArgMatches::subcommand)
+        && let Ok(Some(file)) = command.try_get_one::<std::path::PathBuf>("job")
+    {
+        loader_job::text::name_job_file(&file.to_string_lossy());
+    }
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) => return refuse_arguments(error),
@@ -162,7 +168,7 @@ async fn run(command: Command) -> Outcome {
         Command::Demo(command) => command.run().await,
         Command::Broker(command) => command.run().await,
         Command::Registry(command) => command.run().await,
-        Command::Init(command) => command.run().await,
+        Command::Init(command) => Box::pin(command.run()).await,
         Command::Check(command) => command.run().await,
         Command::Audit(command) => command.run().await,
         Command::Wait(command) => command.run().await,

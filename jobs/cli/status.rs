@@ -9,6 +9,7 @@ use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
 use loader_job::{CurrentStatus, Job};
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::maintenance::status::{Status, TableStatus};
 
 use self::limits::Limits;
@@ -37,7 +38,11 @@ impl StatusCommand {
         if self.limits.are_set() {
             return self.limits.judge(job.map(|job| job.session())).await;
         }
-        out::reports(job?.status(), (self.json, None), |_, status| print(status)).await
+        let job = job?;
+        out::reports(job.status(), (self.json, None), |location, status| {
+            print(&job.config.of_dataset(location), location, status)
+        })
+        .await
     }
 }
 
@@ -50,7 +55,7 @@ fn open_problems(status: &Status) -> impl Iterator<Item = String> {
         .chain(status.alert.map(|alert| alert.to_string()))
 }
 
-fn print(status: &Status) -> std::io::Result<()> {
+fn print(job: &JobConfig, dataset: &str, status: &Status) -> std::io::Result<()> {
     let (location, planned) = (&status.location, time(status.planned_at_ms));
     out::line(
         &match (status.newest_run.map(RunNumber::directory), &status.rewind) {
@@ -72,6 +77,12 @@ fn print(status: &Status) -> std::io::Result<()> {
     }
     columns::print_untaken(&status.untaken)?;
     out::lines(open_problems(status))?;
+    out::lines(super::drift::lines(
+        job,
+        dataset,
+        &status.drift,
+        status.alert.is_some(),
+    ))?;
     if status.last_load_ms > status.planned_at_ms {
         out::line(&format!(
             "the last successful load, at {}, found nothing to do",

@@ -87,6 +87,8 @@ pub fn start(default: &str, lines: Lines) {
     let logger = tracing_subscriber::fmt()
         .with_ansi(std::io::stderr().is_terminal())
         .fmt_fields(PrintableFields)
+        // A module's name helps only to write a filter.
+        .with_target(lines == Lines::Aside || !text.is_empty())
         .with_env_filter(filter)
         // The library would print them to standard error, and panic if that is closed.
         .log_internal_errors(false)

@@ -2,7 +2,9 @@
 
 use loader_pipeline::decode::Envelope;
 use loader_pipeline::job::{JobConfig, RecordFormat};
-use loader_pipeline::source::infer::JobProposal;
+use loader_pipeline::partitioner::{EventTimeSource, Grouping, TimeUnit};
+use loader_pipeline::quantity::Period;
+use loader_pipeline::source::infer::{JobProposal, TimeOffer};
 
 use crate::cli::columns::quoted;
 use crate::text::counted;
@@ -12,6 +14,8 @@ const DAY_MS: i64 = 86_400_000;
 const MAX_PAST_DAYS: i64 = 30;
 const MAX_FUTURE_DAYS: i64 = 1;
 const MAX_GROUPS: i64 = 2_000;
+/// The other event times that the job names.
+const MAX_OFFERS: usize = 3;
 /// The days for which a widened window still includes the oldest record.
 const SPARE_DAYS: i64 = 7;
 
@@ -27,21 +31,42 @@ pub(super) struct Policies {
     /// The table `[limits]`, if the records need it.
     pub(super) limits: String,
     pub(super) warnings: Vec<String>,
+    /// Comments with the lines for other event times.
+    pub(super) other_times: String,
+    /// The grouping that the lines describe.
+    pub(super) grouping: Grouping,
 }
 
 impl Policies {
     pub(super) fn of(found: &JobProposal, job: &JobConfig, now_ms: i64) -> Self {
         let mut policies = Self {
             window: format!("max_past = \"{MAX_PAST_DAYS}d\""),
-            time_column: found
-                .time_column
-                .iter()
-                .map(|column| quoted(column) + ", ")
-                .collect(),
+
             warnings: found.warnings.clone(),
             ..Self::default()
         };
         policies.choose_for_records(found, job);
+        let chosen = found.event_times.first().filter(|offer| offer.has_evidence);
+        let of_format = found
+            .time_column
+            .clone()
+            .map(|column| EventTimeSource::Column {
+                column,
+                unit: TimeUnit::default(),
+            });
+        if let Some(source) = chosen.map(|offer| offer.source.clone()).or(of_format) {
+            policies.time_column = list_entry(&source);
+            policies.grouping.event_time.insert(0, source);
+        }
+        for offer in found
+            .event_times
+            .iter()
+            .filter(|offer| Some(*offer) != chosen)
+            .take(MAX_OFFERS)
+        {
+            policies.offer(offer, now_ms);
+        }
+
         if let Some(times) = &found.timestamps_ms {
             let days = policies.widen_window(now_ms - times.start(), times.end() - now_ms);
             // Records outside the samples may be of any hour in the window.
@@ -59,8 +84,40 @@ impl Policies {
         policies
     }
 
+    /// Adds the lines with which a field would be the event time.
+    fn offer(&mut self, offer: &TimeOffer, now_ms: i64) {
+        if self.other_times.is_empty() {
+            self.other_times += "\n# For another event time, replace the lines above by one of these groups before the first load.";
+        }
+        let mut own = Self::default();
+        let hours = own.widen_window(
+            now_ms - offer.times_ms.start(),
+            offer.times_ms.end() - now_ms,
+        ) * 24
+            + 1;
+        self.other_times += &format!(
+            "\n#\n# event_time = [{}\"record timestamp\"]",
+            list_entry(&offer.source)
+        );
+        for line in own.window.lines().filter(|line| !line.is_empty()) {
+            self.other_times += &format!("\n# {line}");
+        }
+        if offer.is_local {
+            self.other_times += "\n# Its times have no offset, so check `zone`.";
+        }
+        if offer.times_ms.end() - offer.times_ms.start() > MAX_GROUPS * DAY_MS / 24 {
+            self.other_times += &format!("\n# It also needs `max_groups = {hours}` in [limits].");
+        }
+    }
+
     fn choose_for_records(&mut self, found: &JobProposal, job: &JobConfig) {
         let envelope = job.records.envelope;
+        if found.has_batches {
+            self.records += "# Each record is a batch of events, and stays one row with a list.\nbatches = true\n";
+        }
+        if found.has_headers && !found.schema.headers {
+            self.records += "# The column _headers keeps the records' headers.\nheaders = true\n";
+        }
         if !found.types.is_empty() {
             let types: Vec<_> = found.types.iter().map(|name| quoted(name)).collect();
             self.records +=
@@ -116,6 +173,24 @@ impl Policies {
                 "the samples reach ahead up to {future} days; the job raises `grouping.max_future`"
             ));
         }
+        self.grouping.max_past = Period::from_ms(max_past * DAY_MS);
+        self.grouping.max_future = Period::from_ms(future.max(MAX_FUTURE_DAYS) * DAY_MS);
         max_past + future.max(MAX_FUTURE_DAYS)
+    }
+}
+
+/// Returns a column as an entry before the record timestamp in `event_time`.
+fn list_entry(source: &EventTimeSource) -> String {
+    match source {
+        EventTimeSource::Column {
+            column,
+            unit: TimeUnit::Milliseconds,
+        } => quoted(column) + ", ",
+        EventTimeSource::Column { column, unit } => format!(
+            "{{ column = {}, unit = {} }}, ",
+            quoted(column),
+            serde_json::json!(unit)
+        ),
+        EventTimeSource::RecordTimestamp => String::new(),
     }
 }

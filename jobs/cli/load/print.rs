@@ -85,6 +85,12 @@ pub(super) fn print_loaded(
             columns::filtered(counts.filtered)
         ))?;
         columns::print_untaken(&manifest.untaken)?;
+        if !report.changed_days.is_empty() {
+            out::line(&format!(
+                "late rows have changed days that were complete; repeat their daily jobs: {}",
+                report.changed_days.join(", ")
+            ))?;
+        }
         for gap in &manifest.accepted_gaps {
             out::line(&gap_line(gap))?;
         }

@@ -25,7 +25,7 @@
 
 pub mod compose;
 pub mod dataset;
-mod flags;
+pub mod flags;
 pub mod latest;
 mod lease;
 pub mod markers;

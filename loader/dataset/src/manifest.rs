@@ -5,6 +5,7 @@
 
 mod alert;
 mod current;
+mod drift;
 mod kind;
 mod position;
 mod retry;
@@ -24,6 +25,7 @@ use uuid::Uuid;
 
 pub use self::alert::{Alert, QuarantineConfig};
 pub use self::current::{CurrentRun, PlannedCurrent};
+pub use self::drift::{Drift, DriftKind, DriftRules, DriftSum, JudgedRun};
 pub use self::kind::RunKind;
 pub use self::position::{OriginalTopic, PartitionKey, PartitionState};
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
@@ -378,6 +380,9 @@ pub struct ConversionOrigin {
     pub removed_rows: u64,
     /// The same for rejected records.
     pub removed_rejected: u64,
+    /// True if the rows have got other columns.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reshaped: bool,
 }
 
 impl ConversionOrigin {
@@ -390,6 +395,7 @@ impl ConversionOrigin {
             erasures,
             removed_rows: 0,
             removed_rejected: 0,
+            reshaped: false,
         }
     }
 }
@@ -464,6 +470,9 @@ pub struct Manifest {
     /// The open alert of this run and earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub alert: Option<Alert>,
+    /// The sums behind that alert, if the job has `drift.alert`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drift: Option<Drift>,
     /// Set if the job has `[current]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<CurrentRun>,
@@ -502,6 +511,7 @@ impl Manifest {
             given_up: false,
             retry: None,
             alert: None,
+            drift: None,
             current: None,
         }
     }
@@ -530,6 +540,7 @@ impl Manifest {
                 .collect(),
             complete_before_ms: self.complete_before_ms,
             alert: self.alert,
+            drift: self.drift.clone(),
             ..self.without_data(RunRef {
                 number: self.number.next(),
                 uuid,
@@ -537,7 +548,7 @@ impl Manifest {
         }
     }
 
-    /// Returns true if this run has exceeded the limits of `[quarantine]`.
+    /// Returns true if this run has exceeded the limits of the alert.
     #[must_use]
     pub fn raises_alert(&self) -> bool {
         self.alert

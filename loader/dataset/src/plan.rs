@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use broker_protocol::ids::{TopicId, TopicName};
 use loader_rows::columns::TableSchema;
-use loader_rows::decode::{RecordPart, ValueFormat};
+use loader_rows::decode::{Leniency, RecordPart, ValueFormat};
 use loader_rows::encode::avro::AvroSettings;
 use loader_rows::encode::parquet::ParquetSettings;
 use loader_rows::partitioner::Grouping;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::envelope::{self, Document, Feature};
 use crate::layout::RunNumber;
 use crate::manifest::{
-    AcceptedGap, BUILD, CompleteHour, LeftOut, Manifest, OriginalTopic, PartitionKey,
+    AcceptedGap, BUILD, CompleteHour, DriftRules, LeftOut, Manifest, OriginalTopic, PartitionKey,
     PartitionState, PlannedCurrent, QuarantineConfig, RunRef, TablePin,
 };
 use crate::skip::Skip;
@@ -89,6 +89,12 @@ pub struct Plan {
     /// The limits beyond which the run raises an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quarantine: Option<QuarantineConfig>,
+    /// Set if sums over runs decide the alert instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drift: Option<DriftRules>,
+    /// See [`TransformSettings::leniency`].
+    #[serde(default, skip_serializing_if = "Leniency::is_strict")]
+    pub leniency: Leniency,
     /// See [`TransformSettings::keeps_bad_times`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_bad_times: bool,
@@ -111,6 +117,11 @@ impl Document for Plan {
                 plan.table.as_ref().is_some_and(|pin| !pin.owner.is_empty())
             }),
             ("quarantine", |plan| plan.quarantine.is_some()),
+            ("drift", |plan| {
+                plan.drift.is_some()
+                    || !plan.leniency.is_strict()
+                    || plan.limits.max_untaken.contains_key(&Kind::EmptyFields)
+            }),
             ("bad-times", |plan| plan.keeps_bad_times),
             ("column-aliases", |plan| plan.schema.has_column_aliases()),
             ("connect-types", |plan| plan.schema.connect_types),
@@ -380,6 +391,8 @@ impl Plan {
             mask_secret: None,
             table: None,
             quarantine: None,
+            drift: None,
+            leniency: Leniency::default(),
             keeps_bad_times: false,
             copies: BTreeMap::new(),
             current: None,
@@ -395,6 +408,7 @@ impl Plan {
             self.planned_at_ms,
         );
         (settings.policy, settings.keeps_bad_times) = (self.policy, self.keeps_bad_times);
+        settings.leniency = self.leniency;
         settings.row_key = self.current.clone().unwrap_or_default().key;
         settings.clusters.clone_from(&self.clusters);
         settings.key_format.clone_from(&self.key_format);

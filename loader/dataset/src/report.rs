@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_protocol::ids::TopicName;
 use broker_protocol::record::{ContentHash, RecordFingerprint};
+use loader_rows::field_counts::FieldCounts;
 use loader_rows::untaken::{Kind, Untaken};
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,9 @@ pub struct AttemptReport {
     /// The untaken data. Since version 2.
     #[serde(default, skip_serializing_if = "Untaken::is_empty")]
     pub untaken: Untaken,
+    /// The evidence of drift, if the plan judges it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fields: Option<FieldCounts>,
     /// The last data record of each range that has one, by partition. A task reads one topic. Since version 3.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub last_records: BTreeMap<i32, RecordFingerprint>,
@@ -85,6 +89,9 @@ impl Document for AttemptReport {
 
     fn features() -> Vec<Feature<Self>> {
         vec![
+            ("drift", |report| {
+                report.fields.is_some() || report.untaken.total(Kind::EmptyFields) > 0
+            }),
             ("unopened-values", |report| {
                 report.untaken.total(Kind::UnopenedValues) > 0
             }),

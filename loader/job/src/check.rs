@@ -15,6 +15,7 @@ use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source};
 use loader_pipeline::source::infer::dropped_field_warnings_of_plan;
+use loader_pipeline::tail::preview::Preview;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -59,6 +60,18 @@ pub struct Finding {
 type Findings<'a> = Results<'a, Finding>;
 
 impl Findings<'_> {
+    fn add_preview(&mut self, location: &str, preview: Preview, is_first_run: bool) {
+        for row in preview.rows {
+            self.add("rows", Ok(CheckResult::Fine(row)));
+        }
+        if let Some(error) = preview.refusal.filter(|_| is_first_run) {
+            self.add(
+                "rows",
+                Err(Failure::from(error).concerning(location.to_owned())),
+            );
+        }
+    }
+
     /// Reports one finding. Returns false for a failure.
     fn add(&mut self, check: &str, found: Result<CheckResult, Failure>) -> bool {
         let (result, text, remedy) = match &found {
@@ -164,6 +177,7 @@ async fn plan(
     };
     findings.add("plan", Ok(found));
     let newest = latest_if_any(&dataset.place).await?;
+    let is_first_run = !newest.as_ref().is_some_and(|run| run.pins());
     let failure = dataset
         .last_loads(newest.as_ref())
         .await
@@ -190,6 +204,16 @@ async fn plan(
     for warning in dropped_field_warnings_of_plan(&client, job, &dataset.place, &plan).await {
         let text = format!("{location}: {warning}");
         findings.add("columns", Ok(CheckResult::Doubtful(text)));
+    }
+    match Preview::of_plan(&client, job, Some(dataset.place.clone()), plan.clone()).await {
+        Ok(preview) => findings.add_preview(location, preview, is_first_run),
+        Err(error) => drop(findings.add(
+            "rows",
+            Ok(CheckResult::Doubtful(format!(
+                "{location}: {}",
+                Failure::from(error).line()
+            ))),
+        )),
     }
     for (kind, checked) in dataset.check_tables(&plan).await? {
         let (change, warnings) = match checked {

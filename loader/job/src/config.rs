@@ -16,12 +16,13 @@ pub use self::layers::Layers;
 use crate::failure::Failure;
 
 /// The tables and keys that may differ between the datasets of a job.
-const OVERRIDABLE: [&str; 8] = [
+const OVERRIDABLE: [&str; 9] = [
     "records",
     "schema",
     "grouping",
     "limits",
     "quarantine",
+    "drift",
     "completeness",
     "source.registry",
     "source.allow_holes",

@@ -32,7 +32,7 @@ pub use load::{LoadOptions, LoadOutcome, LoadReport, LoadSummary};
 pub use loader_dataset::commit::prune::{Keep, PruneReport};
 pub use loader_dataset::{
     layout::RunNumber,
-    manifest::{Alert, Manifest},
+    manifest::{Alert, DriftKind, DriftSum, Manifest},
     skip::Skip,
 };
 pub use loader_pipeline::maintenance::{

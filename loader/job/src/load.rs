@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use loader_dataset::commit::flags::changed_days;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
 use loader_dataset::skip::Skip;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::now_ms;
@@ -233,14 +235,35 @@ async fn load_in_turn(
     let updated = load.update_tables(&session, &loaded).await;
     let (mut report, outcome) = LoadReport::new(loaded, updated);
 
+    let mut newest_run = report.manifest.as_ref().map(|run| run.number);
+    if let Some(run) = &report.manifest
+        && let Ok(place) = session.locate(&load.location).await
+    {
+        report.changed_days = changed_days(&place, run).await;
+    }
+
     // Without a new run, the newest one says whether an alert is still open.
     if report.outcome == LoadOutcome::Nothing
-        && (load.job.quarantine.is_some() || load.job.metrics.is_some())
+        && (load.job.quarantine.is_some() || load.job.drift.is_some() || load.job.metrics.is_some())
         && let Ok(place) = session.locate(&load.location).await
         && let Ok(newest) = latest_if_any(&place).await
     {
+        newest_run = newest.as_ref().map(|run| run.number);
         report.alert = newest.and_then(|run| run.alert);
         report.knows_alert = true;
+    }
+    if load.job.metrics.is_some()
+        && let Some(newest) = newest_run
+        && let Ok(dataset) = OpenDataset::open(&session, &load.location).await
+    {
+        report.drift_values = Some(
+            dataset
+                .drift(newest)
+                .await
+                .iter()
+                .map(|sum| sum.count)
+                .sum(),
+        );
     }
     (
         report,

@@ -65,7 +65,11 @@ impl Job {
             }
             let read = |target: Target, dataset: OpenDataset| async move {
                 let client = dataset.session.client().await;
-                Ok((dataset.status(&target.topics, client).await?, Ok(None)))
+                let mut status = dataset.status(&target.topics, client).await?;
+                if let Some(newest) = status.newest_run {
+                    status.drift = dataset.drift(newest).await;
+                }
+                Ok((status, Ok(None)))
             };
             Ok(self.in_turn("read", datasets, results, read).await)
         })
@@ -215,6 +219,24 @@ impl Job {
 
     /// Copies the plain datasets at `from`, which has the job's placeholder if there is one, into the job's tables.
     pub fn convert<'a>(&'a self, from: &'a str) -> Operation<'a, Report<ConversionReport>> {
+        self.copy_datasets(from, false, None)
+    }
+
+    /// Like [`Self::convert`], but gives the rows the job's columns. `topic` selects one dataset.
+    pub fn reshape<'a>(
+        &'a self,
+        from: &'a str,
+        topic: Option<&'a str>,
+    ) -> Operation<'a, Report<ConversionReport>> {
+        self.copy_datasets(from, true, topic)
+    }
+
+    fn copy_datasets<'a>(
+        &'a self,
+        from: &'a str,
+        reshapes: bool,
+        topic: Option<&'a str>,
+    ) -> Operation<'a, Report<ConversionReport>> {
         Operation::new(move |results| async move {
             let (mut old, session, name) =
                 (self.clone(), &self.session(), placeholder(&self.config));
@@ -225,7 +247,7 @@ impl Job {
                 )
                 .try_this("pass the old job's `output.dataset` as it is"));
             }
-            let (mut datasets, new) = (old.datasets(None).await?, &self.config.output.dataset);
+            let (mut datasets, new) = (old.datasets(topic).await?, &self.config.output.dataset);
             let moved = |location: &str, from: &str, to: &str| {
                 let value =
                     name.and_then(|name| Some((name, placeholder_value(from, name, location)?)));
@@ -236,9 +258,16 @@ impl Job {
             }
             let copy = |target: Target, old| async move {
                 let to = &self.dataset(session, &target.location).await?;
-                let mut report = Conversion { from: &old, to }.run().await?;
+                let mut report = Conversion {
+                    from: &old,
+                    to,
+                    reshapes,
+                }
+                .run()
+                .await?;
                 report.from = moved(&target.location, new, from);
-                Ok((report, Ok(None)))
+                let exit = report.alert.map(|_| Exit::Partial);
+                Ok((report, Ok(exit)))
             };
             Ok(self.in_turn("convert into", datasets, results, copy).await)
         })

@@ -1,5 +1,26 @@
 //! Numbers, names and foreign text as messages show them.
 
+use std::sync::OnceLock;
+
+/// The job file on this process's command line, quoted for a shell.
+static JOB_FILE: OnceLock<String> = OnceLock::new();
+
+/// Makes [`printable`] put this file in the place of `JOB` in advised commands, so that they can be pasted.
+pub fn name_job_file(file: &str) {
+    JOB_FILE.get_or_init(|| shell_quoted(file));
+}
+
+fn with_job_file(text: &str) -> Option<String> {
+    let file = JOB_FILE.get().filter(|_| text.contains(" JOB"))?;
+    let parts = text.split_inclusive('`').map(|part| {
+        match part.split([' ', '`']).take(3).collect::<Vec<_>>()[..] {
+            ["logferry", _, "JOB"] => part.replacen("JOB", file, 1),
+            _ => part.to_owned(),
+        }
+    });
+    Some(parts.collect())
+}
+
 /// Returns a number with its noun: "1 run", "2 runs", "2 batches", "2 copies".
 ///
 /// The last word of `noun` takes the plural. A negative number counts as 0.
@@ -37,7 +58,7 @@ pub fn shell_quoted(word: &str) -> String {
 /// Returns `text` with control and invisible characters escaped: `\n`, `\u{1b}`, `\u{200b}`.
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
+    for c in with_job_file(text).as_deref().unwrap_or(text).chars() {
         if is_visible(c) {
             shown.push(c);
         } else {

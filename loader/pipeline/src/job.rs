@@ -5,6 +5,7 @@
 mod audit;
 pub mod clients;
 mod current;
+mod drift;
 mod iceberg;
 mod overrides;
 pub mod placeholders;
@@ -37,6 +38,7 @@ pub use loader_dataset::plan::Isolation;
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::current::CurrentConfig;
+pub use self::drift::DriftConfig;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::range_end::EndAt;
@@ -77,6 +79,9 @@ pub struct JobConfig {
     /// Sets bad records aside, however many there are, and raises an alert on too many.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quarantine: Option<QuarantineConfig>,
+    /// Lets the columns follow the data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub drift: Option<DriftConfig>,
     /// The job as `[overrides]` changes it, by topic or pattern. [`Self::of_dataset`] takes only the parts that may differ.
     #[serde(skip)]
     pub overrides: BTreeMap<String, Self>,
@@ -435,6 +440,7 @@ impl JobConfig {
             grouping: Grouping::default(),
             records: RecordsConfig::default(),
             quarantine: None,
+            drift: None,
             overrides: BTreeMap::new(),
             privacy: None,
             completeness: None,

@@ -20,6 +20,7 @@ pub mod restore;
 pub mod retry;
 pub mod rewind;
 pub mod status;
+mod stored_records;
 mod stray_rejects;
 #[cfg(test)]
 mod tests;

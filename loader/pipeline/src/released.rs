@@ -1468,7 +1468,11 @@ pub mod infer {
             let logs = source::snapshot::take(client, &job, topics, None, None)
                 .await?
                 .without_missing()?;
-            exact(source::infer::first_columns(client, &job, &logs).await?)
+            exact(
+                source::infer::first_format(client, &job, &logs)
+                    .await?
+                    .schema,
+            )
         })
     }
 }

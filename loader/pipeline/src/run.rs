@@ -5,6 +5,7 @@
 pub mod bench;
 pub(crate) mod completeness;
 pub(crate) mod engine;
+pub(crate) mod event_time_check;
 pub(crate) mod job_checks;
 pub(crate) mod limits;
 pub mod load;

@@ -5,6 +5,8 @@
 //! ```
 //! This module is internal to logferry and may change in any release.
 
+pub mod preview;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 

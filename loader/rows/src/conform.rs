@@ -165,7 +165,7 @@ pub(crate) fn conform_array(
 }
 
 /// The same bytes as another type.
-fn retyped(values: &dyn Array, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
+pub(crate) fn retyped(values: &dyn Array, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
     Ok(make_array(
         values
             .to_data()

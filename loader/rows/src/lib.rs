@@ -6,8 +6,10 @@
 //! ```
 //! [`columns`] describes the columns, infers them from records and says how they may change.
 //! [`filter`] leaves records out, and [`privacy`] fields; [`aliases`] lets both follow a renamed field.
-//! [`untaken`] counts everything in the records that did not reach a column.
+//! [`untaken`] counts everything in the records that did not reach a column, and `field_counts` what did.
+//! `time_survey` finds the event time in sampled rows.
 //! For stored rows, `conform` gives them other columns, `erasure` finds values in them, `current` keeps one for each key,
+//! `merge` joins their columns with the rest column, `reshape` decodes that again,
 //! and `raw_records` turns them back into records.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
@@ -28,14 +30,22 @@ pub mod decode;
 pub mod encode;
 #[doc(hidden)]
 pub mod erasure;
+#[doc(hidden)]
+pub mod field_counts;
 pub mod filter;
 mod headers;
+#[doc(hidden)]
+pub mod merge;
 pub mod partitioner;
 pub mod privacy;
 #[doc(hidden)]
 pub mod raw_records;
 pub mod rejected;
 mod released;
+#[doc(hidden)]
+pub mod reshape;
+#[doc(hidden)]
+pub mod time_survey;
 pub mod transform;
 pub mod untaken;
 

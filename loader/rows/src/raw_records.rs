@@ -8,8 +8,16 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_array::{
     Array, BinaryArray, ListArray, RecordBatch, StringArray, TimestampMillisecondArray,
+    new_null_array,
 };
 use arrow_buffer::ArrowNativeType;
+
+use crate::columns::{
+    Column, HEADERS, KEY, OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema, VALUE,
+};
+use crate::conform::retyped;
+use crate::decode::ValueFormat;
+use crate::rejected::rejected_schema;
 
 /// The number of columns up to the offset, and up to the headers.
 pub const COORDINATE_COLUMNS: usize = 3;
@@ -142,4 +150,33 @@ impl<'a> PackedRecord<'a> {
         }
         Some((record, bytes))
     }
+}
+
+/// Returns the column that has the whole value of each record, if these may be the columns of `raw` or `text`.
+#[must_use]
+pub fn value_column(schema: &TableSchema) -> Option<&Column> {
+    let is_whole = [ValueFormat::Raw, ValueFormat::Text]
+        .iter()
+        .any(|format| format.check(schema).is_ok());
+    schema
+        .columns
+        .iter()
+        .find(|column| is_whole && column.json_key() == VALUE)
+}
+
+/// Returns the rows of a raw dataset in the form of rejected records. Returns `None` without coordinates.
+#[must_use]
+pub fn as_rejected(rows: &RecordBatch, value: &str) -> Option<RecordBatch> {
+    rows.column_by_name(OFFSET)?;
+    let standard = rejected_schema();
+    let mut names = [TOPIC, PARTITION, OFFSET, TIMESTAMP, KEY, value, HEADERS].into_iter();
+    let mut columns = Vec::new();
+    for field in standard.fields() {
+        let values = match names.next().and_then(|name| rows.column_by_name(name)) {
+            Some(values) => retyped(values, field.data_type()).ok()?,
+            None => new_null_array(field.data_type(), rows.num_rows()),
+        };
+        columns.push((field.name(), values));
+    }
+    RecordBatch::try_from_iter(columns).ok()
 }

@@ -41,6 +41,7 @@ use crate::columns::ColumnType;
 use crate::conform::{Matching, conform};
 use crate::decode::builder::{ColumnBuilder, take_with_room};
 use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, WriterSchema};
+use crate::field_counts::FieldCounts;
 use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, OwnerPartitioner, Partitioner};
 use crate::privacy::MaskKey;
@@ -332,6 +333,27 @@ impl RecordTransform {
         account
     }
 
+    /// Sets the event times that the next drain accepts.
+    #[doc(hidden)]
+    pub const fn set_window(&mut self, window_ms: (i64, i64)) {
+        self.partitioner.set_window(window_ms);
+    }
+
+    /// Returns the evidence of drift in all drained rows.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn field_counts(&self) -> FieldCounts {
+        let mut counts = FieldCounts::default();
+        // The kind of a change event decides which of its fields are null.
+        if !self.reader.has_changes {
+            counts = self.audit.field_counts(&self.spec.schema.columns);
+        }
+        counts
+            .misfit_kinds
+            .clone_from(self.reader.values.misfit_kinds());
+        counts
+    }
+
     /// Returns the number of records that the filter has left out since the last call.
     pub fn take_filtered(&mut self) -> u64 {
         std::mem::take(&mut self.filtered)
@@ -617,7 +639,13 @@ impl RecordTransform {
             batch = table_rows::with_event_time(&batch, &decoded.assignment)?;
         }
         let (rows, groups) = groups::sort(batch, &decoded.assignment, &pieces, &decoded.offsets)?;
-        self.audit.note_filled(rows.columns());
+        let tombstones = decoded
+            .counts
+            .values()
+            .map(|counts| counts.tombstones_written)
+            .sum();
+        self.audit
+            .note_filled(&self.spec.schema.columns, &rows, tombstones);
         let (rejected, samples) = rejects::collect(
             &decoded.pieces,
             decoded.rejects,
@@ -673,7 +701,7 @@ impl RecordTransform {
                 partitioner: &self.partitioner,
                 columns: &columns,
                 assignment: &assignment,
-                pieces: &pieces,
+                pieces: &Vec::from_iter(pieces.iter().map(PushedBatch::origin)),
                 offsets: &offsets,
             });
         }

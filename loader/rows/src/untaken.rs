@@ -43,6 +43,8 @@ pub enum Kind {
     UnopenedValues,
     /// Debezium's placeholders for values that the database did not send. Named by field.
     UnavailableValues,
+    /// Values such as `[]` and `{}` of fields without a column, kept in the rest column. Named by path.
+    EmptyFields,
 }
 
 impl Kind {
@@ -50,7 +52,11 @@ impl Kind {
     const fn is_named_by_records(self) -> bool {
         matches!(
             self,
-            Self::DroppedFields | Self::RestFields | Self::UnopenedValues | Self::UnavailableValues
+            Self::DroppedFields
+                | Self::RestFields
+                | Self::EmptyFields
+                | Self::UnopenedValues
+                | Self::UnavailableValues
         )
     }
 }
@@ -62,6 +68,7 @@ impl fmt::Display for Kind {
             Self::RestFields => "fields without a column, kept in the rest column",
             Self::MisfitValues => "values that do not fit their column, kept in the rest column",
             Self::RoundedIntegers => "integers rounded to fit a float64 column",
+            Self::EmptyFields => "empty fields without a column, kept in the rest column",
             Self::EmptyColumns => "columns never filled",
             Self::UnreadableTimes => "event times that cannot be read",
             Self::RowsWithoutTime => "rows without an event time",
@@ -125,7 +132,8 @@ impl Untaken {
     }
 
     /// Keeps only the names for which `keep` holds.
-    pub(crate) fn retain(&mut self, keep: impl Fn(Kind, &str) -> bool) {
+    #[doc(hidden)]
+    pub fn retain(&mut self, keep: impl Fn(Kind, &str) -> bool) {
         self.0.retain(|kind, names| {
             names.retain(|name, _| keep(*kind, name));
             !names.is_empty()

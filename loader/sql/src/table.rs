@@ -34,6 +34,7 @@ use futures::stream::BoxStream;
 use loader_pipeline::error::Exit;
 use loader_pipeline::tail::Tail;
 use loader_rows::columns::TableSchema;
+use loader_rows::field_counts::is_within;
 
 pub(crate) use self::archive::Archive;
 use self::fields::RecordFields;
@@ -179,7 +180,7 @@ impl Table {
             .flat_map(|archive| &archive.summary.misfits)
         {
             if wanted.fields().iter().any(|column| {
-                self.fields.keys_of(column).is_empty() && columns::is_within(path, column.name())
+                self.fields.keys_of(column).is_empty() && is_within(path, column.name())
             }) {
                 self.omissions.add(
                     &self.name,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use broker_protocol::record::{ContentHash, RecordFingerprint};
+use loader_rows::field_counts::FieldCounts;
 use loader_rows::untaken::Untaken;
 use uuid::Uuid;
 
 use crate::layout::RunNumber;
-use crate::manifest::{Alert, FileFormat, LoadedRange, Manifest, PartitionState};
+use crate::manifest::{Alert, Drift, FileFormat, JudgedRun, LoadedRange, Manifest, PartitionState};
 use crate::plan::{Plan, PlannedPartition};
 use crate::report::AttemptReport;
 
@@ -106,6 +107,16 @@ impl CompletedTasks {
         starts
     }
 
+    /// Sums the tasks' evidence of drift.
+    #[must_use]
+    pub fn field_counts(&self) -> FieldCounts {
+        let mut sum = FieldCounts::default();
+        for fields in self.reports.values().flat_map(|report| &report.fields) {
+            sum.add(fields);
+        }
+        sum
+    }
+
     /// Sums the untaken data of the tasks.
     #[must_use]
     pub fn untaken(&self) -> Untaken {
@@ -170,15 +181,30 @@ pub fn compose(
         given_up: false,
         retry: None,
         alert: None,
+        drift: None,
         current: plan
             .current
             .as_ref()
             .map(|current| current.published(completed.partial)),
     };
-    let own = plan
-        .quarantine
-        .and_then(|limits| limits.alert(&manifest, manifest.counts().rejected));
-    manifest.alert = Alert::sum(base.and_then(|run| run.alert), own);
+
+    if let Some(rules) = plan.drift {
+        let mut drift = Drift::after(base);
+        drift.add_load(
+            JudgedRun {
+                run: &manifest,
+                fields: &completed.field_counts(),
+                rules,
+            },
+            base,
+        );
+        manifest.set_drift(drift);
+    } else {
+        let own = plan
+            .quarantine
+            .and_then(|limits| limits.alert(&manifest, manifest.counts().rejected));
+        manifest.alert = Alert::sum(base.and_then(|run| run.alert), own);
+    }
     manifest
 }
 

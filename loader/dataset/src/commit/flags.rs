@@ -1,7 +1,10 @@
 //! Flags of fixed names for schedulers, by the clock of the grouping's zone: `ready/2026-11-30/13` for a complete hour, and
 //! `ready/2026-11-30/_SUCCESS` for a complete day. They are empty, so they need no space.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
+use jiff::civil::Date;
 use loader_store::{Error as StoreError, Store, StorePath, ops};
 
 use super::latest::{exists, latest_manifest};
@@ -39,6 +42,42 @@ pub(super) async fn write(location: &DatasetLocation, run: &Manifest) -> Result<
         }
     }
     Ok(())
+}
+
+/// Returns the days to which a run has added rows after they got their [`SUCCESS`].
+pub async fn changed_days(location: &DatasetLocation, run: &Manifest) -> Vec<String> {
+    let open_ms = run
+        .complete_hours
+        .first()
+        .map(|hour| hour.hour_start_ms)
+        .or(run.complete_before_ms);
+    let Some((open_day, _)) = open_ms.and_then(|ms| names_at(run, ms)) else {
+        return Vec::new();
+    };
+    let mut spans = BTreeSet::new();
+    for file in run.data_files() {
+        let [first, last] =
+            [file.min_event_time_ms, file.max_event_time_ms].map(|ms| Some(names_at(run, ms?)?.0));
+        spans.extend(first.filter(|first| *first < open_day).zip(last));
+    }
+
+    let mut days = BTreeSet::new();
+    for (first, last) in &spans {
+        let all = std::iter::successors(first.parse::<Date>().ok(), |day| day.tomorrow().ok())
+            .map(|day| day.to_string());
+        days.extend(all.take_while(|day| day <= last && *day < open_day));
+    }
+    let mut changed = Vec::new();
+    for day in days {
+        // A day too many only repeats a daily job.
+        if exists(location, &location.layout.ready().join(&day).join(SUCCESS))
+            .await
+            .unwrap_or(true)
+        {
+            changed.push(day);
+        }
+    }
+    changed
 }
 
 fn first_hour(run: &Manifest, day: &str) -> Option<String> {

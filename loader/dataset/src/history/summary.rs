@@ -81,6 +81,7 @@ impl RunSummary {
         self.rest_fields.extend(
             run.untaken
                 .names(Kind::RestFields)
+                .chain(run.untaken.names(Kind::EmptyFields))
                 .map(|(path, _)| path.clone()),
         );
         // Manifests of version 1 name no fields.

@@ -41,25 +41,34 @@ pub struct Alert {
     pub rejected: u64,
     /// Their rows with an event time outside the window.
     pub bad_times: u64,
+    /// Their values that have missed a column, under `drift.alert`.
+    #[serde(default, skip_serializing_if = "super::is_zero")]
+    pub missed_values: u64,
 }
 
 impl QuarantineConfig {
     /// Returns the alert for a load of whose records so many are still `rejected`.
     #[must_use]
-    #[expect(
-        clippy::cast_precision_loss,
-        reason = "a share, compared with a percentage"
-    )]
     pub fn alert(&self, run: &Manifest, rejected: u64) -> Option<Alert> {
         let alert = Alert {
             first_run: run.number,
             last_run: run.number,
             rejected,
             bad_times: run.untaken.total(Kind::BadTimes),
+            missed_values: 0,
         };
-        let (bad, counts) = (alert.records(), run.counts());
-        let allowed = (counts.records() - counts.filtered) as f64 * self.alert_percent / 100.0;
-        (bad > self.alert_records && bad as f64 > allowed).then_some(alert)
+        let bad = alert.records();
+        let counts = run.counts();
+        (bad > self.alert_records && self.exceeds_share(bad, counts.records() - counts.filtered))
+            .then_some(alert)
+    }
+
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "a share, compared with a percentage"
+    )]
+    pub(super) fn exceeds_share(&self, count: u64, records: u64) -> bool {
+        count as f64 > records as f64 * self.alert_percent / 100.0
     }
 }
 
@@ -67,7 +76,7 @@ impl Manifest {
     /// Warns if the rejected records of an older run are part of this run's open alert.
     #[doc(hidden)]
     pub fn warn_of_deleting(&self, older: &Self) {
-        if older.raises_alert()
+        if (older.raises_alert() || (older.drift.is_some() && older.counts().rejected > 0))
             && self
                 .alert
                 .is_some_and(|alert| alert.rejected > 0 && alert.first_run <= older.number)
@@ -81,10 +90,12 @@ impl Manifest {
 }
 
 impl Alert {
-    /// The number of bad records.
+    /// The number of bad records and of missed values.
     #[must_use]
     pub const fn records(&self) -> u64 {
-        self.rejected.saturating_add(self.bad_times)
+        self.rejected
+            .saturating_add(self.bad_times)
+            .saturating_add(self.missed_values)
     }
 
     /// Returns the sum of two alerts.
@@ -95,17 +106,26 @@ impl Alert {
             last_run: one.last_run.max(other.last_run),
             rejected: one.rejected.saturating_add(other.rejected),
             bad_times: one.bad_times.saturating_add(other.bad_times),
+            missed_values: one.missed_values.saturating_add(other.missed_values),
         })
     }
 }
 
 impl fmt::Display for Alert {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "too many bad records since {}: ",
-            self.first_run.directory()
-        )?;
+        let cause = if self.missed_values > 0 {
+            "the data has changed"
+        } else {
+            "too many bad records"
+        };
+        write!(f, "{cause} since {}: ", self.first_run.directory())?;
+        if self.missed_values > 0 {
+            write!(
+                f,
+                "{} values have missed their columns (`logferry status JOB` shows the repair); ",
+                self.missed_values
+            )?;
+        }
         if self.rejected > 0 {
             write!(
                 f,

@@ -1,5 +1,6 @@
 //! The version and the features that a stored manifest needs.
 
+use loader_rows::columns::NumberUnit;
 use loader_rows::untaken::Kind;
 
 use super::{FileFormat, Manifest};
@@ -22,6 +23,19 @@ impl Document for Manifest {
             }),
             ("retry", |run| run.retry.is_some()),
             ("quarantine", |run| run.alert.is_some()),
+            ("drift", |run| {
+                run.drift.is_some()
+                    || run
+                        .schema
+                        .units
+                        .values()
+                        .any(|unit| *unit == NumberUnit::Seconds)
+                    || run.untaken.total(Kind::EmptyFields) > 0
+                    || run.alert.is_some_and(|alert| alert.missed_values > 0)
+            }),
+            ("reshape", |run| {
+                run.converted.as_ref().is_some_and(|origin| origin.reshaped)
+            }),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),
             ("column-aliases", |run| run.schema.has_column_aliases()),
             ("connect-types", |run| run.schema.connect_types),

@@ -60,6 +60,10 @@ const DATASET_GAUGES: [Gauge; 5] = [
     ),
 ];
 
+const DRIFT: Gauge = (
+    "logferry_dataset_drift_values",
+    "The bad records and missed values beyond the limits at the last load, even if the job has no alert.",
+);
 const ALERT: Gauge = (
     "logferry_dataset_alert_records",
     "The bad records of the runs beyond the limits of [quarantine], until they are retried or acknowledged.",
@@ -152,6 +156,12 @@ fn render(
         let labels = [("load", job), ("dataset", &report.dataset)];
         let values = [one.exit.into(), one.rows, one.rejected, one.bytes].map(|n| n as f64);
         add(&DATASET_GAUGES, &labels, &values, one.exit == 0);
+        add(
+            &[DRIFT],
+            &labels,
+            one.drift_values.map(|count| count as f64).as_slice(),
+            false,
+        );
         let alert = one.alert.map_or(0.0, |alert| alert.records() as f64);
         add(
             &[ALERT],

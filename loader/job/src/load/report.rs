@@ -48,6 +48,12 @@ pub struct LoadReport {
     pub alert: Option<Alert>,
     #[serde(skip)]
     pub(super) knows_alert: bool,
+    /// The records and values beyond the limits of the alert, even if the job has none. Only for metrics.
+    #[serde(skip)]
+    pub(super) drift_values: Option<u64>,
+    /// The days that had their `_SUCCESS` before this run added rows to them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed_days: Vec<String>,
     /// The state of the job's tables.
     #[serde(flatten)]
     pub tables: TableUpdates,

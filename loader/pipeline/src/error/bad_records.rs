@@ -6,7 +6,7 @@ pub(crate) fn correction(reason: &str) -> Option<String> {
     if reason.starts_with("the event time 1970-01") && reason.contains("(column ") {
         return Some(format!(
             "if the column has seconds, write it as {{ column = \"NAME\", unit = \"s\" }} in `grouping.event_time`, after `logferry rewind JOB --to 0` \
-             if the dataset has runs; {KEEP}"
+             or with `logferry convert --reshape` if the dataset has runs; {KEEP}"
         ));
     }
     if reason.starts_with("the event time") {
@@ -48,6 +48,13 @@ pub(super) fn remedy(reason: &str, record: &str) -> String {
     );
     if reason.contains("`[current]`") {
         return format!("if other columns identify a row, name them in `current.key`\n     {skip}");
+    }
+    if reason.contains("`[privacy]` withholds") {
+        return format!(
+            "`[quarantine]` sets nothing aside under `[privacy]`, because a record that cannot be read cannot be masked. To give such records up, set \
+             `records.bad_records = \"reject\"` and `limits.max_rejected_percent = 100`; only their offsets are stored, so they are lost once the topic \
+             deletes them\n     {skip}"
+        );
     }
     let aside = "to set bad records aside for `logferry retry`, add a `[quarantine]` table to a job without `[current]`. Under `[privacy]` they would keep no bytes, so there only \
                  `records.bad_records = \"reject\"` gives them up, within `limits.max_rejected_percent`";

@@ -41,6 +41,7 @@ impl JobConfig {
             grouping: own.grouping,
             limits: own.limits,
             quarantine: own.quarantine,
+            drift: own.drift,
             completeness: own.completeness,
             overrides: BTreeMap::new(),
             ..self.clone()

@@ -33,6 +33,9 @@ pub struct RecordsConfig {
     pub misfits: Option<MisfitPolicy>,
     /// Default `json`.
     pub format: RecordFormat,
+    /// Each record is a batch of JSON objects, which becomes a list in the field `value`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub batches: bool,
     /// Adds the column `_headers`. Default: true for `text` and `raw`.
     pub headers: Option<bool>,
     /// Stores the record's key in the column `_key`. Default: true.
@@ -380,6 +383,10 @@ impl RecordsConfig {
             .iter()
             .filter_map(|condition| condition.field.as_deref());
         vec![
+            (
+                self.batches && !self.value_format(registry, None).is_json(),
+                "`records.batches` needs JSON without a framing or an envelope",
+            ),
             (
                 (format == Regex) != self.pattern.is_some(),
                 "`records.format = \"regex\"` and `records.pattern` need each other",

@@ -1,4 +1,4 @@
-//! `logferry convert`: copies a dataset into a new one whose files belong to a table, positions included.
+//! `logferry convert`: copies a dataset into a new one, positions included.
 //!
 //! ```text
 //! the old runs that are left ─► a span of them ─► regroup its rows ─► publish one run ─► the table takes it ─► … ─► merge
@@ -6,7 +6,10 @@
 //! Each new run names the last old run that it holds, so the command can be killed and repeated. It only reads the old
 //! dataset.
 
+mod columns;
 mod files;
+mod old_rows;
+mod reshape;
 mod span;
 mod table;
 
@@ -21,15 +24,19 @@ use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
+use loader_dataset::manifest::{Alert, ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_dataset::{DatasetLocation, failpoint};
+use loader_rows::columns::TableSchema;
 use loader_rows::decode::ValueFormat;
 use serde::Serialize;
 
+use self::files::SpanCopy;
+use self::reshape::{SpanReshaping, has_whole_records};
 use self::span::Span;
 use self::table::OldTable;
 use super::maintain::Maintenance;
+use super::stored_records::source_of;
 use crate::dataset::{OpenDataset, Snapshot};
 use crate::error::{Error, config, refused, require_no_problems};
 use crate::followers::{Access, DatasetHead, Planning};
@@ -38,7 +45,9 @@ use crate::now_ms;
 use crate::quantity::Period;
 use crate::run::job_checks::shape_problems;
 use crate::run::load::lease_timeout;
+use crate::source::snapshot::SourceSnapshot;
 use crate::transform::Regrouping;
+use crate::untaken::{Kind, Untaken};
 
 /// The new runs after which the table is maintained, so that its files and manifests stay few.
 const RUNS_PER_MAINTENANCE: usize = 200;
@@ -51,6 +60,8 @@ pub struct Conversion<'a> {
     pub from: &'a OpenDataset,
     /// The new dataset.
     pub to: &'a OpenDataset,
+    /// True if the rows get the columns of the new dataset's job.
+    pub reshapes: bool,
 }
 
 /// The effect of a conversion.
@@ -67,6 +78,22 @@ pub struct ConversionReport {
     pub rows: u64,
     /// The last old run that the table has.
     pub through: Option<RunNumber>,
+    /// The untaken data of reshaped rows.
+    #[serde(skip_serializing_if = "Untaken::is_empty")]
+    pub untaken: Untaken,
+    /// The reshaped runs that had no rest column, and so lack the fields that they had no column for.
+    pub runs_without_rest: usize,
+    /// The alert that is open after reshaping.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert: Option<Alert>,
+}
+
+/// The new dataset, with its newest run.
+struct NewDataset {
+    dataset: Dataset,
+    newest: Option<Manifest>,
+    /// The job's plan, if the rows are reshaped.
+    reshaped: Option<Plan>,
 }
 
 /// The old dataset as it was when the command began.
@@ -75,6 +102,27 @@ struct OldDataset<'a> {
     newest: Manifest,
     snapshot: Snapshot<'a>,
     table: Option<OldTable>,
+}
+
+impl OldDataset<'_> {
+    /// The columns with which a span is read.
+    fn schema_of(&self, span: &Span) -> TableSchema {
+        span.last().schema.clone().widened_to(&self.newest.schema)
+    }
+
+    /// Describes the topics that a run knows in one cluster.
+    fn source(&self, cluster_id: &str, run: &Manifest) -> SourceSnapshot {
+        let keys = run
+            .partitions
+            .iter()
+            .map(|state| &state.key)
+            .filter(|key| key.cluster_id == cluster_id);
+        source_of(
+            cluster_id,
+            keys.map(|key| &key.topic).collect(),
+            &[run, &self.newest],
+        )
+    }
 }
 
 /// Returns the URI of a dataset as a path, in which the symbolic links of a local disk are resolved.
@@ -130,26 +178,13 @@ impl<'a> Conversion<'a> {
         Box::pin(async move {
             let (job, mut old) = (self.to.session.job(), self.read_old().await?);
             old.table = Box::pin(OldTable::open(self.from, &old.newest)).await?;
-            let mut newest = latest_if_any(&self.to.place).await?;
+            let newest = latest_if_any(&self.to.place).await?;
             let mut report = ConversionReport {
                 through: self.converted_through(&old, newest.as_ref())?,
                 ..ConversionReport::default()
             };
             let (left, bytes) = self.runs_left(&mut old.snapshot, report.through).await?;
-            let dataset = match Dataset::read(&self.to.place).await? {
-                Some(dataset) => dataset,
-                None => {
-                    let mut new = Dataset::new(
-                        &job.name,
-                        &old.dataset.cluster_id,
-                        old.newest.schema.clone(),
-                        job.grouping.clone(),
-                        now_ms(),
-                    );
-                    new.schema_inferred = old.dataset.schema_inferred;
-                    new.make(&self.to.place).await?
-                }
-            };
+            let mut new = Box::pin(self.open_new(&old, &left, newest)).await?;
             let maintenance = Maintenance {
                 min_age: Some(Period::from_ms(0)),
                 ..Maintenance::default()
@@ -158,14 +193,26 @@ impl<'a> Conversion<'a> {
             let (mut left, mut published) = (left.into_iter().peekable(), 0);
             while let Some(span) = Span::read(&old.snapshot, &mut left).await? {
                 let staging = Staging::without_plan(&self.to.place, lease_timeout(job)).await?;
-                let copied =
-                    Box::pin(self.copy(&span, &old, (&dataset, newest.as_ref()), &staging)).await;
+                let copied = Box::pin(self.copy(&span, &old, &new, &staging)).await;
                 staging.discard().await;
-                let run = newest.insert(copied?);
+                let run = new.newest.insert(copied?);
                 failpoint!("convert.published");
                 report.runs += span.runs.len();
                 report.through = span.runs.last().map(|run| run.number);
                 report.rows += rows_in(&run.files, FileKind::Data);
+                if self.reshapes {
+                    report.untaken.merge(&run.untaken);
+                    if span.last().schema.rest_column.is_none()
+                        && !has_whole_records(job, span.last())
+                    {
+                        report.runs_without_rest += span.runs.len();
+                    }
+                }
+
+                // A Hive table still shows the old dataset, so it waits for the first load.
+                if job.table().is_none() {
+                    continue;
+                }
                 let at = DatasetHead::new(&self.to.place, Some(run), Access::Write);
                 self.to.session.catch_up(at).await?;
                 published += 1;
@@ -175,14 +222,76 @@ impl<'a> Conversion<'a> {
                 }
             }
             // An erasure during the copy may have missed rows that were already read.
-            self.converted_through(&self.read_old().await?, newest.as_ref())?;
+            self.converted_through(&self.read_old().await?, new.newest.as_ref())?;
 
             if let Some(table) = &old.table {
-                table.compare(self.copied_rows().await?).await?;
+                table
+                    .compare(self.copied_rows().await?, self.reshapes)
+                    .await?;
             }
-            report.table = maintenance.run(self.to).await?.table;
+            if job.table().is_some() {
+                report.table = maintenance.run(self.to).await?.table;
+            }
+            if self.reshapes && old.snapshot.removals.erasures() > 0 {
+                tracing::warn!(
+                    "if an earlier `logferry erase` could not judge some raw or rejected records, run it again on the new dataset"
+                );
+            }
+            report.untaken.retain(|kind, _| kind != Kind::EmptyColumns);
+            report.alert = new
+                .newest
+                .and_then(|run| run.alert)
+                .filter(|_| self.reshapes);
             Ok(report)
         })
+    }
+
+    async fn open_new(
+        self,
+        old: &OldDataset<'_>,
+        left: &[(RunNumber, RunState)],
+        newest: Option<Manifest>,
+    ) -> Result<NewDataset, Error> {
+        let job = self.to.session.job();
+        let reshaped = match self.reshapes {
+            true => Some(Box::pin(self.plan_reshaping(old, left, newest.as_ref())).await?),
+            false => None,
+        };
+        let dataset = match Dataset::read(&self.to.place).await? {
+            Some(dataset) => dataset,
+            None => {
+                let schema = reshaped
+                    .as_ref()
+                    .map_or(&old.newest.schema, |plan| &plan.schema);
+                let mut new = Dataset::new(
+                    &job.name,
+                    &old.dataset.cluster_id,
+                    schema.clone(),
+                    job.grouping.clone(),
+                    now_ms(),
+                );
+                new.schema_inferred = if self.reshapes {
+                    !job.declares_columns()
+                } else {
+                    old.dataset.schema_inferred
+                };
+                new.make(&self.to.place).await?
+            }
+        };
+        Ok(NewDataset {
+            dataset,
+            newest,
+            reshaped,
+        })
+    }
+
+    /// Whole records are masked when they are decoded.
+    fn unhidden_fields(self, run: &Manifest) -> Vec<&'a str> {
+        let job = self.to.session.job();
+        if self.reshapes && has_whole_records(job, run) {
+            return Vec::new();
+        }
+        unhidden_fields(job, run)
     }
 
     async fn copied_rows(self) -> Result<u64, Error> {
@@ -199,9 +308,9 @@ impl<'a> Conversion<'a> {
 
     async fn read_old(self) -> Result<OldDataset<'a>, Error> {
         let from = self.from.place.uri();
-        if self.to.session.job().table().is_none() {
+        if self.to.session.job().table().is_none() && !self.reshapes {
             return Err(config(
-                "the job has no `[iceberg]`, so there is no table to convert into".to_owned(),
+                "the job has no `[iceberg]`, so there is no table to convert into; a plain dataset needs --reshape".to_owned(),
             ));
         }
         let old = canonical_root(&self.from.place);
@@ -227,7 +336,7 @@ impl<'a> Conversion<'a> {
                 "run `logferry load JOB --create` instead",
             )
         })?;
-        if let Some(path) = unhidden_fields(self.to.session.job(), &newest).first() {
+        if let Some(path) = self.unhidden_fields(&newest).first() {
             return Err(refused(
                 format!(
                     "`[privacy]` hides `{path}`, but the old dataset has it as it came, and a conversion copies rows unchanged"
@@ -264,6 +373,10 @@ impl<'a> Conversion<'a> {
                 "the new dataset was converted from another dataset",
                 "check --from",
             )),
+            Some(origin) if origin.reshaped != self.reshapes => Err(refused(
+                "--reshape was added or removed since the conversion began",
+                START_OVER,
+            )),
             Some(origin) if origin.erasures != old.snapshot.removals.erasures() => Err(refused(
                 "rows were erased from the old dataset since the conversion began",
                 START_OVER,
@@ -291,7 +404,7 @@ impl<'a> Conversion<'a> {
         while let Some(live) = old.next_after(through.unwrap_or(RunNumber(0))).await? {
             let (run, state) = (live.manifest, live.state);
             let has_rows = rows_in(&live.files, FileKind::Data) > 0;
-            let unhidden = unhidden_fields(self.to.session.job(), &run).into_iter();
+            let unhidden = self.unhidden_fields(&run).into_iter();
             for path in unhidden.filter(|path| has_rows && warned.insert(*path)) {
                 tracing::warn!(
                     "{} was loaded before `[privacy]` hid `{path}`; `convert` copies that field unchanged from this run and from older runs",
@@ -325,22 +438,33 @@ impl<'a> Conversion<'a> {
         Ok((left, bytes))
     }
 
-    /// Publishes the rows of a span as the run after `newest`.
-    async fn copy(
+    /// Returns the plan for the files of a span, after the tables have got its columns.
+    async fn plan_span(
         self,
         span: &Span,
         old: &OldDataset<'_>,
-        (dataset, newest): (&Dataset, Option<&Manifest>),
+        new: &NewDataset,
         staging: &Staging,
-    ) -> Result<Manifest, Error> {
-        let (job, mut manifest) = (self.to.session.job(), span.manifest(newest, staging.run()));
-        let mut plan = Plan::new(&job.name, PlannedSource::default(), manifest.planned_at_ms);
-        plan.base = manifest.previous;
-        // Nothing is decoded, so the table must not take the types for inferred ones.
-        plan.format = ValueFormat::Raw;
-        plan.schema = manifest.schema.clone().widened_to(&old.newest.schema);
-        (plan.grouping, plan.parquet, plan.limits.max_groups) =
-            (job.grouping.clone(), job.output.parquet.clone(), usize::MAX);
+    ) -> Result<Plan, Error> {
+        let job = self.to.session.job();
+        let newest = new.newest.as_ref();
+        let mut plan = new
+            .reshaped
+            .clone()
+            .unwrap_or_else(|| Plan::new(&job.name, PlannedSource::default(), 0));
+        plan.planned_at_ms = span.last().planned_at_ms;
+        plan.base = newest.map(Manifest::run_ref);
+        plan.grouping = job.grouping.clone();
+        plan.parquet = job.output.parquet.clone();
+        plan.limits.max_groups = usize::MAX;
+        if !self.reshapes {
+            plan.schema = old.schema_of(span);
+        } else if !has_whole_records(job, span.last()) {
+            columns::limit_to_stored(&mut plan.schema, &span.last().schema);
+        }
+        if let Some(run) = newest.filter(|_| self.reshapes) {
+            plan.schema = plan.schema.ordered_after(&run.schema);
+        }
         require_no_problems(shape_problems(job, &plan.schema))?;
         if newest.is_some_and(|run| !is_same_grouping(&run.grouping, &plan.grouping)) {
             return Err(refused(
@@ -348,42 +472,61 @@ impl<'a> Conversion<'a> {
                 "restore the `grouping` that it began with",
             ));
         }
+
+        // The table must not take the types for inferred ones.
+        let format = std::mem::replace(&mut plan.format, ValueFormat::Raw);
         let planning = Planning {
             at: DatasetHead::new(&self.to.place, newest, Access::Write),
-            dataset: dataset.uuid,
+            dataset: new.dataset.uuid,
             staging: Some(staging.paths()),
             has_work: true,
         };
         for follower in self.to.session.followers(planning.at) {
             follower.prepare(planning, &mut plan).await?;
         }
+        plan.format = format;
         for (new, old) in plan.table.iter_mut().zip(&old.newest.table) {
             new.owner.has_epoch_millis = old.owner.has_epoch_millis;
             new.owner.has_lenient_text = old.owner.has_lenient_text;
         }
-        let pin = plan.table.clone().unwrap_or_default();
-        let mut regrouping = Regrouping::new(&plan.schema, &plan.grouping, &pin.field_ids)?
-            .with_owner(&pin.owner, &pin.field_ids)?;
-        let mut completed = CompletedTasks::default();
-        // The files of a retry keep their tasks, which link them to their origins.
-        for task in (0..).take(manifest.superseded().len().max(1)) {
-            completed.reports.insert(
-                task,
-                self.write_files(
-                    (span, task),
-                    (old.table.as_ref(), &plan),
-                    &mut regrouping,
-                    staging,
-                )
-                .await?,
-            );
-        }
+        Ok(plan)
+    }
 
-        let mut origin = ConversionOrigin::new(
-            old.dataset.uuid,
-            span.last().run_ref(),
-            old.snapshot.removals.erasures(),
-        );
+    /// Publishes the rows of a span as the new dataset's next run.
+    async fn copy(
+        self,
+        span: &Span,
+        old: &OldDataset<'_>,
+        new: &NewDataset,
+        staging: &Staging,
+    ) -> Result<Manifest, Error> {
+        let job = self.to.session.job();
+        let plan = self.plan_span(span, old, new, staging).await?;
+        let mut manifest = span.manifest(new.newest.as_ref(), staging.run());
+        let reshaping = self.reshapes.then(|| {
+            SpanReshaping::new(
+                job,
+                &manifest,
+                &columns::with_newest_fields(old.schema_of(span), &old.newest.schema),
+                &plan,
+            )
+        });
+        let mut copy = SpanCopy {
+            conversion: self,
+            old,
+            span,
+            plan: &plan,
+            regrouping: Regrouping::new(&plan.transform_settings())?,
+            reshaping,
+        };
+
+        // The files of a retry keep their tasks, which link them to their origins.
+        let mut completed = CompletedTasks::default();
+        for task in (0..).take(manifest.superseded().len().max(1)) {
+            completed
+                .reports
+                .insert(task, Box::pin(copy.write_files(task, staging)).await?);
+        }
         manifest.files = completed
             .reports
             .values()
@@ -392,12 +535,43 @@ impl<'a> Conversion<'a> {
         manifest
             .files
             .sort_by(|one, other| one.path.cmp(&other.path));
-        let (counts, rows) = (manifest.counts(), |kind| rows_in(&manifest.files, kind));
-        origin.removed_rows = counts.rows.saturating_sub(rows(FileKind::Data));
-        origin.removed_rejected = counts.rejected.saturating_sub(rows(FileKind::Rejected));
-        (manifest.schema, manifest.grouping, manifest.table) =
-            (plan.schema, plan.grouping, plan.table);
-        (manifest.event_time_from, manifest.converted) = (regrouping.event_time_from, Some(origin));
+
+        let SpanCopy {
+            regrouping,
+            mut reshaping,
+            ..
+        } = copy;
+        if let Some(reshaping) = &mut reshaping {
+            reshaping.recount(&mut manifest, regrouping.untaken());
+            manifest.file_format = job.output.format;
+            manifest.compatibility = plan.parquet.compatibility;
+            // The claims were made for the old hours.
+            if reshape::regroups(&old.newest, &plan) {
+                manifest.complete_hours.clear();
+                manifest.complete_before_ms = None;
+            }
+        }
+        let counts = manifest.counts();
+        let mut origin = ConversionOrigin::new(
+            old.dataset.uuid,
+            span.last().run_ref(),
+            old.snapshot.removals.erasures(),
+        );
+        origin.removed_rows = counts
+            .rows
+            .saturating_sub(rows_in(&manifest.files, FileKind::Data));
+        origin.removed_rejected = counts
+            .rejected
+            .saturating_sub(rows_in(&manifest.files, FileKind::Rejected));
+        origin.reshaped = self.reshapes;
+        manifest.converted = Some(origin);
+        manifest.schema = plan.schema;
+        manifest.grouping = plan.grouping;
+        manifest.table = plan.table;
+        manifest.event_time_from = regrouping.event_time_from;
+        if let Some(reshaping) = reshaping {
+            reshaping.judge(&mut manifest, new.newest.as_ref(), &old.newest, job);
+        }
 
         let published = publish_as(&self.to.place, staging, &completed, manifest).await?;
         published.ok_or_else(|| Error::Fenced {

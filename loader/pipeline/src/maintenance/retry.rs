@@ -8,7 +8,7 @@
 mod planning;
 mod reasons;
 mod rejected_files;
-mod stored_records;
+
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use loader_dataset::commit::staging::{NO_JOB, Staging};
 use loader_dataset::commit::{markers, rewind_cleanup};
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Alert, Manifest, OffsetCounts};
+use loader_dataset::manifest::{Alert, Drift, DriftKind, JudgedRun, Manifest, OffsetCounts};
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_store::ops;
 use serde::Serialize;
@@ -140,10 +140,14 @@ impl RetryOptions {
             staging,
             newest: &newest,
             report: RetryReport::default(),
+            drift: newest.drift.clone(),
         };
         let published = match self.acknowledge {
             true => {
                 retry.report.acknowledged = newest.alert;
+                if let Some(drift) = &mut retry.drift {
+                    drift.acknowledge();
+                }
                 retry.publish_alert().await?
             }
             false => {
@@ -180,6 +184,8 @@ struct Retry<'a> {
     staging: Option<&'a Staging>,
     newest: &'a Manifest,
     report: RetryReport,
+    /// The sums that its run carries on.
+    drift: Option<Drift>,
 }
 
 impl Retry<'_> {
@@ -195,6 +201,7 @@ impl Retry<'_> {
         run.job.clone_from(&self.dataset.session.job().name);
         run.planned_at_ms = now_ms();
         run.alert = self.report.alert;
+        run.drift.clone_from(&self.drift);
         self.publish(staging, &CompletedTasks::default(), run)
             .await
             .map(Some)
@@ -213,7 +220,11 @@ impl Retry<'_> {
             .into_iter()
             .map(|(reason, records)| UntriedRecords { records, reason });
         self.report.not_tried = untried.collect();
-        self.report.alert = self.open_alert(&stored.under_alert).await?;
+        self.recount_rejected(&stored.under_alert).await?;
+        self.report.alert = match &self.drift {
+            Some(drift) => drift.alert(),
+            None => self.open_alert(&stored.under_alert).await?,
+        };
         let Some(((gaining, mut plan), staging)) = tried
             .filter(|(gaining, _)| !gaining.is_empty())
             .zip(self.staging)
@@ -240,10 +251,23 @@ impl Retry<'_> {
         let mut run = compose(&plan, &completed, staging.run(), Some(newest));
         run.retry = Some(superseded);
         // Its rejected records count for their origins, but its bad times are new.
-        run.alert = Alert::sum(
-            self.report.alert,
-            plan.quarantine.and_then(|limits| limits.alert(&run, 0)),
-        );
+        if let Some(mut drift) = self.drift.take() {
+            let judged = JudgedRun {
+                run: &run,
+                fields: &completed.field_counts(),
+                rules: dataset.session.job().drift_rules(),
+            };
+            let mut counts = judged.counts();
+            counts.retain(|(kind, _), _| *kind != DriftKind::Rejected);
+            drift.add_counts(judged, &counts);
+            run.set_drift(drift);
+        } else {
+            run.drift = None;
+            run.alert = Alert::sum(
+                self.report.alert,
+                plan.quarantine.and_then(|limits| limits.alert(&run, 0)),
+            );
+        }
         self.report.alert = run.alert;
         self.publish(staging, &completed, run).await.map(Some)
     }
@@ -290,6 +314,35 @@ impl Retry<'_> {
         }
         self.report.reasons = reasons.into_groups();
         Ok(gaining)
+    }
+
+    /// Sums the rejected records again, by those that stay rejected.
+    async fn recount_rejected(&mut self, by_run: &BTreeMap<RunNumber, u64>) -> Result<(), Error> {
+        let Some(drift) = &mut self.drift else {
+            return Ok(());
+        };
+        let Some(old) = drift
+            .sums
+            .extract_if(.., |sum| sum.kind == DriftKind::Rejected)
+            .next()
+        else {
+            return Ok(());
+        };
+        let mut again = Drift::default();
+        for (number, rejected) in by_run.range(old.first_run..) {
+            let run = read_manifest(&self.dataset.place, *number).await?;
+            let judged = JudgedRun {
+                run: &run,
+                fields: &Default::default(),
+                rules: self.dataset.session.job().drift_rules(),
+            };
+            again.add_counts(
+                judged,
+                &[((DriftKind::Rejected, String::new()), *rejected)].into(),
+            );
+        }
+        drift.sums.append(&mut again.sums);
+        Ok(())
     }
 
     /// Judges the runs of the alert again, by the records that stay rejected.

@@ -1,5 +1,6 @@
 //! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
 
+mod drift;
 mod files;
 
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::markers::read_last_checked;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
-    Alert, CompleteHour, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
+    Alert, CompleteHour, Drift, DriftSum, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
 };
 use serde::Serialize;
 
@@ -51,6 +52,9 @@ pub struct Status {
     /// The open alert on bad records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<Alert>,
+    /// The sums that exceed the limits of the alert, even if the job has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub drift: Vec<DriftSum>,
     /// The untaken data of the newest run.
     pub untaken: Untaken,
     /// Set if the newest run is a rewind.
@@ -205,6 +209,7 @@ impl OpenDataset {
                 newest_run: Some(run.number),
                 planned_at_ms: Some(run.planned_at_ms),
                 alert: run.alert,
+                drift: run.drift.as_ref().map(Drift::raised).unwrap_or_default(),
                 counts: run.counts(),
                 live_rows,
                 files: run.files.len(),

@@ -5,7 +5,7 @@ use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 
-use crate::columns::{TableSchema, check_change_ignoring_case};
+use crate::columns::{SchemaProblem, TableSchema, check_change_ignoring_case};
 use crate::error::{Error, require_no_problems};
 use crate::followers::hive;
 use crate::job::JobConfig;
@@ -116,14 +116,21 @@ pub(crate) fn contradictions(
     if pins.is_some_and(|(_, grouping)| !is_same_grouping(grouping, &job.grouping)) {
         problems.push(
             "`grouping` (keys, event_time, zone) differs from the dataset's, which was fixed by its \
-             first run; use a new dataset, or start over with `logferry rewind JOB --to 0`"
+             first run; use a new dataset, which `logferry convert --reshape` can fill, or start over with `logferry rewind JOB --to 0`"
                 .to_owned(),
         );
     }
     if let (Some(declared), Some((columns, _))) = (&job.schema, pins)
         && let Err(refused) = check_change_ignoring_case(columns, declared)
     {
-        problems.extend(refused.0.iter().map(ToString::to_string));
+        let with_advice =
+            |problem: &SchemaProblem| match matches!(problem, SchemaProblem::Retyped { .. }) {
+                true => format!(
+                    "{problem}; to change it in all runs, see `logferry docs when-the-data-changes`"
+                ),
+                false => problem.to_string(),
+            };
+        problems.extend(refused.0.iter().map(with_advice));
     }
     if dataset.layout != LAYOUT {
         problems.push(format!(

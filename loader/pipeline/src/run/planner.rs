@@ -92,6 +92,8 @@ pub(crate) fn settings(
     plan.limits.max_rejected_percent = job.limits.max_rejected_percent;
     plan.limits.max_untaken = job.limits.max_untaken.clone();
     plan.quarantine = job.quarantine;
+    plan.drift = job.alerts_on_drift().then(|| job.drift_rules());
+    plan.leniency = job.leniency();
     if job.quarantines() {
         (plan.policy, plan.limits.max_rejected_percent) = (job.rejecting_policy(), 100.0);
     }

@@ -142,7 +142,9 @@ async fn write_files(
     failpoint!("task.written");
     let written = files.close().await?;
     scan.clock.lap(Stage::Encode);
-    report(task, ranges, written, scan.transform.untaken())
+    let mut report = report(task, ranges, written, scan.transform.untaken())?;
+    report.fields = plan.drift.map(|_| scan.transform.field_counts());
+    Ok(report)
 }
 
 /// Combines the counts of the ranges with those of the files.

@@ -30,12 +30,12 @@ pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
 pub use self::key::detect_key_format;
 pub(crate) use self::privacy::check_privacy_of_older_runs;
-pub use self::proposal::{JobProposal, propose};
+pub use self::proposal::{JobProposal, TimeOffer, propose};
 use self::sample::SampleRange;
 use self::sample_filter::SampleFilter;
 pub(crate) use self::warnings::warnings_of_run;
 pub use self::warnings::{dropped_field_warnings, dropped_field_warnings_of_plan};
-use crate::columns::{CLUSTER, REST, TableSchema};
+use crate::columns::{CLUSTER, Column, REST, TableSchema, is_of_key};
 use crate::decode::{SchemaBundle, ValueFormat};
 use crate::error::{Error, config, refused};
 use crate::job::placeholders::placeholder;
@@ -84,14 +84,15 @@ pub(crate) struct RowFormat {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Returns the columns for a dataset that does not exist yet.
-pub(crate) async fn first_columns(
+/// Returns the format and the columns for a dataset that does not exist yet.
+pub(crate) async fn first_format(
     client: &Client,
     job: &JobConfig,
     source: &SourceSnapshot,
-) -> Result<TableSchema, Error> {
-    let input = InferenceInput::of_new_dataset(client, job, source)?;
-    Ok(input.describe().await?.schema)
+) -> Result<RowFormat, Error> {
+    InferenceInput::of_new_dataset(client, job, source)?
+        .describe()
+        .await
 }
 
 impl<'a> InferenceInput<'a> {
@@ -135,6 +136,7 @@ impl<'a> InferenceInput<'a> {
         let has_samples = self.filter_samples(&aliases).await?;
         let mut found = self.describe_unordered().await?;
         self.fit_times_to_table(&mut found);
+        self.restore_declared(&mut found);
         self.add_key_column(&mut found).await?;
         self.sample_filter.clear();
         (found.schema.filter, found.schema.aliases) = (self.job.records.filter.clone(), aliases);
@@ -170,7 +172,7 @@ impl<'a> InferenceInput<'a> {
 
     /// Lets the inferred columns of an Iceberg table round nanoseconds, which the rest column then keeps.
     fn fit_times_to_table(&self, found: &mut RowFormat) {
-        if self.job.table().is_none() || self.job.declares_columns() {
+        if self.job.table().is_none() || (self.job.declares_columns() && !self.may_grow()) {
             return;
         }
         let rounding = found.schema.limit_to_microseconds();
@@ -178,6 +180,23 @@ impl<'a> InferenceInput<'a> {
             found.schema = found.schema.grown_by(Vec::new(), self.job.path_keys());
             found.guessed.extend(rounding);
         }
+    }
+
+    /// Undoes what inference has done to the declared columns, and removes the inferred ones that contradict them.
+    fn restore_declared(&self, found: &mut RowFormat) {
+        if let Some(declared) = &self.job.schema
+            && self.job.extends_declared_columns()
+        {
+            let inferred = std::mem::replace(&mut found.schema.columns, declared.columns.clone());
+            found.schema.append_compatible(inferred);
+            found.schema.drop_stray_units();
+            found.guessed.retain(|name| !self.job.declares(name));
+        }
+    }
+
+    /// Returns true if nothing but samples can give the run its columns.
+    const fn needs_samples(&self) -> bool {
+        self.pinned.is_none() && !self.job.declares_columns()
     }
 
     /// See [`TableSchema::connect_types`].
@@ -257,6 +276,11 @@ impl<'a> InferenceInput<'a> {
             base.columns.clone_from(&pinned.columns);
             base.rest_column = base.rest_column.or_else(|| pinned.rest_column.clone());
         }
+        if let Some(pinned) = pinned.filter(|_| self.job.extends_declared_columns()) {
+            let is_readable =
+                |column: &&Column| records.key_format.is_some() || !is_of_key(column.json_key());
+            base.append_compatible(pinned.columns.iter().filter(is_readable).cloned());
+        }
         if records.headers.is_some() || !base.headers {
             base.headers = records.has_headers();
         }
@@ -277,10 +301,10 @@ impl<'a> InferenceInput<'a> {
         base
     }
 
-    /// Returns true if samples may add columns: neither this job nor another one has declared them.
+    /// Returns true if samples may add columns: `[drift]` says so, or neither this job nor another one has declared them.
     fn may_grow(&self) -> bool {
         if self.job.declares_columns() {
-            return false;
+            return self.job.extends_declared_columns();
         }
         let Some(PinnedSchema {
             dataset, schema, ..

@@ -203,6 +203,16 @@ pub(crate) fn accept_other_times(positions: &[&PartitionState], findings: &mut F
     }
 }
 
+/// Returns true if the last loaded keys and values lie at their old offsets, as when two datacentres send the same series.
+pub(crate) fn have_same_offsets(positions: &[&PartitionState], findings: &Findings) -> bool {
+    positions.iter().all(|state| {
+        findings
+            .get(&state.key.partition)
+            .and_then(|found| found.same_content)
+            == state.last_record.map(|last| last.offset)
+    })
+}
+
 /// The offsets at which a dataset can continue.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Proposal {

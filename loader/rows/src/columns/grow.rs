@@ -2,7 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{COORDINATES, Column, ColumnType, Sampler, TableSchema};
+use super::{COORDINATES, Column, ColumnType, PathLayout, Sampler, TableSchema};
+use crate::field_counts::is_within;
 
 /// The rest column of an inferred schema.
 pub const REST: &str = "_rest";
@@ -23,7 +24,62 @@ impl TableSchema {
         sampler: &Sampler,
         partition_keys: impl IntoIterator<Item = &'k str>,
     ) -> Self {
-        self.grown_by(sampler.columns(), partition_keys)
+        let Some(guessed) = sampler.guesses() else {
+            return self.grown_by(sampler.columns(), partition_keys);
+        };
+        let mut grown = self.grown_by(guessed.columns, partition_keys);
+        grown.paths.extend(guessed.paths);
+        grown
+    }
+
+    /// Appends those of `others` whose names and fields are free, and that contradict no path.
+    #[doc(hidden)]
+    pub fn append_compatible(&mut self, others: impl IntoIterator<Item = Column>) {
+        let mut names = UsedNames::of(self, []);
+        let taken: HashSet<_> = self
+            .columns
+            .iter()
+            .flat_map(Column::fields)
+            .map(str::to_owned)
+            .collect();
+        for column in others {
+            if column.fields().any(|field| taken.contains(field))
+                || !self.agrees_on_paths(&column)
+                || !names.take(&column.name)
+            {
+                continue;
+            }
+            self.columns.push(column);
+        }
+    }
+
+    /// Returns false if a path leads from one column into another, and they read its end as different types.
+    fn agrees_on_paths(&self, new: &Column) -> bool {
+        let leads_into = |inner: &Column, outer: &Column| {
+            inner
+                .fields()
+                .any(|field| is_within(field, outer.json_key()))
+        };
+        let is_object = |column: &Column| {
+            matches!(
+                column.column_type,
+                ColumnType::Struct(_) | ColumnType::Map(_) | ColumnType::Json
+            )
+        };
+        self.columns.iter().all(|known| {
+            // Beside a scalar, a dotted field is a key of its own, whereas an alias is always a path.
+            let overlaps = (leads_into(known, new)
+                && (is_object(new) || !known.aliases.is_empty()))
+                || (leads_into(new, known) && is_object(known));
+            !overlaps || {
+                let mut pair = Self::new(vec![known.clone(), new.clone()]);
+                pair.paths = [known, new]
+                    .into_iter()
+                    .filter_map(|column| column.field.clone())
+                    .collect();
+                PathLayout::of(&pair).is_ok()
+            }
+        })
     }
 
     /// Like [`Self::grown`] for these new columns.

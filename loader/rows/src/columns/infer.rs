@@ -1,8 +1,12 @@
 //! Column types from samples of JSON objects.
 
+mod guesses;
+
 use std::collections::{HashMap, HashSet};
 
+use self::guesses::TextStats;
 use super::{Column, ColumnType, ELEMENT};
+use crate::decode::time_spellings::parse_epoch;
 use crate::decode::{Fault, FaultKind, JsonCursor, parse_decimal};
 
 /// An object with more fields is treated as a map with data as keys, and becomes `json`.
@@ -54,32 +58,45 @@ pub struct Sampler {
     /// Keys that have a column already.
     known: HashSet<String>,
     fields: FieldStats,
-    nested_fields: usize,
+    effort: Effort,
     used: u64,
 }
 
-/// The values of one field so far.
-#[derive(Debug)]
-enum ValueStats {
-    Null,
-    Boolean,
-    Number(NumberStats),
-    Text,
-    Array(Box<Self>),
-    Object(FieldStats),
-    /// A mix of values that only `json` can hold.
-    Any,
+/// The work that a sampler spends on values.
+#[derive(Debug, Default)]
+struct Effort {
+    /// The nested fields that it tracks.
+    nested_fields: usize,
+    /// True if it looks for times and numbers in text.
+    guesses: bool,
 }
 
-#[derive(Debug, Default)]
+/// The values of one field so far, other than null.
+#[derive(Debug, Default, Clone)]
+struct ValueStats {
+    count: u64,
+    booleans: u64,
+    numbers: NumberStats,
+    texts: TextStats,
+    arrays: u64,
+    element: Option<Box<Self>>,
+    objects: u64,
+    fields: FieldStats,
+}
+
+#[derive(Debug, Default, Clone)]
 struct NumberStats {
+    count: u64,
+    /// Those that could be times.
+    epochs: u64,
+    zeros: u64,
     fraction: bool,
     beyond_double: bool,
     beyond_decimal: bool,
     beyond_all: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 struct FieldStats {
     seen: Vec<(String, ValueStats)>,
     index: HashMap<String, usize>,
@@ -99,6 +116,14 @@ impl Sampler {
         }
     }
 
+    /// Prepares for [`TableSchema::grown`](super::TableSchema::grown) to guess times, maps and names for a decoder that coerces.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn guessing(mut self, guesses: bool) -> Self {
+        self.effort.guesses = guesses;
+        self
+    }
+
     /// Learns from one record. Returns false, and learns nothing, unless it is one JSON object.
     pub fn add(&mut self, record: &[u8]) -> bool {
         let Ok(members) = self.new_members(record) else {
@@ -107,7 +132,7 @@ impl Sampler {
         self.used += 1;
         members.into_iter().all(|(key, mut cursor)| {
             let seen = self.fields.entry(&key, &mut 0);
-            seen.is_none_or(|seen| seen.add(&mut cursor, 1, &mut self.nested_fields).is_ok())
+            seen.is_none_or(|seen| seen.add(&mut cursor, 1, &mut self.effort).is_ok())
         })
     }
 
@@ -157,7 +182,7 @@ impl FieldStats {
         if index == self.seen.len() && has_room && is_name() {
             *remembered += 1;
             self.index.insert(key.to_owned(), index);
-            self.seen.push((key.to_owned(), ValueStats::Null));
+            self.seen.push((key.to_owned(), ValueStats::default()));
         }
         self.seen.get_mut(index).map(|(_, seen)| seen)
     }
@@ -183,58 +208,67 @@ impl ValueStats {
         &mut self,
         cursor: &mut JsonCursor<'_>,
         depth: usize,
-        remembered: &mut usize,
+        effort: &mut Effort,
     ) -> Result<(), Fault> {
-        let found = match cursor.peek() {
-            Some(b'n') => return cursor.skip_value(depth),
-            Some(b'"') => Self::Text,
-            Some(b't' | b'f') => Self::Boolean,
-            Some(b'-' | b'0'..=b'9') => Self::Number(NumberStats::default()),
-            Some(b'{') if depth <= MAX_STRUCT_DEPTH => Self::Object(FieldStats::default()),
-            Some(b'[') if depth <= MAX_STRUCT_DEPTH => Self::Array(Box::new(Self::Null)),
-            _ => Self::Any,
-        };
-        if matches!(self, Self::Null) {
-            *self = found;
-        } else if std::mem::discriminant(self) != std::mem::discriminant(&found) {
-            *self = Self::Any;
+        if cursor.peek() == Some(b'n') {
+            return cursor.skip_value(depth);
         }
-        match self {
-            Self::Number(numbers) => numbers.add(cursor),
-            Self::Object(fields) => cursor.each_member(depth, |key, _, cursor| {
-                match fields.entry(key, remembered) {
-                    Some(seen) => seen.add(cursor, depth + 1, remembered),
-                    None => cursor.skip_value(depth + 1),
-                }
-            }),
-            Self::Array(element) => {
-                cursor.each_element(depth, |cursor| element.add(cursor, depth + 1, remembered))
+        self.count += 1;
+        match cursor.peek() {
+            Some(b'"') => {
+                self.texts.add(cursor.value_text(depth)?, effort.guesses);
+                Ok(())
+            }
+            Some(b't' | b'f') => {
+                self.booleans += 1;
+                cursor.skip_value(depth)
+            }
+            Some(b'-' | b'0'..=b'9') => self.numbers.add(cursor, effort.guesses),
+            Some(b'{') if depth <= MAX_STRUCT_DEPTH => {
+                self.objects += 1;
+                cursor.each_member(depth, |key, _, cursor| {
+                    match self.fields.entry(key, &mut effort.nested_fields) {
+                        Some(seen) => seen.add(cursor, depth + 1, effort),
+                        None => cursor.skip_value(depth + 1),
+                    }
+                })
+            }
+            Some(b'[') if depth <= MAX_STRUCT_DEPTH => {
+                self.arrays += 1;
+                let element = self.element.get_or_insert_default();
+                cursor.each_element(depth, |cursor| element.add(cursor, depth + 1, effort))
             }
             _ => cursor.skip_value(depth),
         }
     }
 
     fn column_type(&self, unseen: Option<&ColumnType>) -> Option<ColumnType> {
-        Some(match self {
-            Self::Null => unseen?.clone(),
-            Self::Boolean => ColumnType::Boolean,
-            Self::Number(numbers) => numbers.column_type(),
-            Self::Text => ColumnType::String,
-            Self::Array(element) => {
-                ColumnType::List(Box::new(Column::new(ELEMENT, element.column_type(unseen)?)))
+        Some(match self.count {
+            0 => unseen?.clone(),
+            all if all == self.booleans => ColumnType::Boolean,
+            all if all == self.numbers.count => self.numbers.column_type(),
+            all if all == self.texts.count => ColumnType::String,
+            all if all == self.arrays => ColumnType::List(Box::new(Column::new(
+                ELEMENT,
+                self.element.as_ref()?.column_type(unseen)?,
+            ))),
+            all if all == self.objects && self.fields.fit_a_struct() => {
+                match self.fields.columns(unseen) {
+                    none if none.is_empty() => unseen?.clone(),
+                    columns => ColumnType::Struct(columns),
+                }
             }
-            Self::Object(fields) if fields.fit_a_struct() => match fields.columns(unseen) {
-                none if none.is_empty() => unseen?.clone(),
-                columns => ColumnType::Struct(columns),
-            },
-            Self::Object(_) | Self::Any => ColumnType::Json,
+            _ => ColumnType::Json,
         })
     }
 }
 
 impl NumberStats {
-    fn add(&mut self, cursor: &mut JsonCursor<'_>) -> Result<(), Fault> {
+    fn add(&mut self, cursor: &mut JsonCursor<'_>, guesses: bool) -> Result<(), Fault> {
         let number = cursor.number()?;
+        self.count += 1;
+        self.zeros += u64::from(number.text == "0");
+        self.epochs += u64::from(guesses && parse_epoch(number.text).is_some());
         if number.integer {
             self.beyond_all |= number.text.parse::<i64>().is_err();
             self.beyond_double = self.beyond_double || number.is_rounded_as_double();

@@ -21,6 +21,7 @@ mod paths;
 #[doc(hidden)]
 pub mod protobuf;
 mod text;
+pub(crate) mod time_names;
 mod units;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -33,6 +33,9 @@ pub enum NumberUnit {
     Nanos,
     /// The last digit of a decimal with this scale.
     Scale(i32),
+    /// Seconds, which only a job states.
+    #[serde(rename = "s")]
+    Seconds,
 }
 
 impl NumberUnit {
@@ -54,6 +57,7 @@ impl NumberUnit {
     pub(crate) const fn nanos(self) -> Option<i64> {
         match self {
             Self::Days => Some(Unit::Nanos.per_day()),
+            Self::Seconds => Some(1_000_000_000),
             Self::Millis => Some(1_000_000),
             Self::Micros => Some(1_000),
             Self::Nanos => Some(1),
@@ -84,6 +88,7 @@ impl fmt::Display for NumberUnit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Days => f.write_str("days"),
+            Self::Seconds => f.write_str("seconds"),
             Self::Millis => f.write_str("milliseconds"),
             Self::Micros => f.write_str("microseconds"),
             Self::Nanos => f.write_str("nanoseconds"),

@@ -445,10 +445,14 @@ impl ColumnBuilder {
         }
     }
 
-    /// Replaces the unfinished row with null and counts its value as a misfit. The caller appends the value to the
-    /// rest.
+    /// Replaces the unfinished row with null, counts its value as a misfit, and appends that to the rest.
     #[cold]
-    pub(super) fn discard_misfit(&mut self, mark: LeftoverCheckpoint, scratch: &mut Scratch) {
+    pub(super) fn keep_misfit(
+        &mut self,
+        json: &str,
+        mark: LeftoverCheckpoint,
+        scratch: &mut Scratch,
+    ) {
         self.truncate(self.len());
         self.push_null();
         scratch.rewind_to(mark);
@@ -457,6 +461,8 @@ impl ColumnBuilder {
         let number = || counters.number(Kind::MisfitValues, self.path.to_string());
         let counter = *self.misfit_counter.get_or_insert_with(number);
         counters.hits.push(counter);
+        counters.note_misfit(&self.path, json);
+        scratch.rest.push(json);
     }
 
     /// Rows finished; a row is finished once it is marked valid or null.

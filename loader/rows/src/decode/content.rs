@@ -157,6 +157,14 @@ impl<'a> Payload<'a> {
         }
     }
 
+    pub(super) const fn with_bytes(self, bytes: &'a [u8]) -> Self {
+        Self { bytes, ..self }
+    }
+
+    pub(super) fn is_value(self) -> bool {
+        self.part == RecordPart::Value
+    }
+
     /// Returns the headers, with those that hold this part's schema id under their names for a value.
     #[inline]
     fn id_headers(self) -> impl Iterator<Item = Header<'a>> {

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use broker_avro::to_json::quote;
 
+use crate::field_counts::{MisfitKinds, ValueKind};
 use crate::untaken::{Kind, MAX_NAMES, OTHERS, Tally, Untaken};
 
 /// Longest key that is counted under its own name, in bytes.
@@ -84,6 +85,9 @@ pub(super) struct LeftoverCounters {
     tallies: Vec<Tally>,
     /// The counter of the fields without one of their own.
     others: Option<usize>,
+    /// The counter of a field's empty values, by that of its other values.
+    empty: HashMap<usize, usize>,
+    pub(super) misfit_kinds: MisfitKinds,
     /// Counters that the current record hit; they count once the record is known to be good.
     pub(super) hits: Vec<usize>,
 }
@@ -118,6 +122,23 @@ impl LeftoverCounters {
             .others
             .unwrap_or_else(|| self.number(kind, OTHERS.to_owned()));
         *self.others.insert(number)
+    }
+
+    /// Returns the counter for the empty values of the field that has this one.
+    pub(super) fn of_empty(&mut self, counter: usize) -> usize {
+        if let Some(known) = self.empty.get(&counter) {
+            return *known;
+        }
+        let field = self.numbers.iter().find(|(_, number)| **number == counter);
+        let path = field.map_or(OTHERS, |((_, path), _)| path).to_owned();
+        let new = self.number(Kind::EmptyFields, path);
+        self.empty.insert(counter, new);
+        new
+    }
+
+    pub(super) fn note_misfit(&mut self, path: &str, json: &str) {
+        let kinds = self.misfit_kinds.entry(path.to_owned()).or_default();
+        *kinds.entry(ValueKind::of(json)).or_default() += 1;
     }
 
     /// Counts the hits of the current record.

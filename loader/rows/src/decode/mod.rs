@@ -13,6 +13,7 @@ mod avro;
 #[doc(hidden)]
 pub mod avro_file;
 pub(crate) mod builder;
+mod coercion;
 mod content;
 mod cursor;
 mod decimal;
@@ -21,6 +22,7 @@ mod expansion;
 mod format;
 pub mod json;
 mod leftovers;
+mod leniency;
 mod lines;
 mod object;
 mod plain_members;
@@ -28,6 +30,7 @@ mod protobuf;
 mod rows;
 mod scanning;
 pub(crate) mod time;
+pub(crate) mod time_spellings;
 mod value;
 
 use std::borrow::Cow;
@@ -52,6 +55,7 @@ use crate::untaken::Untaken;
 pub use broker_schema::{Language, ParsedSchema, SchemaBundle};
 
 pub use self::appearance::Appearance;
+pub(crate) use self::coercion::number_in;
 pub use self::content::{Payload, RecordPart, RowSchema};
 pub use self::envelope::{Envelope, change_columns};
 pub(crate) use self::envelope::{
@@ -61,6 +65,8 @@ pub(crate) use self::envelope::{
 #[doc(hidden)]
 pub use self::envelope::{needs_envelope, source_example};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
+pub use self::leniency::Leniency;
+pub(crate) use self::leniency::NON_FINITE;
 #[doc(hidden)]
 pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number, to_iso};
 pub use self::lines::{LineFormat, LineSyntax, LogFormat};
@@ -110,6 +116,10 @@ pub type FoundSchema = Result<ParsedSchema, String>;
 pub struct Decoder {
     format: ValueFormat,
     contents: ContentReader,
+    /// Strict unless the format is plain JSON, which alone is rewritten.
+    json_leniency: Leniency,
+    /// The rewritten record that was rendered last.
+    normalized: Vec<u8>,
     /// The schema with the columns that the builders have.
     table: TableSchema,
     layout: Option<PathLayout>,
@@ -168,6 +178,8 @@ impl Decoder {
         Self {
             format: ValueFormat::Json,
             contents: ContentReader::for_json(),
+            json_leniency: Leniency::default(),
+            normalized: Vec::new(),
             rows: RowBuilder::new(&table, needs_key),
             table,
             layout,
@@ -176,6 +188,23 @@ impl Decoder {
             protobuf: ProtobufDecoder::default(),
             lines: LineDecoder::default(),
         }
+    }
+
+    /// Takes input beyond the strict rules.
+    #[must_use]
+    pub const fn with_leniency(mut self, leniency: Leniency) -> Self {
+        self.rows.scratch.coerces = leniency.coerces;
+        // A database's times may be of any year, and an envelope states their units.
+        self.rows.scratch.reads_any_unit = leniency.coerces && !self.format.has_envelope();
+        if self.format.is_json() {
+            self.json_leniency = leniency;
+        }
+        self
+    }
+
+    pub(crate) const fn reading_any_unit(mut self, reads_any_unit: bool) -> Self {
+        self.rows.scratch.reads_any_unit = reads_any_unit;
+        self
     }
 
     /// Takes a record in a registry's framing whatever the language of its schema.
@@ -259,6 +288,24 @@ impl Decoder {
     /// See [`Refusal`].
     #[inline]
     pub fn decode_payload(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
+        if self.json_leniency.has_batches {
+            return self.decode_normalized(payload);
+        }
+        // Few records need rewriting, so it waits for a failure.
+        match self.decode_as_it_is(payload) {
+            Err(_) if self.json_leniency.coerces => self.decode_normalized(payload),
+            decoded => decoded,
+        }
+    }
+
+    #[inline(never)]
+    fn decode_normalized(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
+        let bytes = self.json_leniency.normalized(payload.bytes);
+        self.decode_as_it_is(payload.with_bytes(&bytes))
+    }
+
+    #[inline(always)]
+    fn decode_as_it_is(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
         let (rows, table) = (&mut self.rows, &self.table);
         let decoded = match self.contents.read(payload) {
             Ok(Content::Json(text, _)) => json::decode(rows, text),
@@ -320,6 +367,13 @@ impl Decoder {
         print: impl FnOnce(Content<'a>) -> Result<Cow<'a, str>, String>,
     ) -> Result<Cow<'a, str>, Refusal> {
         self.rows.scratch.start_record(0);
+        let payload = match self.json_leniency.normalized(payload.bytes) {
+            Cow::Owned(bytes) if payload.is_value() => {
+                self.normalized = bytes;
+                payload.with_bytes(&self.normalized)
+            }
+            _ => payload,
+        };
         let withholds_data = self.rows.scratch.withholds_data;
         let refused = |reason| {
             Refusal::bad(if withholds_data {
@@ -418,6 +472,10 @@ impl Decoder {
     pub(crate) fn report(&self, account: &mut Untaken) {
         self.rows.scratch.counters.report(account);
         account.merge(&self.shadowed);
+    }
+
+    pub(crate) const fn misfit_kinds(&self) -> &crate::field_counts::MisfitKinds {
+        &self.rows.scratch.counters.misfit_kinds
     }
 
     /// Appends a row of nulls, for a tombstone. Every column must be nullable.

@@ -13,7 +13,7 @@ use super::plain_members::{FilledFields, Stop};
 use super::scanning::QuotedKey;
 use super::value::decode_value;
 use super::{Fault, FaultKind, JsonCursor};
-use crate::columns::Column;
+use crate::columns::{Column, NumberUnit};
 use crate::untaken::Kind;
 
 /// The columns of one object, at the top or inside a struct.
@@ -64,6 +64,12 @@ pub(super) struct Scratch {
     pub(super) has_epoch_millis: bool,
     /// True if a column of text takes any other value as its JSON.
     pub(super) has_lenient_text: bool,
+    /// See [`super::Leniency::coerces`].
+    pub(super) coerces: bool,
+    /// True if the size of a number gives its unit in a timestamp of microseconds.
+    pub(super) reads_any_unit: bool,
+    /// The units of the number columns that hold times, by path.
+    pub(super) units: HashMap<String, NumberUnit>,
     /// See [`super::Decoder::withholding`].
     pub(super) withholds_data: bool,
 }
@@ -100,6 +106,9 @@ impl Scratch {
             zone: TimeZone::UTC,
             has_epoch_millis: false,
             has_lenient_text: false,
+            coerces: false,
+            reads_any_unit: false,
+            units: HashMap::new(),
             withholds_data: false,
         }
     }
@@ -410,8 +419,28 @@ fn unknown_member(
     scratch.unknown_fields += 1;
     scratch.rest.push(value);
     // A null carries no more information than a missing field.
-    if value != "null" {
-        scratch.counters.hits.push(counter);
+    if value == "null" {
+        return Ok(());
     }
+    let counter = if scratch.coerces && scratch.rest.is_kept && is_empty(value) {
+        scratch.counters.of_empty(counter)
+    } else {
+        counter
+    };
+    scratch.counters.hits.push(counter);
     Ok(())
+}
+
+/// Returns true for JSON that has only brackets, keys and nulls, and so shows no type.
+fn is_empty(json: &str) -> bool {
+    fn skip(cursor: &mut JsonCursor<'_>, depth: usize) -> Result<(), Fault> {
+        match cursor.peek() {
+            Some(b'{') => cursor.each_member(depth, |_, _, cursor| skip(cursor, depth + 1)),
+            Some(b'[') => cursor.each_element(depth, |cursor| skip(cursor, depth + 1)),
+            Some(b'n') => cursor.skip_value(depth),
+            _ => Err(cursor.fault(FaultKind::Expected("null"))),
+        }
+    }
+    json.starts_with(['{', '['])
+        && JsonCursor::new(json.as_bytes()).is_ok_and(|mut cursor| skip(&mut cursor, 0).is_ok())
 }

@@ -35,7 +35,10 @@ impl RowBuilder {
             row_bytes: types.map(slot_bytes).sum(),
             columns: ObjectBuilder::new(&schema.columns, String::new()),
             rest: rest.map(|_| ColumnBuilder::new(&ColumnType::String)),
-            scratch: Scratch::new(rest.is_some()),
+            scratch: Scratch {
+                units: schema.units_by_field(),
+                ..Scratch::new(rest.is_some())
+            },
             key: None,
             has_exact_keys: false,
             needs_key,
@@ -78,7 +81,12 @@ impl RowBuilder {
         scratch.rest.text.pop();
         let (leftover, unknown_fields) = (scratch.rest.len(), scratch.unknown_fields);
         field.column.truncate(field.column.len() - 1);
-        decode_json_text(&mut field.column, !self.needs_key, json, scratch).map_err(|fault| {
+
+        // A conversion would make equal keys of different ones.
+        let coerces = std::mem::take(&mut scratch.coerces);
+        let decoded = decode_json_text(&mut field.column, !self.needs_key, json, scratch);
+        scratch.coerces = coerces;
+        decoded.map_err(|fault| {
             scratch.path.push(KEY_FIELD.to_owned());
             json::describe(fault, json.as_bytes(), &scratch.path)
         })?;

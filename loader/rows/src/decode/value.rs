@@ -1,13 +1,16 @@
-//! Decodes one JSON value into one column, strictly by the column's type.
+//! Decodes one JSON value into one column, by the column's type.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_avro::logical::{Logical, Unit};
 
 use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, VarBytes};
+use super::coercion::respelled;
 use super::decimal::{DecimalFault, parse_decimal};
+use super::leniency::NON_FINITE;
 use super::object::{LeftoverCheckpoint, Scratch};
 use super::time::{Instant, parse_date, parse_time};
+use super::time_spellings::{epoch_micros, has_offset};
 use super::{Fault, FaultKind, JsonCursor};
 use crate::untaken::Kind;
 
@@ -23,7 +26,7 @@ pub(super) fn decode_value(
 ) -> Result<(), Fault> {
     let start = (cursor.at(), scratch.mark());
     match decode_strictly(column, nullable, cursor, scratch, depth) {
-        Err(_) if column.is_guessed => keep_misfit(column, start, cursor, scratch, depth),
+        Err(fault) => coerce_or_keep(column, fault, start, cursor, scratch, depth),
         decoded => decoded,
     }
 }
@@ -44,23 +47,65 @@ pub(super) fn decode_json_text(
     )
 }
 
+/// Reads a value again that the strict rules have refused with `fault`.
 #[cold]
-fn keep_misfit(
+fn coerce_or_keep(
     column: &mut ColumnBuilder,
+    fault: Fault,
     (at, mark): (usize, LeftoverCheckpoint),
     cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
+    if !(column.is_guessed || scratch.coerces || scratch.has_epoch_millis) {
+        return Err(fault);
+    }
+    let path = std::mem::take(&mut scratch.path);
     scratch.rewind_to(mark);
     cursor.seek(at);
     // Malformed JSON fails here again, and makes the record bad.
     let text = cursor.value_text(depth)?;
+
+    if push_coerced(column, text, scratch) {
+        return Ok(());
+    }
+    if !column.is_guessed {
+        scratch.path = path;
+        return Err(fault);
+    }
     if push_rounded_time(column, text, scratch).is_none() {
-        column.discard_misfit(mark, scratch);
-        scratch.rest.push(text);
+        column.keep_misfit(text, mark, scratch);
     }
     Ok(())
+}
+
+/// Appends a value if it converts exactly to the column's type. Otherwise it returns false, and changes nothing.
+#[cold]
+pub(super) fn push_coerced(column: &mut ColumnBuilder, json: &str, scratch: &mut Scratch) -> bool {
+    let Some(spelling) = respelled(json, column, scratch) else {
+        return false;
+    };
+    let mark = scratch.mark();
+    let leftover = scratch.rest.len();
+    let decoded = JsonCursor::new(spelling.as_bytes())
+        .and_then(|mut cursor| decode_strictly(column, false, &mut cursor, scratch, 0));
+    if decoded.is_err() {
+        column.truncate(column.len());
+        scratch.rewind_to(mark);
+        if !column.is_guessed || push_rounded_time(column, &spelling, scratch).is_none() {
+            return false;
+        }
+    }
+
+    // If the column lacks a time's offset or last digits, the rest column gets the record's own spelling.
+    let is_time = spelling.starts_with('"');
+    let loses_offset =
+        matches!(column.values, Values::LocalTimestamp(..)) && has_offset(json.trim_matches('"'));
+    if is_time && (loses_offset || scratch.rest.len() > leftover) {
+        scratch.rest.text.truncate(leftover);
+        scratch.rest.push(json);
+    }
+    true
 }
 
 /// Rounds a time in ISO 8601 down to its column's unit, counts it, and keeps its JSON in the rest. Returns `None`, and
@@ -83,6 +128,7 @@ pub(super) fn push_rounded_time(
     let (digits, zone) = fraction.split_at(fraction.find(|c: char| !c.is_ascii_digit())?);
     let kept = digits.get(..unit.per_second().ilog10() as usize)?;
     let rounded = format!("{seconds}.{kept}{zone}");
+    let mark = scratch.mark();
     decode_strictly(
         column,
         false,
@@ -91,6 +137,7 @@ pub(super) fn push_rounded_time(
         0,
     )
     .ok()?;
+    scratch.rewind_to(mark);
     let counter = scratch
         .counters
         .number(Kind::RoundedTimes, column.path.to_string());
@@ -128,6 +175,17 @@ fn decode_strictly(
             values.push(text.as_bytes())?;
         }
         Values::TimestampMs(values) => values.push(timestamp(cursor, scratch, at, &MILLIS)?),
+        Values::TimestampUs(values) if scratch.reads_any_unit && cursor.peek() != Some(b'"') => {
+            values.push(epoch_in_any_unit(cursor, scratch, at)?);
+        }
+        // Its conversion needs the zone.
+        Values::LocalTimestamp(_, Unit::Micros)
+            if scratch.reads_any_unit
+                && !scratch.has_epoch_millis
+                && cursor.peek() != Some(b'"') =>
+        {
+            return Err(FaultKind::NotA(ANY_UNIT).at(at));
+        }
         Values::TimestampUs(values) | Values::LocalTimestamp(values, Unit::Micros)
             if scratch.has_epoch_millis && cursor.peek() != Some(b'"') =>
         {
@@ -279,7 +337,7 @@ fn civil(
 fn float32(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f32, Fault> {
     const FLOAT32: &str = "a float32";
     if !matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) {
-        return Err(cursor.mismatch(at, FLOAT32));
+        return non_finite(cursor, scratch, FLOAT32);
     }
     let number = cursor.number()?;
     let value = number
@@ -306,7 +364,7 @@ fn int32(cursor: &mut JsonCursor<'_>, at: usize) -> Result<i32, Fault> {
 fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f64, Fault> {
     const FLOAT64: &str = "a float64";
     if !matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) {
-        return Err(cursor.mismatch(at, FLOAT64));
+        return non_finite(cursor, scratch, FLOAT64);
     }
     let number = cursor.number()?;
     if number.is_rounded_as_double() {
@@ -317,6 +375,20 @@ fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Res
         Ok(value) if value.is_finite() => Ok(value),
         Ok(_) | Err(_) => Err(FaultKind::OutOfRange(FLOAT64).at(at)),
     }
+}
+
+#[cold]
+fn non_finite<T: std::str::FromStr>(
+    cursor: &mut JsonCursor<'_>,
+    scratch: &Scratch,
+    wanted: &'static str,
+) -> Result<T, Fault> {
+    let at = cursor.at();
+    let word = NON_FINITE
+        .iter()
+        .find(|word| scratch.coerces && cursor.accept_all(format!("\"{word}\"").as_bytes()));
+    word.and_then(|word| word.parse().ok())
+        .ok_or_else(|| cursor.mismatch(at, wanted))
 }
 
 fn boolean(cursor: &mut JsonCursor<'_>, at: usize) -> Result<bool, Fault> {
@@ -390,10 +462,30 @@ fn timestamp(
     if finer || nanos % resolution.nanos_per_tick != 0 {
         return Err(FaultKind::Inexact(resolution.finer).at(at));
     }
+    if scratch.coerces && has_offset(text) {
+        scratch.rest.push(cursor.since(at));
+    }
     let ticks = seconds.checked_mul(resolution.per_second);
     ticks
         .and_then(|ticks| ticks.checked_add(i64::from(nanos / resolution.nanos_per_tick)))
         .ok_or_else(|| FaultKind::OutOfRange("a timestamp_ns (the years 1678 to 2261)").at(at))
+}
+
+const ANY_UNIT: &str = "a time between 1980 and 2200";
+
+fn epoch_in_any_unit(
+    cursor: &mut JsonCursor<'_>,
+    scratch: &Scratch,
+    at: usize,
+) -> Result<i64, Fault> {
+    match epoch_micros(cursor.integer(ANY_UNIT)?) {
+        Some(micros) => Ok(micros),
+        None if scratch.has_epoch_millis => {
+            cursor.seek(at);
+            epoch_millis(cursor, at)
+        }
+        None => Err(FaultKind::NotA(ANY_UNIT).at(at)),
+    }
 }
 
 /// Reads milliseconds since 1970 as microseconds. A time beyond the year 9999 has another unit.

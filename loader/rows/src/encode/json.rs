@@ -41,7 +41,7 @@ pub fn lines(rows: &RecordBatch) -> Result<String, String> {
     Ok(out)
 }
 
-fn enclosed<T>(
+pub(crate) fn enclosed<T>(
     brackets: &str,
     items: impl Iterator<Item = T>,
     out: &mut String,
@@ -63,7 +63,7 @@ fn member(field: &Field, values: &dyn Array, row: usize, out: &mut String) -> Op
     value(field, values, row, out)
 }
 
-fn value(field: &Field, values: &dyn Array, row: usize, out: &mut String) -> Option<()> {
+pub(crate) fn value(field: &Field, values: &dyn Array, row: usize, out: &mut String) -> Option<()> {
     let is_uuid = || field.extension_type_name() == Some(UUID_MARK.1);
     match values.data_type() {
         kind if kind.is_null() || values.is_null(row) => out.push_str("null"),

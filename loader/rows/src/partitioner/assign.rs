@@ -190,8 +190,11 @@ impl Partitioner {
     /// Replaces the window. With `None`, no time is outside it.
     pub(crate) fn keep_bad_times_outside(&mut self, window_ms: Option<(i64, i64)>) {
         self.keeps_bad_times = window_ms.is_some();
-        (self.earliest_ms, self.latest_ms) =
-            window_ms.unwrap_or((i64::MIN / 1_000, i64::MAX / 1_000));
+        self.set_window(window_ms.unwrap_or((i64::MIN / 1_000, i64::MAX / 1_000)));
+    }
+
+    pub(crate) const fn set_window(&mut self, window_ms: (i64, i64)) {
+        (self.earliest_ms, self.latest_ms) = window_ms;
     }
 
     /// Assigns every row. `columns` are in schema order; the record timestamps have

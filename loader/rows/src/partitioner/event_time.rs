@@ -17,7 +17,7 @@ use crate::decode::time::parse_time;
 
 /// An event time, or the reason why a source has none.
 #[derive(Clone, Copy)]
-pub(super) enum TimeLookup {
+pub(crate) enum TimeLookup {
     Time(i64),
     /// A number that overflows in milliseconds.
     Beyond,
@@ -27,7 +27,7 @@ pub(super) enum TimeLookup {
 }
 
 /// One source of event times.
-pub(super) struct TimeValues<'a> {
+pub(crate) struct TimeValues<'a> {
     values: TimeArray<'a>,
     nulls: Option<&'a NullBuffer>,
     /// True if the values are readings of a clock in the grouping's zone.
@@ -55,7 +55,7 @@ impl<'a> TimeValues<'a> {
     }
 
     /// Takes a column; `unit` applies to plain numbers.
-    pub(super) fn of_column(column: &'a ArrayRef, unit: TimeUnit) -> Self {
+    pub(crate) fn of_column(column: &'a ArrayRef, unit: TimeUnit) -> Self {
         fn all<T: ArrowPrimitiveType>(column: &ArrayRef) -> &[T::Native] {
             column.as_primitive::<T>().values()
         }
@@ -110,7 +110,7 @@ impl<'a> TimeValues<'a> {
 
     /// Returns the time of a row; text without an offset is read in `zone`.
     #[inline]
-    pub(super) fn at(&self, row: usize, zone: &TimeZone) -> TimeLookup {
+    pub(crate) fn at(&self, row: usize, zone: &TimeZone) -> TimeLookup {
         if self.nulls.is_some_and(|nulls| nulls.is_null(row)) {
             return TimeLookup::Nothing;
         }

@@ -24,6 +24,7 @@ use crate::columns::{ColumnType, TableSchema};
 use crate::quantity::Period;
 
 pub(crate) use assign::{Assignment, Partitioner};
+pub(crate) use event_time::{TimeLookup, TimeValues};
 pub(crate) use owner::OwnerPartitioner;
 pub use owner::{OwnerRules, PartitionRule, UUID_MARK, reveals_values};
 

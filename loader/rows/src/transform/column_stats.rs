@@ -1,10 +1,11 @@
 //! Finds empty columns and missing event times in decoded rows.
 
-use arrow_array::ArrayRef;
 use arrow_array::cast::AsArray;
+use arrow_array::{ArrayRef, RecordBatch};
 
-use super::PushedBatch;
+use super::groups::RowOrigin;
 use crate::columns::Column;
+use crate::field_counts::{FieldCounts, field_arrays, fields};
 use crate::partitioner::{Assignment, Partitioner, RECORD_TIMESTAMP};
 use crate::untaken::{Kind, Untaken};
 
@@ -15,8 +16,10 @@ const SHOWN: usize = 40;
 #[derive(Debug, Default)]
 pub(super) struct ColumnStats {
     times: Untaken,
-    /// True for each column that some row has filled; empty before the first row.
-    filled: Vec<bool>,
+    rows: u64,
+    tombstones: u64,
+    /// The number of values in each of the schema's [`fields`]; empty before the first row.
+    values: Vec<u64>,
 }
 
 /// The rows of one drain, in input order.
@@ -24,7 +27,7 @@ pub(super) struct DecodedRows<'a> {
     pub(super) partitioner: &'a Partitioner,
     pub(super) columns: &'a [ArrayRef],
     pub(super) assignment: &'a Assignment,
-    pub(super) pieces: &'a [PushedBatch],
+    pub(super) pieces: &'a [RowOrigin],
     pub(super) offsets: &'a [i64],
 }
 
@@ -50,15 +53,31 @@ impl DecodedRows<'_> {
 }
 
 impl ColumnStats {
-    /// Notes which columns have values in rows that are kept.
-    pub(super) fn note_filled(&mut self, columns: &[ArrayRef]) {
-        if columns.iter().all(|column| column.is_empty()) {
+    /// Counts the values in rows that are kept. `rows` begins with the arrays of `columns`.
+    pub(super) fn note_filled(&mut self, columns: &[Column], rows: &RecordBatch, tombstones: u64) {
+        if rows.num_rows() == 0 {
             return;
         }
-        self.filled.resize(columns.len(), false);
-        for (filled, column) in self.filled.iter_mut().zip(columns) {
-            *filled |= column.null_count() < column.len();
+        self.rows += rows.num_rows() as u64;
+        self.tombstones += tombstones;
+        let arrays = field_arrays(columns, rows.columns());
+        self.values.resize(arrays.len(), 0);
+        for (sum, array) in self.values.iter_mut().zip(arrays) {
+            *sum += (array.len() - array.null_count()) as u64;
         }
+    }
+
+    pub(super) fn field_counts(&self, columns: &[Column]) -> FieldCounts {
+        let mut counts = FieldCounts {
+            rows: self.rows.saturating_sub(self.tombstones),
+            ..FieldCounts::default()
+        };
+        for ((path, _), values) in fields(columns).into_iter().zip(&self.values) {
+            // A field of a struct may also have a column of its own, which aliases fill further.
+            let most = counts.values.entry(path).or_default();
+            *most = (*most).max(*values);
+        }
+        counts
     }
 
     /// Counts unparsable times, times outside the window, and rows without a time.
@@ -105,10 +124,10 @@ impl ColumnStats {
     /// Returns the findings as an account.
     pub(super) fn account(&self, schema: &[Column]) -> Untaken {
         let mut account = self.times.clone();
-        for (column, _) in schema
+        let values = self.field_counts(schema).values;
+        for column in schema
             .iter()
-            .zip(&self.filled)
-            .filter(|(_, filled)| !**filled)
+            .filter(|column| values.get(column.json_key()) == Some(&0))
         {
             account.add(Kind::EmptyColumns, &column.name, 1, || None);
         }

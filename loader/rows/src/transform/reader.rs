@@ -25,6 +25,7 @@ pub(super) struct RecordReader {
     filter: Option<Filter>,
     pub(super) redactor: Option<Redactor>,
     has_envelope: bool,
+    pub(super) has_changes: bool,
     /// True if a current-state table needs the placeholders, and the truncates, which have no key.
     is_change_log: bool,
     /// The placeholders and the unopened values in the finished rows.
@@ -54,6 +55,7 @@ impl RecordReader {
         Ok(Self {
             values: Decoder::for_format(format, &schema.before_redaction())?
                 .in_zone(zone)
+                .with_leniency(settings.leniency)
                 .with_owner(&settings.owner)
                 .with_exact_keys(schema.columns.iter().any(|column| {
                     is_of_key(column.json_key()) && settings.row_key.contains(&column.name)
@@ -67,6 +69,7 @@ impl RecordReader {
                 .map(|privacy| Redactor::new(privacy, format)),
             is_change_log: !settings.row_key.is_empty(),
             has_envelope: format.has_envelope(),
+            has_changes: format.has_changes(),
             findings: Untaken::default(),
             aliases: schema.aliases.clone(),
             writer_types: (!format.has_reader() && !format.numbers_fields_by_position())
@@ -178,7 +181,10 @@ impl RecordReader {
             account.retain(|kind, path| {
                 !matches!(
                     kind,
-                    Kind::RestFields | Kind::DroppedFields | Kind::UnavailableValues
+                    Kind::RestFields
+                        | Kind::EmptyFields
+                        | Kind::DroppedFields
+                        | Kind::UnavailableValues
                 ) || !privacy.hides_name(path)
             });
         }

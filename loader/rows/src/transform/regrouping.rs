@@ -1,4 +1,4 @@
-//! Turns the rows of a plain dataset's files into those of a table, as if they were loaded again.
+//! Turns the rows of one dataset's files into those of another, as if they were loaded again.
 
 use std::sync::Arc;
 
@@ -7,12 +7,14 @@ use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMillisecondType};
 use arrow_schema::{Schema, SchemaRef};
 
+use super::column_stats::{ColumnStats, DecodedRows};
 use super::groups::{self, RowOrigin};
-use super::{Chunk, TransformError, table_rows};
+use super::{Chunk, TransformError, TransformSettings, table_rows};
 use crate::columns::iceberg::EVENT_TIME;
 use crate::columns::{OFFSET, PARTITION, TIMESTAMP, TOPIC, TableSchema};
 use crate::conform::{Matching, conform};
-use crate::partitioner::{Grouping, OwnerPartitioner, OwnerRules, Partitioner};
+use crate::partitioner::{OwnerPartitioner, Partitioner};
+use crate::untaken::Untaken;
 
 /// Groups stored rows. It is internal to logferry.
 #[derive(Debug)]
@@ -22,6 +24,8 @@ pub struct Regrouping {
     stored: SchemaRef,
     partitioner: Partitioner,
     owner: OwnerPartitioner,
+    is_for_table: bool,
+    stats: ColumnStats,
     /// Row counts per source of event times, then rows without a time.
     pub event_time_from: Vec<u64>,
 }
@@ -31,32 +35,33 @@ pub struct Regrouping {
     reason = "the rows or the grouping do not fit the columns"
 )]
 impl Regrouping {
-    /// Takes the columns and the directories of a table.
-    pub fn new(
-        schema: &TableSchema,
-        grouping: &Grouping,
-        field_ids: &[i32],
-    ) -> Result<Self, TransformError> {
+    /// Takes the columns and the directories of the new dataset.
+    pub fn new(settings: &TransformSettings) -> Result<Self, TransformError> {
+        let TransformSettings {
+            schema,
+            grouping,
+            owner,
+            ..
+        } = settings;
+        let field_ids = settings.field_ids.as_deref();
         Ok(Self {
             schema: schema.clone(),
             decoded: Arc::new(Schema::new(schema.decoded_fields())),
-            stored: schema.table_arrow(field_ids),
-            partitioner: Partitioner::new(grouping, schema, 0, true)?,
+            stored: field_ids
+                .map_or_else(|| schema.to_arrow(), |ids| owner.file_schema(schema, ids)),
+            partitioner: Partitioner::new(grouping, schema, 0, field_ids.is_some())?,
+            owner: OwnerPartitioner::new(owner, schema, field_ids.unwrap_or_default())
+                .map_err(arrow_schema::ArrowError::SchemaError)?,
+            is_for_table: field_ids.is_some(),
+            stats: ColumnStats::default(),
             event_time_from: vec![0; grouping.event_time.len() + 1],
-            owner: OwnerPartitioner::default(),
         })
     }
 
-    /// Follows the rules of the table's owner.
-    pub fn with_owner(
-        mut self,
-        rules: &OwnerRules,
-        field_ids: &[i32],
-    ) -> Result<Self, TransformError> {
-        self.owner = OwnerPartitioner::new(rules, &self.schema, field_ids)
-            .map_err(arrow_schema::ArrowError::SchemaError)?;
-        self.stored = rules.file_schema(&self.schema, field_ids);
-        Ok(self)
+    /// Returns the empty columns and the unusable times of all rows so far.
+    #[must_use]
+    pub fn untaken(&self) -> Untaken {
+        self.stats.account(&self.schema.columns)
     }
 
     /// The schema of the resulting rows.
@@ -102,21 +107,17 @@ impl Regrouping {
                     .map_or(0, |numbers| numbers.as_primitive::<Int32Type>().value(row)),
             )
         };
-        let mut origins: Vec<RowOrigin> = Vec::new();
-        for row in 0..rows.num_rows() {
-            match (origin_of(row), origins.last_mut()) {
-                (origin, Some(last)) if origin == (&*last.topic, last.partition) => {
-                    last.rows.end += 1;
-                }
-                ((topic, partition), _) => origins.push(RowOrigin {
-                    topic: topic.into(),
-                    partition,
-                    rows: row..row + 1,
-                }),
-            }
-        }
+        let origins = origins(&offsets, origin_of);
+
         let mut assignment = self.partitioner.assign(rows.columns(), &timestamps);
-        table_rows::reject_overflows(&self.schema, rows.columns(), &timestamps, &mut assignment);
+        if self.is_for_table {
+            table_rows::reject_overflows(
+                &self.schema,
+                rows.columns(),
+                &timestamps,
+                &mut assignment,
+            );
+        }
         self.owner.reassign(rows.columns(), &mut assignment);
         if let Some((row, reason)) = assignment.rejects.pop() {
             let ((topic, partition), offset) =
@@ -133,9 +134,22 @@ impl Regrouping {
                 *count += 1;
             }
         }
-        let in_file_order = rows.project(&self.schema.file_positions())?;
-        let timed = table_rows::with_event_time(&in_file_order, &assignment)?;
-        let (sorted, groups) = groups::sort(timed, &assignment, &origins, &offsets)?;
+        self.stats.note_filled(&self.schema.columns, &rows, 0);
+        if self.partitioner.by_time {
+            self.stats.note_times(&DecodedRows {
+                partitioner: &self.partitioner,
+                columns: rows.columns(),
+                assignment: &assignment,
+                pieces: &origins,
+                offsets: &offsets,
+            });
+        }
+
+        let mut in_file = rows.project(&self.schema.file_positions())?;
+        if self.is_for_table {
+            in_file = table_rows::with_event_time(&in_file, &assignment)?;
+        }
+        let (sorted, groups) = groups::sort(in_file, &assignment, &origins, &offsets)?;
         Ok(Chunk {
             rows: conform(&sorted, &self.stored, Matching::Position)?,
             groups,
@@ -144,4 +158,26 @@ impl Regrouping {
             counts: std::collections::BTreeMap::new(),
         })
     }
+}
+
+/// Splits rows wherever their partition changes or their offsets fall, as they may in a merged file.
+fn origins<'a>(offsets: &[i64], partition_of: impl Fn(usize) -> (&'a str, i32)) -> Vec<RowOrigin> {
+    let mut origins: Vec<RowOrigin> = Vec::new();
+    for row in 0..offsets.len() {
+        let (topic, partition) = partition_of(row);
+        match origins.last_mut() {
+            Some(last)
+                if (topic, partition) == (&*last.topic, last.partition)
+                    && offsets.get(row - 1) <= offsets.get(row) =>
+            {
+                last.rows.end += 1;
+            }
+            _ => origins.push(RowOrigin {
+                topic: topic.into(),
+                partition,
+                rows: row..row + 1,
+            }),
+        }
+    }
+    origins
 }

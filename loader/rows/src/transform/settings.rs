@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::policy::RecordPolicy;
 use crate::columns::TableSchema;
-use crate::decode::ValueFormat;
+use crate::decode::{Leniency, ValueFormat};
 use crate::partitioner::{Grouping, OwnerRules};
 
 /// The specification of a transform, pinned in the plan.
@@ -37,6 +37,9 @@ pub struct TransformSettings {
     /// True if an event time outside the window falls through to the next source, and does not make its record bad.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_bad_times: bool,
+    /// The input that is taken beyond the strict rules.
+    #[serde(default, skip_serializing_if = "Leniency::is_strict")]
+    pub leniency: Leniency,
     /// The columns that identify a row of a current-state table; empty without one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_key: Vec<String>,
@@ -59,6 +62,7 @@ impl TransformSettings {
             field_ids: None,
             owner: OwnerRules::default(),
             keeps_bad_times: false,
+            leniency: Leniency::default(),
             row_key: Vec::new(),
             keeps_values: false,
         }

@@ -49,6 +49,7 @@ fn spec(columns: &[(&str, &str)], policy: RecordPolicy) -> TransformSettings {
         key_format: None,
         field_ids: None,
         keeps_bad_times: false,
+        leniency: crate::decode::Leniency::default(),
         row_key: Vec::new(),
         keeps_values: false,
     }

@@ -19,13 +19,13 @@ use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
 use loader_rows::untaken::OTHERS;
 
 use super::columns;
-use super::columns::is_within;
 use super::data_file::{Coordinates, DataFile};
 use super::keys::{self, DirectoryKeys, KeySource};
 use super::pruning::{Bounds, Pruner};
 use crate::error::Error;
 use crate::observer::Omissions;
 use crate::statement::Mentions;
+use loader_rows::field_counts::is_within;
 
 /// The least and the greatest number that stands for "no time", and lets the next source supply the event time.
 const UNKNOWN_TIMES: (i64, i64) = (-1, 0);

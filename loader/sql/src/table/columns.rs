@@ -106,9 +106,3 @@ fn widen(values: &ArrayRef, wanted: &DataType) -> Result<ArrayRef, ArrowError> {
         }
     })
 }
-
-/// Returns true if the path of some untaken data is a field, or lies inside it.
-pub(super) fn is_within(path: &str, field: &str) -> bool {
-    path.strip_prefix(field)
-        .is_some_and(|inner| inner.is_empty() || inner.starts_with(['.', '[']))
-}

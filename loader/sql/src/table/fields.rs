@@ -17,8 +17,9 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
 use loader_rows::columns::TableSchema;
 use loader_rows::decode::json::{FieldLookup, lookup, members};
+use loader_rows::merge::{member, merged_json};
 
-use super::merge::{ColumnMerge, member, merged_json};
+use super::merge::ColumnMerge;
 use super::types;
 use crate::json;
 use crate::observer::Omissions;

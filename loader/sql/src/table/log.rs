@@ -381,7 +381,7 @@ impl Log {
             });
             columns
                 .flat_map(|column| column.fields())
-                .any(|field| columns::is_within(path, field))
+                .any(|field| loader_rows::field_counts::is_within(path, field))
         };
         for (kind, fate) in [
             (

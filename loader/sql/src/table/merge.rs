@@ -13,6 +13,7 @@ use datafusion::arrow::compute::{cast, is_not_null, take};
 use datafusion::arrow::datatypes::{DataType, FieldRef, Fields, Int64Type};
 use datafusion::arrow::error::ArrowError;
 use loader_rows::decode::json::{elements, members, string_of};
+use loader_rows::merge::merged_json;
 
 use crate::json::{self, JSON};
 use crate::statement::Selection;
@@ -207,37 +208,4 @@ fn text_for<'a>(wanted: &DataType, json: &'a str) -> Option<Cow<'a, str>> {
         other => other.is_numeric(),
     };
     fits.then_some(json.into())
-}
-
-/// Returns one value with the members and the elements of both.
-pub(super) fn merged_json(stored: Option<&str>, rest: Option<&str>) -> Option<String> {
-    let [stored, rest] = [stored, rest].map(|json| json.filter(|json| *json != "null"));
-    let (Some(stored), Some(rest)) = (stored, rest) else {
-        return stored.or(rest).map(str::to_owned);
-    };
-    let merged = |stored, rest| merged_json(stored, rest).unwrap_or_else(|| "null".to_owned());
-    if let Some((own, mut others)) = members(stored.as_bytes()).zip(members(rest.as_bytes())) {
-        let mut all = Vec::new();
-        for (key, value) in own {
-            let other = others.extract_if(.., |(other, _)| *other == key).next();
-            all.push(member(
-                &key,
-                &merged(Some(value), other.map(|(_, value)| value)),
-            ));
-        }
-        all.extend(others.iter().map(|(key, value)| member(key, value)));
-        return Some(format!("{{{}}}", all.join(",")));
-    }
-    let Some((own, others)) = elements(stored).zip(elements(rest)) else {
-        return Some(rest.to_owned());
-    };
-    let all = own
-        .into_iter()
-        .enumerate()
-        .map(|(index, value)| merged(Some(value), others.get(index).copied()));
-    Some(format!("[{}]", Vec::from_iter(all).join(",")))
-}
-
-pub(super) fn member(key: &str, json: &str) -> String {
-    format!("{}:{json}", serde_json::Value::from(key))
 }

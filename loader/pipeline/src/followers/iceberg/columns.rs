@@ -180,6 +180,8 @@ struct FitColumns<'a> {
     schema: TableSchema,
     rules: OwnerRules,
     has_inferred_types: bool,
+    /// The number of columns, at the start, whose types the job states.
+    declared_columns: usize,
     /// The table of the last run.
     last_pin: Option<TablePin>,
     /// The columns of the last run, with their ids.
@@ -203,6 +205,12 @@ impl<'a> FitColumns<'a> {
             plan,
             schema: plan.schema.clone(),
             rules: OwnerRules::default(),
+            declared_columns: context
+                .job
+                .iter()
+                .flat_map(|job| &job.schema)
+                .map(|schema| schema.columns.len())
+                .sum(),
             has_inferred_types: context
                 .job
                 .iter()
@@ -247,7 +255,7 @@ impl<'a> FitColumns<'a> {
         let follows_job = self.earlier.is_empty() && is_empty(state) && !self.is_adopted(state);
         self.schema.clone_from(&plan.schema);
         if self.has_inferred_types && !follows_job {
-            for column in &mut self.schema.columns {
+            for column in self.schema.columns.iter_mut().skip(self.declared_columns) {
                 owner::take_type(
                     column,
                     &table.schema()?.fields,

@@ -22,9 +22,10 @@ fn named<'a>(fields: &'a [Field], name: &str) -> Option<&'a Field> {
     })
 }
 
-/// Returns true if neither the job nor the records state the types.
+/// Returns true if neither the job nor the records state all types.
 pub(super) fn decides_types(job: &JobConfig, format: &ValueFormat) -> bool {
-    !job.declares_columns() && matches!(format, ValueFormat::Json | ValueFormat::Lines(_))
+    (!job.declares_columns() || job.extends_declared_columns())
+        && matches!(format, ValueFormat::Json | ValueFormat::Lines(_))
 }
 
 /// Gives an inferred column the type that the table has for it. `earlier` are the last run's fields at that level. Of

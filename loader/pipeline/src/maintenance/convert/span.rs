@@ -89,6 +89,14 @@ impl Span {
                 .map_or(manifest.number, |open| open.first_run);
             (alert.first_run, alert.last_run) = (first, manifest.number);
         }
+        if let Some(drift) = &mut manifest.drift {
+            drift.renumber(
+                manifest
+                    .alert
+                    .map_or(manifest.number, |alert| alert.first_run),
+                manifest.number,
+            );
+        }
         manifest.accepted_gaps = self
             .runs
             .iter()

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
-use arrow_array::{Array, BooleanArray, RecordBatch};
+use arrow_array::{Array, RecordBatch, UInt64Array};
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
-use arrow_select::filter::filter_record_batch;
+use arrow_select::take::take_record_batch;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, OffsetSet};
@@ -117,14 +117,14 @@ impl OldTable {
     }
 
     /// Warns unless the new table has as many rows.
-    pub(super) async fn compare(&self, copied: u64) -> Result<(), Error> {
+    pub(super) async fn compare(&self, copied: u64, may_recover: bool) -> Result<(), Error> {
         let mut rows = 0;
         for file in &self.files {
             rows += file.live_rows().await?;
         }
-        if rows != copied {
+        if rows > copied || (rows < copied && !may_recover) {
             tracing::warn!(
-                "the old table has {rows} rows, and the new one {copied}; rows that belong to given-up runs, or that other writers have added, or changed since an earlier `convert`, are not copied; insert them with another engine before you delete the old table (added rows have no `_offset`)"
+                "the old table has {rows} rows, and the new one {copied}; rows that --reshape has rejected, that belong to given-up runs, or that other writers have added, or changed since an earlier `convert`, are not copied; insert them with another engine before you delete the old table (added rows have no `_offset`)"
             );
         }
         Ok(())
@@ -210,8 +210,11 @@ impl SpanRows<'_> {
             .map(|(retry, _)| *retry)
     }
 
-    /// Picks the rows by their runs. Those that another writer has rewritten have only their offsets.
-    pub(super) fn pick(&self, rows: &RecordBatch) -> Result<RecordBatch, ArrowError> {
+    /// Picks the rows of each run. Those that another writer has rewritten have only their offsets.
+    pub(super) fn pick(
+        &self,
+        rows: &RecordBatch,
+    ) -> Result<Vec<(Option<RunNumber>, RecordBatch)>, ArrowError> {
         let column = |name| rows.column_by_name(name);
         let coordinates = || {
             Some((
@@ -240,16 +243,23 @@ impl SpanRows<'_> {
                     None => run.is_some() && self.task == 0,
                 }
         };
-        let picked = BooleanArray::from(Vec::from_iter(
-            run_column::runs_of(rows)
-                .into_iter()
-                .enumerate()
-                .map(is_picked),
-        ));
-        conform(
-            &filter_record_batch(rows, &picked)?,
-            &self.plain,
-            Matching::Position,
-        )
+        let runs = run_column::runs_of(rows);
+        let mut picked = BTreeMap::<_, Vec<_>>::new();
+        for (row, run) in runs.into_iter().enumerate().filter(|row| is_picked(*row)) {
+            picked.entry(run).or_default().push(row as u64);
+        }
+        picked
+            .into_iter()
+            .map(|(run, own)| {
+                Ok((
+                    run,
+                    conform(
+                        &take_record_batch(rows, &UInt64Array::from(own))?,
+                        &self.plain,
+                        Matching::Position,
+                    )?,
+                ))
+            })
+            .collect()
     }
 }

@@ -87,7 +87,13 @@ impl BackupFile {
                 source: DatasetFile::of_run(place, run, &file, &schema)?,
                 rows: file.rows,
                 columns,
-                ranges: file.ranges,
+
+                // A conversion may have changed the order of the rows.
+                ranges: if run.converted.is_some() {
+                    Vec::new()
+                } else {
+                    file.ranges
+                },
             })
         };
         files.into_iter().map(describe).collect()

@@ -115,8 +115,8 @@ async fn samples(files: &[RejectedFile]) -> Result<Vec<(TopicName, Records)>, Er
         {
             for record in file.records(&batch)? {
                 if bytes < share {
-                    bytes += record.batch.size_in_bytes() + size_of::<Records>();
-                    samples.push((record.topic, record.batch));
+                    bytes += record.records.size_in_bytes() + size_of::<Records>();
+                    samples.push((record.topic, record.records));
                 }
             }
         }

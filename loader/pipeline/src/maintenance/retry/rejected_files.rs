@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::TopicOrigin;
-use broker_client::protocol::ids::TopicName;
+use arrow_array::RecordBatch;
 use broker_client::selection::fits;
+use loader_dataset::data_file::FileRows;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, SupersededFile};
@@ -12,6 +12,8 @@ use loader_dataset::manifest::{FileKind, Manifest, SupersededFile};
 use crate::dataset::{DatasetFile, OpenDataset, Snapshot};
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
+use crate::maintenance::stored_records::{self, StoredBatch};
+use crate::rejected::rejected_schema;
 use crate::source::snapshot::{SourceSnapshot, TopicSnapshot};
 
 /// An intact file of rejected records that have their bytes.
@@ -31,7 +33,7 @@ pub(super) struct RejectedFiles {
     pub(super) files: Vec<RejectedFile>,
     /// The number of records in the other files, by the reason that they cannot be tried.
     pub(super) not_tried: BTreeMap<&'static str, u64>,
-    /// The number of all rejected records, for each run that has raised an alert.
+    /// The number of all rejected records, for each run that has raised an alert or carries its sums.
     pub(super) under_alert: BTreeMap<RunNumber, u64>,
 }
 
@@ -100,9 +102,9 @@ impl RejectedFiles {
                 *found.not_tried.entry(cause).or_default() += records;
             }
             let rejected = by_origin.remove(&run.uuid).unwrap_or(0);
-            found
-                .under_alert
-                .extend(run.raises_alert().then_some((run.number, rejected)));
+            if run.raises_alert() || run.drift.is_some() {
+                found.under_alert.insert(run.number, rejected);
+            }
         }
         found.leave_out_other_jobs(job, snapshot, &own_clusters);
         found.files.reverse();
@@ -135,42 +137,35 @@ impl RejectedFiles {
     }
 }
 
-/// Describes the source of a task's records. For a run of an earlier release, only `newest` tells whose copies its topics are.
+impl RejectedFile {
+    pub(super) async fn batches(&self) -> Result<FileRows, Error> {
+        Ok(self.contents.read(&rejected_schema(), None).await?)
+    }
+
+    /// Restores the records of one of its [`Self::batches`].
+    pub(super) fn records(&self, rows: &RecordBatch) -> Result<Vec<StoredBatch>, Error> {
+        Ok(stored_records::batches_of(rows).ok_or_else(|| {
+            self.contents
+                .stored()
+                .invalid("it does not hold rejected records")
+        })?)
+    }
+}
+
+/// Describes the source of a task's rejected records.
 fn source_of(run: &Manifest, task: u32, newest: &Manifest) -> SourceSnapshot {
-    let cluster_id = run.origin_of(task).cluster_id;
     let retried = run
         .superseded()
         .get(task as usize)
         .into_iter()
         .flat_map(|file| &file.ranges);
     let ranges = run.ranges.iter().chain(retried.map(|range| &range.span));
-    let mut names = Vec::from_iter(
-        ranges
-            .filter(|range| range.counts.rejected > 0)
-            .map(|range| &range.topic),
-    );
-    names.dedup();
-    let topic = |topic: &TopicName| {
-        let states = run.partitions.iter().chain(&newest.partitions);
-        let origin = states
-            .filter(|state| (&state.key.cluster_id, &state.key.topic) == (&cluster_id, topic))
-            .find_map(|state| {
-                let original = state.copy_of.as_ref()?;
-                Some(TopicOrigin::new(&original.cluster_id, &original.topic))
-            });
-        TopicSnapshot {
-            topic: topic.clone(),
-            topic_id: None,
-            gaps: Vec::new(),
-            compacted: false,
-            partitions: Vec::new(),
-            origin,
-        }
-    };
-    SourceSnapshot {
-        retired: Vec::new(),
-        topics: names.into_iter().map(topic).collect(),
-        cluster_id,
-        missing: Vec::new(),
-    }
+    let names = ranges
+        .filter(|range| range.counts.rejected > 0)
+        .map(|range| &range.topic);
+    stored_records::source_of(
+        &run.origin_of(task).cluster_id,
+        names.collect(),
+        &[run, newest],
+    )
 }

@@ -102,6 +102,7 @@ impl RewindHistory {
         manifest.cluster_id.clone_from(&newest.cluster_id);
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
         manifest.alert = target.and_then(|run| run.alert);
+        manifest.drift = target.and_then(|run| run.drift.clone());
         manifest.rewind = Some(Rewound {
             to: target.map_or(RunNumber(0), |run| run.number),
             taken_back: self.runs(),

@@ -16,7 +16,7 @@ use super::{Driver, Load};
 use crate::error::{Error, refused};
 use crate::job::StartAt;
 use crate::source::loaded_records::LoadedRecords;
-use crate::source::moved_records::{Proposal, RecordSearch, accept_other_times};
+use crate::source::moved_records::{Proposal, RecordSearch, accept_other_times, have_same_offsets};
 use crate::source::snapshot::SourceSnapshot;
 
 /// Probed runs lie apart by their distance from the last load, divided by this. A year of hourly loads has about 70 of them.
@@ -64,6 +64,7 @@ impl Load {
         let search = NewClusterSearch {
             load: self,
             earlier_runs: &earlier_runs,
+            is_same_job: own_load.is_some(),
             last_load_ms: last_load.planned_at_ms,
             driver,
             newest,
@@ -127,6 +128,8 @@ struct NewClusterSearch<'a> {
     /// The runs whose records are looked for.
     earlier_runs: &'a [Manifest],
     last_load_ms: i64,
+    /// True if this job has loaded from the old cluster.
+    is_same_job: bool,
     driver: &'a Driver,
     newest: &'a Manifest,
     source: &'a SourceSnapshot,
@@ -144,6 +147,7 @@ impl NewClusterSearch<'_> {
             newest,
             source,
             plan,
+            ..
         } = *self;
 
         let mut migration = Migration::default();
@@ -164,7 +168,9 @@ impl NewClusterSearch<'_> {
             };
             let mut findings = search.run().await?;
             // Records with other times may be other records, so they change the advice but do not overrule the flag.
-            if !load.accept_cluster {
+            if !load.accept_cluster
+                && (self.is_same_job || !have_same_offsets(&search.positions, &findings))
+            {
                 accept_other_times(&search.positions, &mut findings);
             }
 

@@ -70,7 +70,7 @@ impl Load {
         check_one_registry(client, &self.job, &snapshot).await?;
 
         let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
-        let schema = match infer::first_columns(client, &self.job, &snapshot).await {
+        let schema = match infer::first_format(client, &self.job, &snapshot).await {
             Err(error)
                 if is_empty
                     && error.exit() == Exit::Usage
@@ -80,7 +80,7 @@ impl Load {
                     location: self.location.clone(),
                 });
             }
-            schema => schema?,
+            found => found?.schema,
         };
         check_schema(&self.job, &schema)?;
 

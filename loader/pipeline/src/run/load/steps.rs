@@ -18,6 +18,7 @@ use crate::columns::{SchemaChange, check_change_ignoring_case};
 use crate::error::Error;
 use crate::run::completeness;
 use crate::run::engine::Engine;
+use crate::run::event_time_check::check_first_run;
 use crate::run::limits::{check_rejected, check_untaken};
 use crate::run::planner::fingerprint;
 use crate::run::session::threads;
@@ -187,6 +188,9 @@ impl Load {
         let PlannedRun { mut plan, newest } = planned;
         check_rejected(completed, &plan)?;
         check_untaken(completed, &plan)?;
+        if !newest.as_ref().is_some_and(Manifest::pins) {
+            check_first_run(&plan.grouping, completed)?;
+        }
         self.progress.assembling();
 
         // These follow the last fetch, so they notice a topic that was recreated during any task.

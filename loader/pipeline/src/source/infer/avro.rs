@@ -90,7 +90,7 @@ impl InferenceInput<'_> {
                 .iter()
                 .any(|name| is_among(&base.record_types, name))
         };
-        if self.pinned.is_none() && !writers.iter().any(is_wanted) {
+        if self.needs_samples() && !writers.iter().any(is_wanted) {
             let other = writers.iter().flat_map(record_types).next();
             return Err(no_samples(other.map(|name| {
                 format!("the type `{name}` is not in `records.types`")

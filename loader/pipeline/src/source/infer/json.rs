@@ -15,11 +15,14 @@ impl InferenceInput<'_> {
         if !self.may_grow() {
             return Ok(RowFormat::exact(ValueFormat::Json, base));
         }
-        let (mut sampler, mut obstacle) = (Sampler::beside(&base.columns), None);
+        let leniency = self.job.leniency();
+        let mut sampler = Sampler::beside(&base.columns).guessing(leniency.coerces);
+        let mut obstacle = None;
         let mut decoder = self.renderer(&ValueFormat::Json, &WriterSchemas::default())?;
         self.try_to_sample(&mut |topic, record| {
             if let Some(value) = RecordPart::Value.of(record)
-                && !sampler.add(value.bytes)
+                && (leniency.has_batches || !sampler.add(value.bytes))
+                && !sampler.add(&leniency.normalized(value.bytes))
                 && obstacle.is_none()
                 && let Err(Refusal::Bad(reject)) = decoder.of(topic).decode_payload(value)
             {
@@ -27,7 +30,7 @@ impl InferenceInput<'_> {
             }
         })
         .await?;
-        if self.pinned.is_none() && sampler.used() == 0 {
+        if self.needs_samples() && sampler.used() == 0 {
             let first =
                 obstacle.map(|reject| format!(" that can be loaded; the first: {}", reject.reason));
             return Err(refused(

@@ -22,7 +22,7 @@ impl InferenceInput<'_> {
             .sample_as_json(&format, RecordPart::Value, &mut add)
             .await?;
         let has_all_types = sampler.has_all_types();
-        if self.pinned.is_none() && count == 0 && (obstacle.is_some() || !has_all_types) {
+        if self.needs_samples() && count == 0 && (obstacle.is_some() || !has_all_types) {
             return Err(refused(
                 format!(
                     "the columns cannot be inferred from the first and newest records: {}",

@@ -260,7 +260,7 @@ impl InferenceInput<'_> {
                 {
                     undecided.push(field.clone());
                 }
-                None => {}
+                None => paths.extend(found.schema.paths.get(field).cloned()),
             }
         }
         found.schema.paths = paths;

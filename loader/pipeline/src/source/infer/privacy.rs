@@ -58,8 +58,8 @@ impl InferenceInput<'_> {
                 }
             }
             let stored = rules.stored_columns(&schema.columns);
-            if self.job.declares_columns() {
-                refuse_declared(schema, &stored)?;
+            if let Some(declared) = &self.job.schema {
+                refuse_declared(declared, &stored)?;
             }
             schema.columns = stored;
             schema.key &= key.is_some() || config.keep_key;

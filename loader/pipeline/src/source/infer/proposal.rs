@@ -8,6 +8,8 @@ use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
+use loader_rows::partitioner::EventTimeSource;
+use loader_rows::time_survey::{TimeCandidate, TimeSurvey};
 
 use super::writers::{SampleDecoder, WriterSchemas};
 use super::{InferenceInput, RowFormat};
@@ -44,6 +46,37 @@ pub struct JobProposal {
     pub timestamps_ms: Option<RangeInclusive<i64>>,
     /// Warnings about the schemas.
     pub warnings: Vec<String>,
+    /// True if the records are batches, and need `records.batches`. This and the following need `drift.coerce`.
+    pub has_batches: bool,
+    /// True if a record has a header other than the id of its schema.
+    pub has_headers: bool,
+    /// The fields that could be the event time, the likeliest first.
+    pub event_times: Vec<TimeOffer>,
+}
+
+/// A field that could be the event time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TimeOffer {
+    /// Its entry in `grouping.event_time`.
+    pub source: EventTimeSource,
+    /// True if its values lie shortly before their records' timestamps.
+    pub has_evidence: bool,
+    /// True if they have no offset.
+    pub is_local: bool,
+    /// The least and the greatest of them, without outliers.
+    pub times_ms: RangeInclusive<i64>,
+}
+
+impl TimeOffer {
+    fn of(candidate: TimeCandidate) -> Option<Self> {
+        Some(Self {
+            source: candidate.source(),
+            has_evidence: candidate.has_evidence(),
+            is_local: candidate.is_local,
+            times_ms: without_outliers(candidate.times_ms)?,
+        })
+    }
 }
 
 /// Infers the columns of `job` as if it declared none and took every record type, and tries them on the samples.
@@ -70,6 +103,9 @@ pub fn propose<'a>(
             ValueFormat::Protobuf(_) => input.message_types().await?,
             _ => Vec::new(),
         };
+        let has_headers = job.leniency().coerces && input.has_headers().await?;
+        job.records.batches |=
+            job.leniency().coerces && format.is_json() && input.has_batches().await?;
         if types
             .iter()
             .map(|name| short_name(name))
@@ -81,21 +117,78 @@ pub fn propose<'a>(
         }
         let input = InferenceInput::of_new_dataset(client, &job, &source)?;
         let found = input.describe().await?;
-        let mut decoder = trial_decoder(&found, &writers)?;
+        let mut decoder = trial_decoder(&job, &found, &writers)?;
         let mut proposal = JobProposal {
             time_column: found.format.time_field().map(str::to_owned),
             schema: found.schema,
             types: job.records.types.clone(),
             warnings: found.warnings,
+            has_headers,
+            has_batches: job.records.batches,
             ..JobProposal::default()
         };
         let mut times = Vec::new();
+        let mut survey = TimeSurvey::new(&proposal.schema.columns);
+        let mut pending_ms = Vec::new();
+        let mut drain = |decoder: &mut Decoder, pending_ms: Vec<i64>| {
+            if let Ok(arrays) = decoder.finish() {
+                survey.add(&arrays, &pending_ms);
+            }
+        };
         input
-            .sample(&mut |topic, record| times.extend(proposal.add(record, decoder.of(topic))))
+            .sample(&mut |topic, record| {
+                let decoder = decoder.of(topic);
+                times.extend(proposal.add(record, decoder));
+                pending_ms.resize(decoder.rows(), record.timestamp);
+                if decoder.bytes() > TRIAL_BYTES {
+                    drain(decoder, std::mem::take(&mut pending_ms));
+                }
+            })
             .await?;
+        if let Some(topic) = topics.last() {
+            drain(decoder.of(topic), pending_ms);
+        }
+
         proposal.timestamps_ms = without_outliers(times);
+        if job.leniency().coerces && proposal.time_column.is_none() {
+            proposal.event_times = survey
+                .candidates()
+                .into_iter()
+                .filter_map(TimeOffer::of)
+                .collect();
+        }
         Ok(proposal)
     })
+}
+
+impl InferenceInput<'_> {
+    async fn has_headers(&self) -> Result<bool, Error> {
+        let names_schema =
+            |name: &[u8]| name.ends_with(b"_schema_id") || name.starts_with(b"apicurio.");
+        let mut has_headers = false;
+        self.sample(&mut |_, record| {
+            has_headers |= record
+                .headers
+                .into_iter()
+                .any(|(name, _)| !names_schema(name));
+        })
+        .await?;
+        Ok(has_headers)
+    }
+
+    /// Returns true if more than one in twenty values is a batch. Fewer are taken for a producer's mistake.
+    async fn has_batches(&self) -> Result<bool, Error> {
+        let mut values = 0_u64;
+        let mut batches = 0;
+        self.sample(&mut |_, record| {
+            if let Some(value) = record.value {
+                values += 1;
+                batches += u64::from(self.job.leniency().is_batch(value));
+            }
+        })
+        .await?;
+        Ok(20 * batches > values)
+    }
 }
 
 /// Returns the span of the times, without the tenth or less at either end that a gap of more than a year sets apart. Times in 1970
@@ -119,11 +212,13 @@ fn without_outliers(mut times: Vec<i64>) -> Option<RangeInclusive<i64>> {
 }
 
 pub(super) fn trial_decoder(
+    job: &JobConfig,
     found: &RowFormat,
     writers: &WriterSchemas,
 ) -> Result<SampleDecoder, Error> {
-    let mut decoder =
-        Decoder::for_format(&found.format, &found.schema).map_err(TransformError::from)?;
+    let mut decoder = Decoder::for_format(&found.format, &found.schema)
+        .map_err(TransformError::from)?
+        .with_leniency(job.leniency());
     decoder.mark_guessed(&found.schema, &found.guessed);
     Ok(SampleDecoder::new(decoder, writers))
 }
@@ -158,9 +253,7 @@ impl JobProposal {
             }
             Some(Ok(_) | Err(Refusal::Needs(_))) => {}
         }
-        if decoder.bytes() > TRIAL_BYTES {
-            drop(decoder.finish());
-        }
+
         // Producers write -1 and 0 for an unknown time.
         (!matches!(time, -1 | 0) && time >= jiff::Timestamp::MIN.as_millisecond()).then_some(time)
     }

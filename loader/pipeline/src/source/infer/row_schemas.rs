@@ -181,7 +181,7 @@ impl InferenceInput<'_> {
             message_name(schema).is_none_or(|name| is_among(&base.record_types, name))
         };
         let wanted: Vec<_> = samples.schemas.iter().filter(is_wanted).collect();
-        if self.pinned.is_none() && wanted.is_empty() && samples.sampler.used() == 0 {
+        if self.needs_samples() && wanted.is_empty() && samples.sampler.used() == 0 {
             let other = samples
                 .types()
                 .first()

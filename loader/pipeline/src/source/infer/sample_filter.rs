@@ -68,8 +68,9 @@ impl InferenceInput<'_> {
 
     /// Refuses a first run whose columns would be inferred from records that the filter leaves out.
     pub(super) fn refuse_columns_of_filtered(&self) -> Result<(), Error> {
-        let has_fixed_columns =
-            self.job.records.has_reader_schema() || self.job.records.whole_format().is_some();
+        let has_fixed_columns = self.job.declares_columns()
+            || self.job.records.has_reader_schema()
+            || self.job.records.whole_format().is_some();
         match self.may_grow() && !has_fixed_columns {
             true => Err(refused(
                 "the columns cannot be inferred: no sampled record meets `records.filter`",

@@ -78,13 +78,10 @@ pub(crate) fn warnings_of_run(
     untaken: &Untaken,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    if untaken.total(Kind::MisfitValues) > 0 {
-        warnings.push(format!(
-            "{}. Their columns are null in these rows. To load such values into a column, replace it in `[schema]` (`logferry schema JOB` \
-             prints that table) by one with another `name`, its `field` and a type for all its values, such as `json`. To load \
-             these rows again, rewind the run. To treat such records as bad, set `records.misfits = \"bad\"`",
-untaken.line(Kind::MisfitValues)
-        ));
+    // Under `[drift]`, the alert says this once there are enough of them.
+    if untaken.total(Kind::MisfitValues) > 0 && !job.alerts_on_drift() {
+        warnings.push("values that do not fit have left their columns null. `[drift]` converts those that it can, and raises an alert for the others; \
+             `logferry docs when-the-data-changes` shows the repair. To treat such records as bad, set `records.misfits = \"bad\"`".to_owned());
     }
     if let Some(config) = &job.privacy {
         let paths = untaken.names(Kind::UnopenedValues).map(|(path, _)| path);
@@ -171,7 +168,7 @@ async fn drops_fields(
         writers = ids.look_up(&schemas, &plan.format).await?;
     }
     let planned = RowFormat::exact(plan.format.clone(), plan.schema.clone());
-    let (mut decoder, mut drops) = (trial_decoder(&planned, &writers)?, false);
+    let (mut decoder, mut drops) = (trial_decoder(job, &planned, &writers)?, false);
     sample(client, job, ranges, &mut |topic, record| {
         let decoder = decoder.of(topic);
         if let Some(value) = record.value.filter(|_| !drops) {

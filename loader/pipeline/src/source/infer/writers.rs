@@ -156,7 +156,8 @@ impl InferenceInput<'_> {
         let decoder = Decoder::for_rendering(format).map_err(TransformError::from)?;
         let decoder = decoder
             .withholding(self.job.privacy.is_some())
-            .with_connect_types(self.has_connect_types());
+            .with_connect_types(self.has_connect_types())
+            .with_leniency(self.job.leniency());
         Ok(SampleDecoder::new(decoder, writers))
     }
 

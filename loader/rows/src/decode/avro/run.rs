@@ -17,7 +17,7 @@ use crate::columns::avro::TYPE_FIELD;
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::envelope::read_variable_decimal;
 use crate::decode::object::{FieldBuilder, LeftoverCheckpoint, ObjectBuilder, Scratch};
-use crate::decode::value::{decode_json_text, push_rounded_time};
+use crate::decode::value::{decode_json_text, push_coerced, push_rounded_time};
 use crate::decode::{Fault, parse_decimal};
 
 /// The reason that a datum does not become a row.
@@ -151,12 +151,50 @@ fn value_or_rest(
     match value(op, column, from, scratch) {
         // Here and in `record`, passing a success on would copy the whole result, with a store-forwarding stall.
         Ok(()) => Ok(()),
+        Err(DatumError::Misfit(_))
+            if scratch.coerces && coerce(written, column, left, from, scratch)? =>
+        {
+            Ok(())
+        }
         Err(DatumError::Misfit(_)) if column.is_guessed => {
             from.rewind_to(left);
             keep_misfit(op, written, column, mark, from, scratch)
         }
         Err(error) => Err(error),
     }
+}
+
+/// Reads the value again that began `left` bytes before the end. Returns true if it converts exactly to the column's type.
+#[cold]
+fn coerce(
+    WriterType { schema, id }: &WriterType,
+    column: &mut ColumnBuilder,
+    left: usize,
+    from: &mut Reader<'_>,
+    scratch: &mut Scratch,
+) -> Result<bool, Malformed> {
+    from.rewind_to(left);
+    let id = match &schema.get(*id).kind {
+        AvroKind::Union(branches) => *from.choice(branches)?,
+        _ => *id,
+    };
+    // Bytes and times are printed as text that means something else.
+    let is_plain = matches!(
+        schema.get(id).kind,
+        AvroKind::Boolean
+            | AvroKind::Int
+            | AvroKind::Long
+            | AvroKind::Float
+            | AvroKind::Double
+            | AvroKind::String
+    );
+    if !(is_plain || schema.decimal_of(id).is_some()) || schema.time_of(id).is_some() {
+        return Ok(false);
+    }
+
+    let mut json = String::new();
+    to_json::print(schema, id, from, &mut json)?;
+    Ok(push_coerced(column, &json, scratch))
 }
 
 #[cold]
@@ -187,8 +225,7 @@ fn keep_misfit(
             return Ok(());
         }
     }
-    column.discard_misfit(mark, scratch);
-    scratch.rest.push(&json);
+    column.keep_misfit(&json, mark, scratch);
     Ok(())
 }
 

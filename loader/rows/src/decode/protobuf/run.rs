@@ -7,7 +7,7 @@ use super::program::{Destination, MessageOp};
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::leftovers::leftover_kind;
 use crate::decode::object::{ObjectBuilder, Scratch};
-use crate::decode::value::decode_json_text;
+use crate::decode::value::{decode_json_text, push_coerced};
 use crate::decode::{Fault, FaultKind};
 
 /// The reason that a message does not become a row.
@@ -337,8 +337,13 @@ fn uncommon<'a>(
         | (other @ (Value::Signed(_) | Value::Unsigned(_)), Values::TimestampUs(_), _)
             if target.column.is_guessed =>
         {
-            target.column.discard_misfit(scratch.mark(), scratch);
-            return Ok(to_json::value(from, other, &mut scratch.rest.text)?);
+            let mut json = String::new();
+            to_json::value(from, other, &mut json)?;
+            let is_time = matches!(target.column.values, Values::TimestampUs(_));
+            if !(is_time && push_coerced(target.column, &json, scratch)) {
+                target.column.keep_misfit(&json, scratch.mark(), scratch);
+            }
+            return Ok(());
         }
         (Value::Bytes(_), Values::String(_), _) => {
             return Err(MessageError::Misfit(

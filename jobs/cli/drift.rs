@@ -1,0 +1,117 @@
+//! Describes changed data, with the edit of the job and the commands that repair its rows.
+
+use broker_client::selection::placeholder_value;
+use loader_job::text::{counted, shell_quoted};
+use loader_job::{DriftKind, DriftSum};
+use loader_pipeline::job::JobConfig;
+use loader_pipeline::job::placeholders::placeholder;
+
+use super::columns::{on_one_line, quoted};
+
+const MAX_SHOWN: usize = 20;
+
+/// Returns the lines that follow an alert, or stand in its place for a job that has none.
+pub(super) fn lines(
+    job: &JobConfig,
+    location: &str,
+    sums: &[DriftSum],
+    has_alert: bool,
+) -> Vec<String> {
+    let is_of_column =
+        |sum: &&DriftSum| !matches!(sum.kind, DriftKind::Rejected | DriftKind::BadTimes);
+    let shown: Vec<_> = sums
+        .iter()
+        .filter(|sum| !has_alert || is_of_column(sum))
+        .collect();
+    let mut lines: Vec<_> = shown
+        .iter()
+        .take(MAX_SHOWN)
+        .map(|sum| describe(sum))
+        .collect();
+    if shown.len() > MAX_SHOWN {
+        lines.push(format!(
+            "and {} more, which `logferry status JOB --json` lists",
+            shown.len() - MAX_SHOWN
+        ));
+    }
+
+    if let Some(first) = sums
+        .iter()
+        .filter(is_of_column)
+        .map(|sum| sum.first_run.0)
+        .min()
+    {
+        let keeps_types = sums.iter().all(|sum| sum.kind != DriftKind::Misfits);
+        lines.extend(repair(
+            job,
+            location,
+            keeps_types.then_some(first.saturating_sub(1)),
+        ));
+    }
+    if !has_alert && !lines.is_empty() {
+        lines
+            .push("for an alert with the edit at later loads, add `[drift]` to the job".to_owned());
+    }
+    lines
+}
+
+/// Returns the steps around the edit. `rewind_to` is the last good run, if the edit leaves the types alone.
+fn repair(job: &JobConfig, location: &str, rewind_to: Option<u64>) -> Vec<String> {
+    let topic =
+        placeholder(job).and_then(|name| placeholder_value(&job.output.dataset, name, location));
+    let selection = topic
+        .map(|topic| format!(" --topic {}", shell_quoted(topic)))
+        .unwrap_or_default();
+    let mut steps = Vec::new();
+    if !job.declares_columns() {
+        let table = topic.map_or_else(
+            || "[schema]".to_owned(),
+            |topic| format!("[overrides.{}.schema]", quoted(topic)),
+        );
+        steps.push(format!(
+            "first paste this dataset's columns from `logferry schema JOB` into the job, as {table}"
+        ));
+    }
+    if let Some(run) = rewind_to {
+        if job.privacy.is_some() {
+            steps.push("a renamed field is stored without its rule: name it in `[privacy]` too, which only the rewind applies to these rows".to_owned());
+        }
+        steps.push(format!("while the topic has these records, edit the job, and run `logferry rewind JOB --to {run}{selection}` and `logferry load JOB`"));
+    }
+    steps.push(format!("to repair all rows without the topic, edit the job, give it a new `output.dataset`, and run \
+         `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`", shell_quoted(&job.output.dataset)));
+    steps
+}
+
+fn describe(sum: &DriftSum) -> String {
+    let field = &sum.field;
+    let (noun, fate) = match sum.kind {
+        DriftKind::Rejected => ("record", "rejected".to_owned()),
+        DriftKind::BadTimes => ("row", "without a usable event time".to_owned()),
+        DriftKind::Emptied => ("row", format!("without `{field}`, which was always filled")),
+        DriftKind::Misfits => (
+            "value",
+            format!("of `{field}` only in the rest column, because of their type"),
+        ),
+        _ => (
+            "value",
+            format!("of `{field}` only in the rest column, because no sample had the field"),
+        ),
+    };
+    let edit = match (&sum.edit, sum.kind) {
+        (Some(column), DriftKind::Emptied) => format!(
+            "; if it was renamed, write {} in `schema.columns`",
+            on_one_line(column)
+        ),
+        (Some(column), _) => format!("; write {} in `schema.columns`", on_one_line(column)),
+        (None, DriftKind::Emptied) => {
+            "; if it was renamed, add its new path to the column's `aliases`".to_owned()
+        }
+        (None, _) => String::new(),
+    };
+    format!(
+        "since {}: {} {fate}{edit}",
+        sum.first_run.directory(),
+        counted(sum.count, noun)
+    )
+}
