@@ -57,7 +57,7 @@ fn several_record_types_a_recursive_schema_and_a_tombstone() {
     job.load().expect(0);
     let root = json!({"label": "a", "children": [leaf.to_string()]});
     let rows = json!([
-        ["shop.Tree", null, root, r#"{"id":1}"#],
+        ["shop.Tree", "1", root, null],
         ["shop.Click", "x", null, null]
     ]);
     assert_eq!(job.select("_type, id, root, _rest"), rows);

@@ -6,8 +6,12 @@ use serde_json::{Value, json};
 
 use crate::harness::{Job, Loaded, OurBroker, assert_has, logferry};
 
+mod drift;
+mod generated_drift;
+mod guesses;
 mod layout;
 mod readers;
+mod reshape;
 mod webhooks;
 
 fn smallest(records: &[impl ToString]) -> (OurBroker, Job) {
@@ -101,15 +105,17 @@ fn a_value_of_another_type_at_any_depth_goes_to_the_rest_alone_and_each_run_warn
     for _ in 0..2 {
         broker.add(&[changed]);
         let loaded = job.load().expect(0);
-        for part in [
-            "WARN",
-            "`amount` (1)",
-            "`repo.at` (1)",
-            "`l[]` (1)",
-            "`l[][]` (1)",
-            "records.misfits",
-        ] {
-            assert_has(&loaded.stderr, part);
+        loaded.warns(&["WARN", "records.misfits"]);
+        assert!(
+            !loaded.stderr.contains("loader_pipeline"),
+            "{}",
+            loaded.stderr
+        );
+        for path in ["amount", "repo.at", "l[]", "l[][]"] {
+            assert_eq!(
+                loaded.manifest()["untaken"]["misfit_values"][path]["count"],
+                1
+            );
         }
     }
     let rest = r#"{"amount":12.5,"repo":{"at":5},"l":[[null,"b"],7]}"#;
@@ -327,7 +333,7 @@ fn init_writes_a_job_that_loads_and_overwrites_nothing() {
     let inferred = job.load_with(&["--dry-run"]).expect(0).json["schema"].clone();
     let mut init = logferry();
     init.current_dir(&job.dir)
-        .args(["init", "t", "--brokers", &broker.address]);
+        .args(["init", "t", "--no-guess", "--brokers", &broker.address]);
     Loaded::from(init.output().unwrap()).expect(0);
     Loaded::from(init.output().unwrap())
         .expect(2)

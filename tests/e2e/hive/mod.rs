@@ -83,6 +83,23 @@ pub(crate) fn hive(uri: &str, table: &str) -> String {
     format!("[hive]\nmetastore = '{uri}'\ntable = '{table}'\n")
 }
 
+fn a_reshaped_dataset_takes_the_old_path_and_name(metastore: &Metastore) {
+    let mut shown = Shown::new(metastore, "reshaped");
+    for _ in 0..2 {
+        shown.add().load().expect(0);
+    }
+    shown.job.edit("type='int64'", "type='float64'");
+    let new = shown.job.copy();
+    new.reshape(&shown.job).expect(0);
+
+    shown.ask("drop", &[]);
+    fs::rename(&shown.job.dataset, new.dir.path().join("old")).unwrap();
+    fs::rename(&new.dataset, &shown.job.dataset).unwrap();
+    shown.job.load().expect(0);
+    shown.assert_in_step(6);
+    assert_has(&shown.ask("columns", &[]), "double");
+}
+
 fn killed_loads_show_whole_runs_and_the_next_catches_up(metastore: &Metastore) {
     let mut shown = Shown::new(metastore, "kills");
     assert_has(
@@ -348,6 +365,7 @@ fn days_leave_the_table_before_their_data_goes(metastore: &Metastore) {
 
 fn all_scenarios(metastore: &Metastore) {
     killed_loads_show_whole_runs_and_the_next_catches_up(metastore);
+    a_reshaped_dataset_takes_the_old_path_and_name(metastore);
     runs_leave_the_table_before_their_data_goes(metastore);
     days_leave_the_table_before_their_data_goes(metastore);
     columns_are_added_and_other_shapes_refused(metastore);

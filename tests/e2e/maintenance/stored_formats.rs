@@ -384,3 +384,11 @@ fn a_dataset_with_the_features_of_0_9_opens() {
         json!([[1, "n1"], [2, "n2"], [3, null]])
     );
 }
+
+#[test]
+fn a_reshaped_dataset_with_sums_of_drift_opens() {
+    let broker = OurBroker::start();
+    let job = copy_of("drift-1", &broker);
+    assert_eq!(job.verify()["counts"]["rows"], 40);
+    assert_eq!(job.status()["drift"][0]["edit"]["type"], "float64");
+}

@@ -78,7 +78,7 @@ fn the_job_of_init_keeps_every_odd_record_and_takes_no_limit_from_an_outlier() {
             && !text.contains("max_future"),
         "{text}"
     );
-    broker.add(&["not JSON", r#"{"n":"779"}"#]);
+    broker.add(&["not JSON", r#"{"n":"0779"}"#]);
     let loaded = job.load().expect(0);
     assert_eq!([&loaded.json["rows"], &loaded.json["rejected"]], [53, 1]);
     assert_eq!(
@@ -88,7 +88,7 @@ fn the_job_of_init_keeps_every_odd_record_and_takes_no_limit_from_an_outlier() {
     let rows = job.select("coalesce(dt, '_') like '2%', _rest");
     assert_eq!(
         [&rows[50], &rows[52]],
-        [&json!([false, null]), &json!([true, r#"{"n":"779"}"#])]
+        [&json!([false, null]), &json!([true, r#"{"n":"0779"}"#])]
     );
     assert_has(&verdict(&job), "OK");
 }
@@ -153,10 +153,7 @@ fn a_wholly_bad_hour_is_published_and_alerts_until_it_is_retried_or_acknowledged
             .find(|line| line.starts_with("logferry_dataset_alert_records"));
         assert!(sample.unwrap().ends_with(&format!(" {records}")), "{text}");
     };
-    assert_has(
-        &job.load().expect(76).stderr,
-        "logferry retry JOB --dry-run",
-    );
+    assert_has(&job.load().expect(76).stderr, "job.toml --dry-run");
     broker.add(&events(0, 5, 10));
     for _ in 0..2 {
         job.load().expect(0);
@@ -186,7 +183,9 @@ fn under_privacy_a_bad_record_is_not_set_aside() {
         "t",
         "[quarantine]\n[privacy]\nexclude = ['secret']\n",
     );
-    job.load().expect(65).says(&["would keep no bytes"]);
+    job.load()
+        .expect(65)
+        .says(&["only their offsets are stored"]);
 }
 
 #[test]

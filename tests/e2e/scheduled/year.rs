@@ -1,4 +1,5 @@
-//! The flights of `nycflights13` go through `init`'s unedited job to HDFS, hour by hour. No person acts until the end.
+//! The flights of `nycflights13` go through `init`'s unedited job to HDFS, hour by hour. Until the end, a person only
+//! acknowledges a renamed field.
 //!
 //! Whenever the guide's check says OK, `DuckDB` must find every flight that is due, once.
 
@@ -25,7 +26,7 @@ import sys, duckdb
 duckdb.sql('set enable_progress_bar = false')
 loaded = duckdb.sql(f"from read_parquet('{sys.argv[1]}', union_by_name = true, hive_partitioning = false)")
 same = 'month, day, sched_dep_time, carrier, tailnum, dep_delay'
-found = duckdb.sql(f"select {same}, coalesce(flight, (_rest ->> 'flight')::int), coalesce(dest, _rest ->> 'destination') from loaded")
+found = duckdb.sql(f"select {same}, flight, coalesce(*columns('^dest')) from loaded")
 sent = duckdb.sql(f"select {same}, flight, dest from read_json('{sys.argv[2]}')")
 due = sent.limit(int(sys.argv[4]))
 repeated = f'select count(*) - count(distinct (_cluster, {sys.argv[3]}, _offset)) from loaded'
@@ -157,7 +158,8 @@ impl Year<'_> {
 
     /// Lives through an hour. A load that runs to its end must leave no good record behind.
     fn pass(&mut self, flights: &[String], incident: Option<Incident>) {
-        self.is_renamed |= incident == Some(Incident::RenamedField);
+        let renames = incident == Some(Incident::RenamedField) && !self.is_renamed;
+        self.is_renamed |= renames;
         if incident == Some(Incident::NewPartition) {
             self.partitions += 1;
             assert_success(&self.broker.topics(&[
@@ -203,7 +205,11 @@ impl Year<'_> {
         }
         self.due = self.decodable.len();
         let is_bad = matches!(incident, Some(Incident::PartlyBad | Incident::WhollyBad));
-        let loaded = loaded.expect(if is_bad { 76 } else { 0 });
+        let loaded = loaded.expect(if is_bad || renames { 76 } else { 0 });
+        assert_eq!(loaded.json["alert"]["missed_values"].is_number(), renames);
+        if renames {
+            self.run("retry", &["--acknowledge"]).expect(0);
+        }
         let ends = loaded.manifest()["partitions"]
             .as_array()
             .unwrap()

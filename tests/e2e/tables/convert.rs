@@ -212,3 +212,27 @@ fn a_table_whose_rows_cannot_be_traced_to_their_runs_is_refused() {
         .expect(2)
         .says(&["offsets do not identify the rows"]);
 }
+
+#[test]
+fn a_reshaped_table_goes_on_under_the_old_name() {
+    let mut table = Fixture::in_rest_catalog("");
+    table.load_runs(2);
+    let [catalog, name] = table.table.clone();
+    let new = table.job.copy();
+    let temporary = format!("{name}_new");
+    new.edit(&name, &temporary);
+    new.edit("type='int64'", "type='string'");
+    new.edit("[schema]", "[drift]\n[schema]");
+    new.reshape(&table.job).expect(0);
+
+    table.ask(&json!(["rename_table", format!("{name}_old")]));
+    super::clients::pyiceberg(&json!([catalog, temporary, "rename_table", name]));
+    new.edit(&temporary, &name);
+    table.add();
+    new.load().expect(0);
+    new.verify();
+    assert_eq!(
+        table.ask(&json!(["select", ["n"]])),
+        json!(Vec::from_iter((0..18).map(|n| [n.to_string()])))
+    );
+}

@@ -357,3 +357,14 @@ fn long_table_spark_owns_the_partitioning() {
     table.job.load().expect(0);
     table.prove("in version 2 again");
 }
+
+#[test]
+fn a_timestamp_without_a_zone_takes_times_with_an_offset() {
+    let mut table = Fixture::in_rest_catalog(INFERRED);
+    table.ask(&json!(["define", [["n", "int"], ["ts", "timestamp"]], {}]));
+    table.load_visits();
+    assert_eq!(
+        table.ask(&json!(["select", ["ts"]]))[1],
+        json!(["2020-01-01 01:00:00"])
+    );
+}

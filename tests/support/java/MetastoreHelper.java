@@ -52,6 +52,9 @@ public final class MetastoreHelper {
             case "drop-partition":
                 client.drop_partition_by_name(DATABASE, name, more.get(0), false);
                 break;
+            case "drop":
+                client.drop_table(DATABASE, name, true);
+                break;
             case "copy": // new name, then the difference
                 copy(table, more.get(0), more.get(1));
                 client.create_table(table);

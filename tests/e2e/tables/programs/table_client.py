@@ -181,6 +181,8 @@ def answer(address: str, name: str, command: str, *values: Any) -> Any:
         return import_hive_files(catalog_at(address), name, *values)
     if command == "drop":
         return catalog_at(address).drop_table(name)
+    if command == "rename_table":
+        return catalog_at(address).rename_table(name, values[0]).location()
     if command == "create":
         columns = pa.schema([(column, pa.type_for_alias(alias)) for column, alias in values[0].items()])
         return catalog_at(address).create_table(name, columns).location()
