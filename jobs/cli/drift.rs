@@ -1,10 +1,8 @@
 //! Describes changed data, with the edit of the job and the commands that repair its rows.
 
-use broker_client::selection::placeholder_value;
 use loader_job::text::{counted, shell_quoted};
 use loader_job::{DriftKind, DriftSum};
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::job::placeholders::placeholder;
 
 use super::columns::{on_one_line, quoted};
 
@@ -57,8 +55,7 @@ pub(super) fn lines(
 
 /// Returns the steps around the edit. `rewind_to` is the last good run, if the edit leaves the types alone.
 fn repair(job: &JobConfig, location: &str, rewind_to: Option<u64>) -> Vec<String> {
-    let topic =
-        placeholder(job).and_then(|name| placeholder_value(&job.output.dataset, name, location));
+    let topic = job.topic_in(location);
     let selection = topic
         .map(|topic| format!(" --topic {}", shell_quoted(topic)))
         .unwrap_or_default();

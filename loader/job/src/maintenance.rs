@@ -247,7 +247,8 @@ impl Job {
                 )
                 .try_this("pass the old job's `output.dataset` as it is"));
             }
-            let (mut datasets, new) = (old.datasets(topic).await?, &self.config.output.dataset);
+            let mut datasets = old.datasets(topic).await?;
+            let new = &self.config.output.dataset;
             let moved = |location: &str, from: &str, to: &str| {
                 let value =
                     name.and_then(|name| Some((name, placeholder_value(from, name, location)?)));

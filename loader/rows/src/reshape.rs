@@ -20,6 +20,7 @@ use crate::columns::{Column, OFFSET, PARTITION, TOPIC, TableSchema};
 use crate::decode::{Decoder, Leniency};
 use crate::field_counts::MisfitKinds;
 use crate::merge::{member, merge, write_stored};
+use crate::transform::column_stats::record_name;
 use crate::transform::{TransformError, TransformSettings};
 use crate::untaken::{Kind, OTHERS, Untaken};
 
@@ -308,7 +309,7 @@ impl Reshaping {
             }
             self.decoder
                 .count_leftovers(|| match coordinates(rows, row) {
-                    Some((topic, partition, offset)) => format!("{topic}-{partition}@{offset}"),
+                    Some((topic, partition, offset)) => record_name(topic, partition, offset),
                     None => "a row without coordinates".to_owned(),
                 });
         }

@@ -10,7 +10,7 @@
 //! each directory in the same order. Records are kept until the drain, which copies out the rejected ones.
 
 mod change_log;
-mod column_stats;
+pub(crate) mod column_stats;
 mod coordinates;
 mod error;
 mod groups;

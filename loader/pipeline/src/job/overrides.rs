@@ -10,7 +10,9 @@ use super::{JobConfig, SourceConfig};
 
 impl JobConfig {
     /// Returns the name in the location of one of the job's datasets, if the job has a dataset for each topic.
-    pub(crate) fn topic_in<'a>(&self, location: &'a str) -> Option<&'a str> {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn topic_in<'a>(&self, location: &'a str) -> Option<&'a str> {
         placeholder_value(&self.output.dataset, placeholder(self)?, location)
     }
 

@@ -289,19 +289,29 @@ impl Decoder {
     #[inline]
     pub fn decode_payload(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
         if self.json_leniency.has_batches {
-            return self.decode_normalized(payload);
+            return self.decode_normalized(payload, None);
         }
         // Few records need rewriting, so it waits for a failure.
         match self.decode_as_it_is(payload) {
-            Err(_) if self.json_leniency.coerces => self.decode_normalized(payload),
+            Err(refusal) if self.json_leniency.coerces => {
+                self.decode_normalized(payload, Some(refusal))
+            }
             decoded => decoded,
         }
     }
 
+    /// Decodes a rewritten record. An earlier `refusal` stands if there is nothing to rewrite.
     #[inline(never)]
-    fn decode_normalized(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
+    fn decode_normalized(
+        &mut self,
+        payload: Payload<'_>,
+        refusal: Option<Refusal>,
+    ) -> Result<u64, Refusal> {
         let bytes = self.json_leniency.normalized(payload.bytes);
-        self.decode_as_it_is(payload.with_bytes(&bytes))
+        match (&bytes, refusal) {
+            (Cow::Borrowed(_), Some(refusal)) => Err(refusal),
+            _ => self.decode_as_it_is(payload.with_bytes(&bytes)),
+        }
     }
 
     #[inline(always)]

@@ -32,7 +32,7 @@ pub(super) struct DecodedRows<'a> {
 }
 
 /// Names a record in a sample.
-pub(super) fn record_name(topic: &str, partition: i32, offset: i64) -> String {
+pub(crate) fn record_name(topic: &str, partition: i32, offset: i64) -> String {
     format!("{topic}-{partition}@{offset}")
 }
 

@@ -28,10 +28,11 @@ const LOAD_AGAIN: &str =
 /// and `text` have one column, and by default headers.
 pub(super) fn has_whole_records(job: &JobConfig, run: &Manifest) -> bool {
     let schema = &run.schema;
-    let may_be_field = schema.rest_column.is_some() || job.declares(VALUE);
+
     value_column(schema).is_some()
         && schema.privacy.is_none()
-        && (!may_be_field || (schema.headers && schema.rest_column.is_none()))
+        && schema.rest_column.is_none()
+        && (schema.headers || !job.declares(VALUE))
 }
 
 pub(super) fn records_of(
@@ -55,7 +56,8 @@ pub(super) struct SpanReshaping {
     columns: Reshaping,
     reshaped_rows: u64,
     has_whole_records: bool,
-    /// Under `[privacy]`, rejected records have no bytes, or would lose them. Only those of an archive must not keep them.
+    /// True if rejected records are decoded again. `[privacy]` would drop the bytes of any that fail again, so it leaves them
+    /// alone, unless they belong to a raw dataset that is being masked.
     decodes_rejected: bool,
     /// The outcomes of whole records, each with its task and its earlier kind.
     outcomes: Vec<(u32, FileKind, RetriedRange)>,
@@ -138,7 +140,7 @@ impl SpanReshaping {
             .extend(self.columns.misfit_kinds().clone());
     }
 
-    /// Judges anew what the job has changed. For all else, the alert of the `old` dataset's newest run stands.
+    /// Sets the new run's alert. It recounts the sums that the job's edit affects, and copies the others from the `old` run.
     pub(super) fn judge(
         &self,
         run: &mut Manifest,
@@ -174,8 +176,10 @@ impl SpanReshaping {
             .retain(|sum| sum.is_raised() && !is_changed(sum.kind, &sum.field));
         drift.renumber(RunNumber(1), run.number);
 
-        let mut anew = Drift::after(previous);
-        anew.sums.retain(|sum| is_changed(sum.kind, &sum.field));
+        let mut recounted = Drift::after(previous);
+        recounted
+            .sums
+            .retain(|sum| is_changed(sum.kind, &sum.field));
         let judged = JudgedRun {
             run,
             fields: &self.fields,
@@ -190,8 +194,8 @@ impl SpanReshaping {
         counts.retain(|(kind, path), _| {
             is_changed(*kind, path) && (judges_rejected || *kind != DriftKind::Rejected)
         });
-        anew.add_counts(judged, &counts);
-        drift.sums.append(&mut anew.sums);
+        recounted.add_counts(judged, &counts);
+        drift.sums.append(&mut recounted.sums);
         run.set_drift(drift);
     }
 }
@@ -199,7 +203,12 @@ impl SpanReshaping {
 /// Returns true if rows may get other event times or directories than they had in the `old` run.
 pub(super) fn regroups(old: &Manifest, plan: &Plan) -> bool {
     let is_time = |column: &&Column| {
-        plan.grouping.event_time.iter().any(|source| matches!(source, EventTimeSource::Column { column: path, .. } if is_within(path, &column.name) || reads(column, path)))
+        plan.grouping.event_time.iter().any(|source| match source {
+            EventTimeSource::Column { column: path, .. } => {
+                is_within(path, &column.name) || reads(column, path)
+            }
+            EventTimeSource::RecordTimestamp => false,
+        })
     };
     !is_same_grouping(&old.grouping, &plan.grouping)
         || plan
@@ -223,7 +232,7 @@ fn reads(column: &Column, path: &str) -> bool {
         .any(|field| is_within(path, field) || is_within(field, path))
 }
 
-/// Moves records from the count of their earlier `kind` to those of their outcomes.
+/// Subtracts decoded records from the run's count of their earlier `kind`, and adds their `outcome` instead.
 fn book(run: &mut Manifest, task: u32, kind: FileKind, outcome: &RetriedRange) {
     let is_own = |range: &LoadedRange| {
         range.topic == outcome.span.topic && range.partition == outcome.span.partition

@@ -14,7 +14,7 @@ const RUNS: usize = 24;
 const CONCURRENT_READS: usize = 8;
 
 impl OpenDataset {
-    /// Returns the sums that exceed the limits of the alert: those of the newest run, or else those of the last loads.
+    /// Returns the sums that exceed the limits of the alert. If the newest run stores no sums, it adds up the last loads.
     #[doc(hidden)]
     pub async fn drift(&self, newest: RunNumber) -> Vec<DriftSum> {
         let job = self.session.job();

@@ -168,7 +168,8 @@ async fn drops_fields(
         writers = ids.look_up(&schemas, &plan.format).await?;
     }
     let planned = RowFormat::exact(plan.format.clone(), plan.schema.clone());
-    let (mut decoder, mut drops) = (trial_decoder(job, &planned, &writers)?, false);
+    let mut decoder = trial_decoder(job, &planned, &writers)?;
+    let mut drops = false;
     sample(client, job, ranges, &mut |topic, record| {
         let decoder = decoder.of(topic);
         if let Some(value) = record.value.filter(|_| !drops) {
