@@ -186,7 +186,7 @@ fn a_dataset_without_columns_keeps_none_and_is_told_how_to_get_some() {
         assert_has(&stderr, "no column for any field");
         assert_eq!(job.select("_rest")[2], json!([r#"{"a":2}"#]));
 
-        assert_has(&stderr, "job.toml --to 0");
+        assert_has(&stderr, "logferry rewind JOB --to 0");
         job.prints("rewind", &["--to", "0"]);
         job.load().expect(0);
         assert_eq!(job.select("a"), json!([[0], [1], [2]]));

@@ -198,7 +198,7 @@ fn both_remedies_for_a_decimal_with_a_new_scale_work() {
     job.load().expect(0);
     broker.add(&[priced(10, 4)]);
     let warned = job.load().expect(0);
-    warned.warns(&["decimal(12,4)", "job.toml --to 0"]);
+    warned.warns(&["decimal(12,4)", "rewind JOB --to 0"]);
 
     let table = job.prints("schema", &[]);
     let table = table.replace(

@@ -577,11 +577,7 @@ impl Loaded {
     #[track_caller]
     pub(crate) fn says(&self, things: &[&str]) {
         for thing in ["error: ", "try: "].iter().chain(things) {
-            assert!(
-                self.stderr.contains(thing),
-                "`{thing}` is missing in:\n{}",
-                self.stderr
-            );
+            assert_has(&self.stderr, thing);
         }
     }
 
@@ -609,7 +605,16 @@ pub(crate) fn assert_success(output: &Output) {
 
 #[track_caller]
 pub(crate) fn assert_has(text: &str, part: &str) {
-    assert!(text.contains(part), "`{part}` is missing in:\n{text}");
+    // Advice names the job's temporary file, for which `part` has `JOB`.
+    let words = text.split(' ').map(|word| {
+        if word.ends_with("/job.toml") {
+            "JOB"
+        } else {
+            word
+        }
+    });
+    let is_found = text.contains(part) || Vec::from_iter(words).join(" ").contains(part);
+    assert!(is_found, "`{part}` is missing in:\n{text}");
 }
 
 /// The sorted names of a directory's entries; empty if it does not exist.

@@ -153,7 +153,10 @@ fn a_wholly_bad_hour_is_published_and_alerts_until_it_is_retried_or_acknowledged
             .find(|line| line.starts_with("logferry_dataset_alert_records"));
         assert!(sample.unwrap().ends_with(&format!(" {records}")), "{text}");
     };
-    assert_has(&job.load().expect(76).stderr, "job.toml --dry-run");
+    assert_has(
+        &job.load().expect(76).stderr,
+        "logferry retry JOB --dry-run",
+    );
     broker.add(&events(0, 5, 10));
     for _ in 0..2 {
         job.load().expect(0);

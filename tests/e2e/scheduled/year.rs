@@ -116,6 +116,14 @@ impl Year<'_> {
         assert_success(&self.at_minute(5, &produce).output().unwrap());
     }
 
+    fn with_current_names(&self, flight: String) -> String {
+        if self.is_renamed {
+            flight.replace("\"dest\"", "\"destination\"")
+        } else {
+            flight
+        }
+    }
+
     fn produce(&mut self, flights: &[String], incident: Option<Incident>) {
         self.hour += 1;
         let mut lines = Vec::new();
@@ -139,11 +147,7 @@ impl Year<'_> {
                 }
                 _ => line.clone(),
             };
-            lines.push(if self.is_renamed {
-                text.replace("\"dest\"", "\"destination\"")
-            } else {
-                text
-            });
+            lines.push(self.with_current_names(text));
             self.decodable.push(line.clone());
         }
         for time in ["1970-01-02T00:00:00Z", "2099-01-01T00:00:00Z"]

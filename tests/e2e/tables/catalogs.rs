@@ -275,7 +275,7 @@ pub(super) fn an_expiry_hides_no_rollback(catalog: &str, name: &str) {
     }
     table.job.load().expect(2).says(&["was rolled back"]);
     let accepted = table.job.load_with(&["--accept-table"]).expect(0);
-    assert_has(&accepted.stderr, "job.toml --to 1`");
+    assert_has(&accepted.stderr, "`logferry rewind JOB --to 1`");
     table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
     table.prove("after the advice");

@@ -205,7 +205,7 @@ fn a_lost_file_stops_the_follower_until_a_rewind_and_verify_names_damage() {
     table.add().load().expect(76).says(&[
         "cannot take run=000002",
         "is missing",
-        "job.toml --to 1",
+        "rewind JOB --to 1",
     ]);
     assert_has(
         &table.job.verify_report().1["problems"].to_string(),

@@ -329,7 +329,11 @@ fn a_plain_dataset_is_told_its_ways_out() {
         "prune --before",
     ]);
     plain.job.edit("[schema]", "[iceberg]\n[schema]");
-    plain.job.load().expect(2).says(&["job.toml --from"]);
+    plain
+        .job
+        .load()
+        .expect(2)
+        .says(&["logferry convert JOB --from"]);
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl Fixture {
         }
         assert_has(
             &self.run("verify", &[]).expect(65).json.to_string(),
-            "job.toml --missing",
+            "prune JOB --missing",
         );
     }
 
@@ -48,7 +48,7 @@ fn older_runs_are_given_up_once_it_is_confirmed_and_a_rewind_loads_them_again() 
         fixture
             .run("erase", &erasure)
             .expect(65)
-            .says(&["job.toml --missing"]);
+            .says(&["prune JOB --missing"]);
         let shown = fixture.run("prune", &["--missing"]).expect(0).json;
         assert_eq!(shown["runs"], json!([1, 3, 4]));
         fixture.run("verify", &[]).expect(65);
@@ -79,7 +79,7 @@ fn the_newest_runs_are_loaded_again_after_a_kill_at_any_step() {
     each_kind(|mut fixture, merges| {
         fixture.load_runs(4);
         fixture.lose(merges, &[3, 4]);
-        fixture.job.load().expect(1).says(&["job.toml --missing"]);
+        fixture.job.load().expect(1).says(&["prune JOB --missing"]);
         for _ in 0..2 {
             fixture.kill_at(PLACEHOLDER_STEP, "prune", &GIVE_UP);
             fixture.job.load().expect(1);
@@ -343,7 +343,7 @@ fn the_newest_run_is_given_up_after_another_writers_compaction_and_with_a_lost_m
     fixture
         .run("prune", &GIVE_UP)
         .expect(2)
-        .says(&["is missing", "job.toml --to 0"]);
+        .says(&["is missing", "rewind JOB --to 0"]);
     fixture.run("rewind", &["--to", "0"]).expect(0);
     fixture.job.load().expect(0);
     fixture.holds(0..18, 0);

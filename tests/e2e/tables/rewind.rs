@@ -96,7 +96,7 @@ fn an_accepted_rollback_names_the_rewind_that_loads_the_lost_rows_again() {
     table.job.load().expect(0);
     table.ask(&json!(["rollback", -3]));
     let accepted = table.job.load_with(&["--accept-table"]).expect(0);
-    assert_has(&accepted.stderr, "job.toml --to 1`");
+    assert_has(&accepted.stderr, "`logferry rewind JOB --to 1`");
     assert_eq!(table.numbers(), Vec::from_iter(0..6));
     table.run("rewind", &["--to", "1"]).expect(0);
     table.job.load().expect(0);
@@ -134,7 +134,7 @@ fn long_table_spark_updates_a_row_of_a_rewound_run() {
 /// Does what the stopped load advises: deletes the rows from `n = 6` on, accepts the table, rewinds and loads again.
 fn replace_the_rows_in_doubt(table: &Fixture, options: &[&str]) {
     let stopped = table.job.load_with(options).expect(2);
-    stopped.says(&["same offsets", "t-0@6", "job.toml --to 1`"]);
+    stopped.says(&["same offsets", "t-0@6", "rewind JOB --to 1`"]);
     assert_eq!(table.job.verify_report().0, 65);
     table.ask(&json!(["delete", "n >= 6"]));
     table.job.load_with(&["--accept-table"]).expect(0);
@@ -371,7 +371,7 @@ fn a_deletion_by_the_named_event_times_and_the_named_rewind_leave_each_row_once(
     table.ask(&json!(["compact"]));
     table.load_runs(1);
     let refused = table.run("rewind", &["--to", "1"]).expect(2);
-    refused.says(&["job.toml --to 0 --dry-run`"]);
+    refused.says(&["`logferry rewind JOB --to 0 --dry-run`"]);
     let message = table.run("rewind", &["--to", "0"]).expect(2).stderr;
     let (_, times) = message.split_once("event times from ").unwrap();
     let [from, _, to, ..] = times.split_whitespace().collect::<Vec<_>>()[..] else {
@@ -398,7 +398,7 @@ fn a_stop_after_a_rollback_names_only_the_rewind_that_restores_all_deleted_rows(
     table.ask(&json!(["compact"]));
     table.expire_beyond_the_metadata_log();
     let stopped = table.job.load().expect(2);
-    stopped.says(&["job.toml --to 0`"]);
+    stopped.says(&["after `logferry rewind JOB --to 0`"]);
     assert!(!stopped.stderr.contains("--to 1"), "{}", stopped.stderr);
 }
 

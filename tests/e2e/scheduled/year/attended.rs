@@ -71,7 +71,7 @@ impl Year<'_> {
                     &broker.address,
                     "flights",
                     &flags,
-                    std::slice::from_ref(flight),
+                    &[self.with_current_names(flight.clone())],
                 ));
             }
             self.decodable.push(flight.clone());

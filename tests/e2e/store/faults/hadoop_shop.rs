@@ -302,7 +302,7 @@ fn a_day_of_small_files_fits_a_small_quota_and_the_advised_prune_works_at_a_full
     job.load().expect(0);
     broker.add(&events(26, 27, 1));
     set_quota("1k");
-    job.load().expect(69).says(&["job.toml --older-than"]);
+    job.load().expect(69).says(&["prune JOB --older-than"]);
     let event: Value = serde_json::from_str(&events(24, 25, 1)[0]).unwrap();
     let second_day = jiff::Timestamp::from_millisecond(event["ts"].as_i64().unwrap())
         .unwrap()
