@@ -71,11 +71,10 @@ pub(crate) fn check_first_run(
         .flat_map(|report| &report.rejected_samples)
         .any(|sample| has_wrong_unit(sample));
     let fits_some = reports().any(|report| report.event_time_from.first() > Some(&0));
-    // A few rows that lack the field do not make its other values usable.
-    let most_rows = u64::div_ceil(rows, 2);
+
     if !fits_some
         && fits_no_record(
-            most_rows,
+            rows,
             unusable_times(grouping, &completed.untaken()),
             rejects_unit,
         )
