@@ -5,10 +5,10 @@
 pub(crate) enum TimeName {
     /// The time of the event, such as `ts` or `occurredAt`.
     Event,
-    /// A time that every record has, such as `created_at` or `startTime`.
-    Lifecycle,
-    /// The time of another action, such as `cancelled_at`.
+    /// The time of an action, such as `created_at` or `startTime`.
     Action,
+    /// A time that a record may not have yet, such as `cancelled_at`.
+    Completion,
     /// The name does not suggest a time.
     Unknown,
     /// A time on the record's way, such as `received_at`.
@@ -22,7 +22,7 @@ pub(crate) enum TimeName {
 const ID: &str = "id ids uid uuid guid key seq sequence nonce version etag offset lsn duration elapsed latency cpu total taken spent bytes size count";
 const TIME: &str = "t ts tst time timestamp tstamp datetime date dt at epoch unixtime when created updated modified published occurred";
 const EVENT: &str = "t ts tst time timestamp tstamp stamp datetime date dt at epoch unixtime when event eventtime occurred utc unix iso s sec seconds ms millis us micros ns nano nanos";
-const LIFECYCLE: &str = "created updated modified published start started";
+const COMPLETION: &str = "end ended stop stopped finish finished completed closed cancelled canceled deleted resolved merged paid shipped refunded";
 const TRANSPORT: &str = "receive received ingest ingested ingestion sent processed processing observed collector upload uploaded delivered enqueued etl";
 const UNRELATED: &str = "birth birthday birthdate born dob expire expires expiry expiration due deadline until previous prev next first since login signup registered session boot build";
 
@@ -46,8 +46,8 @@ impl TimeName {
             Self::Transport
         } else if words.iter().all(|word| is_in(EVENT, word)) {
             Self::Event
-        } else if has(LIFECYCLE) {
-            Self::Lifecycle
+        } else if has(COMPLETION) {
+            Self::Completion
         } else {
             Self::Action
         }
@@ -58,7 +58,7 @@ impl TimeName {
     pub(crate) const fn is_of_time(self) -> bool {
         matches!(
             self,
-            Self::Event | Self::Action | Self::Lifecycle | Self::Transport
+            Self::Event | Self::Action | Self::Completion | Self::Transport
         )
     }
 }
