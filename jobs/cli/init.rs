@@ -1,5 +1,6 @@
 //! `logferry init`
 
+mod pattern;
 mod policies;
 mod topic;
 
@@ -15,14 +16,11 @@ use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
 use loader_pipeline::job::DriftConfig;
-use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::job::{
     CurrentConfig, IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming,
     RecordsConfig, SourceConfig,
 };
 use loader_pipeline::joined;
-use loader_pipeline::run::targets::at_source;
-use loader_pipeline::source::infer;
 use serde_json::{Value, json};
 
 use self::policies::Policies;
@@ -55,6 +53,10 @@ const CURRENT: &str = r#"[current]
 # A second table has one row for each record key; see `logferry docs current-state`. To use other columns:
 # key = ["id"]
 # A bad record stops the load, because its row would be outdated."#;
+
+const FOLLOW_SCHEMA: &str = "
+# The table has the columns that the database has now, and the checks fail while it may differ.
+follow_schema = true";
 
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
@@ -186,6 +188,11 @@ impl Init {
             .warnings
             .iter()
             .for_each(|warning| warn(warning));
+        if own.lacks_keys {
+            warn(
+                "no sampled record has a key; name the columns that identify a row in `current.key`",
+            );
+        }
         Ok(Draft {
             text: job_text(
                 config,
@@ -197,67 +204,6 @@ impl Init {
             preview: own.preview,
         })
     }
-
-    async fn draft_for_pattern(
-        &self,
-        config: &ClientConfig,
-        mut job: JobConfig,
-    ) -> Result<Draft, Failure> {
-        if placeholder(&job).is_none() {
-            job.output.dataset = format!("{}/{{topic}}", job.output.dataset.trim_end_matches('/'));
-        }
-        let session = loader_job::Job::from(job.clone()).session();
-        let topics = Vec::from_iter(
-            at_source(&session)
-                .await?
-                .found
-                .into_iter()
-                .flat_map(|target| target.topics),
-        );
-        if topics.is_empty() {
-            return Err(loader_job::unmatched(&self.topic));
-        }
-
-        let client = session.client().await?;
-        let mut overrides = String::new();
-        let mut preview = Vec::new();
-        let mut formats = Vec::new();
-        for topic in &topics {
-            match TopicSettings::find(&client, job.clone(), topic, self.records.format()).await {
-                Ok(own) => {
-                    for warning in &own.policies.warnings {
-                        warn(&format!("{topic}: {warning}"));
-                    }
-                    overrides += &override_text(topic, &own);
-                    preview.extend(own.preview.last().map(|line| format!("{topic}: {line}")));
-                    formats.push(own.job.records);
-                }
-                Err(failure) if failure.exit() == loader_job::Exit::Usage => warn(&format!(
-                    "{topic} gets no settings of its own; unless it is empty, give it some, or list it in `source.exclude`: {}",
-                    failure.line()
-                )),
-                Err(failure) => return Err(failure),
-            }
-        }
-
-        // Later topics probably have the format that all present ones share.
-        formats.dedup_by_key(|records| format_keys(records));
-        if let [shared] = &formats[..] {
-            job.records = shared.clone();
-        }
-        let policies = Policies::of(&infer::JobProposal::default(), &job, 0);
-        let text = job_text(
-            config,
-            &job,
-            "# Loads infer the columns of each topic. Today's topics have their own settings below.",
-            &policies,
-        );
-        Ok(Draft {
-            text: text + &overrides,
-            contents: counted(topics.len(), "topic"),
-            preview,
-        })
-    }
 }
 
 /// A job file, and what `init` prints about it.
@@ -265,22 +211,6 @@ struct Draft {
     text: String,
     contents: String,
     preview: Vec<String>,
-}
-
-/// Returns the tables of `[overrides]` for one topic.
-fn override_text(topic: &TopicName, own: &TopicSettings) -> String {
-    let Policies {
-        time_column,
-        window,
-        other_times,
-        records,
-        limits,
-        ..
-    } = &own.policies;
-    let table = format!("[overrides.{}.", quoted(topic.as_str()));
-    let format = format_keys(&own.job.records);
-    let limits = limits.replacen('[', &table, 1);
-    format!("\n\n{table}grouping]\nevent_time = [{time_column}\"record timestamp\"]\n{window}{other_times}\n{table}records]\n{format}{records}{limits}").trim_end().to_owned()
 }
 
 fn job_text(config: &ClientConfig, job: &JobConfig, schema: &str, policies: &Policies) -> String {
@@ -320,10 +250,17 @@ fn job_text(config: &ClientConfig, job: &JobConfig, schema: &str, policies: &Pol
         time_column = policies.time_column,
         window = policies.window,
         records = policies.records,
-        bad_records = if job.current.is_some() {
-            CURRENT
-        } else {
-            QUARANTINE
+        bad_records = match &job.current {
+            Some(current) if current.follow_schema => [CURRENT, FOLLOW_SCHEMA].concat(),
+            Some(_) => CURRENT.to_owned(),
+            None => QUARANTINE.to_owned(),
+        },
+        exclude = match &job.source.exclude[..] {
+            [] => String::new(),
+            topics => format!(
+                "\nexclude = [{}]",
+                joined(topics.iter().map(|topic| quoted(topic)), ", ")
+            ),
         },
         limits = policies.limits,
     )
@@ -364,6 +301,9 @@ fn schema_text(job: &JobConfig, schema: &TableSchema) -> String {
 "#;
     const GOVERNED: &str = "# The columns follow the records' schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless the job has a `subject` or a `schema_file`. To fix today's columns, remove the # below.\n#\n# ";
     const LINES: &str = "# The columns follow the lines. To fix or to change their types, remove the # below.\n#\n# ";
+    if schema.source_table.is_some() {
+        return "# The columns follow the database.".to_owned();
+    }
     let table = as_toml(schema);
     match job.records.value_format(job.source.registry.as_ref(), None) {
         ValueFormat::Json if job.records.schema_file.is_none() => format!("{INFERRED}{table}"),

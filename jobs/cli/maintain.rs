@@ -29,6 +29,15 @@ pub(super) struct Maintain {
     /// Compute the table of `[current]` again from the change log.
     #[arg(long)]
     rebuild_current: bool,
+    /// Remove the rows of that table that the database's newest snapshot lacks. The snapshot must have had no filter.
+    #[arg(long)]
+    drop_stale_rows: bool,
+    /// Accept that table as it is, so that its present findings are no longer reported.
+    #[arg(long)]
+    accept_current: bool,
+    /// Maintain only this topic's dataset, if the job has one dataset per topic.
+    #[arg(long)]
+    topic: Option<String>,
     #[command(flatten)]
     change: DryRunFlag,
     /// Print the result as JSON, and no progress.
@@ -43,15 +52,23 @@ impl Maintain {
         (maintenance.dry_run, maintenance.snapshot_age) = (dry_run, self.snapshot_age);
         maintenance.upgrades_files = self.upgrade_files;
         maintenance.rebuilds_current = self.rebuild_current;
+        maintenance.drops_stale_rows = self.drop_stale_rows;
+        maintenance.accepts_current = self.accept_current;
         let text = |location: &str, report: &MaintenanceReport| {
-            let print = |report: &MaintenanceReport, is_rebuilt: bool| {
-                let rebuilt = if dry_run { "would rebuild" } else { "rebuilt" };
-                let mut done = match (is_rebuilt, steps(report, dry_run)) {
-                    (true, Some(steps)) => format!("{rebuilt}, {steps}"),
-                    (true, None) => rebuilt.to_owned(),
-                    (false, Some(steps)) => steps,
-                    (false, None) => "nothing to do".to_owned(),
-                };
+            let print = |report: &MaintenanceReport, is_current: bool| {
+                let requests = [
+                    (self.rebuild_current, "would rebuild", "rebuilt"),
+                    (self.accept_current, "would accept", "accepted"),
+                ];
+                let requested = requests
+                    .into_iter()
+                    .filter(|(is_asked, ..)| is_current && *is_asked);
+                let requested = requested
+                    .map(|(_, planned, past)| if dry_run { planned } else { past }.to_owned());
+                let mut done = Vec::from_iter(requested.chain(steps(report, dry_run))).join(", ");
+                if done.is_empty() {
+                    done += "nothing to do";
+                }
                 if report.young_files > 0 {
                     let files = counted(report.young_files, "file");
                     done += &format!("; skipped {files} younger than `iceberg.min_age`");
@@ -63,9 +80,14 @@ impl Maintain {
             report
                 .current
                 .iter()
-                .try_for_each(|current| print(current, self.rebuild_current))
+                .try_for_each(|current| print(current, true))
         };
-        out::reports(job.maintain(maintenance), (self.json, Some(dry_run)), text).await
+        out::reports(
+            job.maintain_topic(maintenance, self.topic.as_deref()),
+            (self.json, Some(dry_run)),
+            text,
+        )
+        .await
     }
 }
 
@@ -78,6 +100,7 @@ pub(super) fn steps(report: &MaintenanceReport, dry_run: bool) -> Option<String>
         (_, false) => done.push(format!("{verb}d {}{rest}", counted(count, noun))),
     };
     let into = format!(" into {}", report.written_files);
+    add("remove", report.stale_rows, "stale row", "");
     add("expire", report.expired_rows, "row", "");
     add("merge", report.merged_files as u64, "file", &into);
     add("upgrade", report.upgraded_files as u64, "file", "");

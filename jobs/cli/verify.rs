@@ -127,6 +127,14 @@ fn healthy(report: &VerifyReport, newest_only: bool) -> String {
     if report.runs == 0 {
         return "no run yet: there is nothing to prove".to_owned();
     }
+    if report
+        .current
+        .iter()
+        .any(|table| !table.findings.is_empty())
+    {
+        return "the change log is intact, but the current-state table may differ from its source"
+            .to_owned();
+    }
     let of = if newest_only {
         " of the newest run"
     } else {

@@ -46,6 +46,12 @@ impl Policies {
             ..Self::default()
         };
         policies.choose_for_records(found, job);
+        if job.current.is_some() && job.drift.is_some() {
+            policies.window += "\n# The change log is not grouped at all, because a few keys from many hours would make many files.\nkeys = []";
+            policies.grouping.keys.clear();
+            return policies;
+        }
+
         let chosen = found.event_times.first().filter(|offer| offer.has_evidence);
         let of_format = found
             .time_column
@@ -124,7 +130,7 @@ impl Policies {
                 "# The column _type holds each row's type. A record of another type is bad.\n";
             self.records += &format!("types = [{}]\n", types.join(", "));
         }
-        if envelope.is_some_and(|envelope| envelope != Envelope::None) {
+        if job.current.is_none() && envelope.is_some_and(|envelope| envelope != Envelope::None) {
             self.warnings.push("the job takes each row out of its envelope; --envelope none loads the records whole".to_owned());
         }
         if job.records.format == RecordFormat::Raw {

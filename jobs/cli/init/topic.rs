@@ -14,11 +14,17 @@ pub(super) struct TopicSettings {
     pub(super) job: JobConfig,
     pub(super) schema: TableSchema,
     pub(super) policies: Policies,
+    /// True if `[current]` finds no key in the samples.
+    pub(super) lacks_keys: bool,
     /// Lines on the event time, and a few rows.
     pub(super) preview: Vec<String>,
 }
 
 impl TopicSettings {
+    pub(super) fn follows_schema(&self) -> bool {
+        self.job.current.iter().any(|current| current.follow_schema)
+    }
+
     pub(super) async fn find(
         client: &Client,
         mut job: JobConfig,
@@ -38,8 +44,19 @@ impl TopicSettings {
         if is_whole(&job.records) {
             job.drift = None;
         }
+        let mut lacks_keys = false;
         if job.current.is_some() {
-            job.records.key_format = infer::detect_key_format(client, &job, topics).await?;
+            let keys = infer::sample_keys(client, &job, topics).await?;
+            lacks_keys = !keys.has_keys;
+            let follows = job.drift.is_some()
+                && job.records.has_envelope()
+                && job.records.schema_file.is_none();
+            // A table may gain a key later, which its converter then writes like its rows.
+            job.records.key_format = keys
+                .format
+                .or_else(|| (follows && lacks_keys).then_some(job.records.format));
+            job.current.get_or_insert_default().follow_schema =
+                follows && job.records.key_format.is_some();
         }
 
         let found = infer::propose(client, &job, topics).await?;
@@ -71,6 +88,7 @@ impl TopicSettings {
             job,
             schema: found.schema,
             policies,
+            lacks_keys,
             preview,
         })
     }

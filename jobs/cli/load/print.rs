@@ -120,5 +120,11 @@ pub(super) fn print_loaded(
         out::line(&format!("{table}: {added} added, {} dropped", hive.dropped))?;
     }
     let tables = report.tables.iceberg.iter().chain(&report.tables.current);
-    out::lines(tables.map(|one| format!("table {} has {}", one.table, one.run.directory())))
+    out::lines(tables.map(|one| format!("table {} has {}", one.table, one.run.directory())))?;
+    let findings = report
+        .tables
+        .current
+        .iter()
+        .flat_map(|table| &table.findings);
+    out::lines(findings.map(|finding| format!("  {finding}")))
 }

@@ -119,6 +119,13 @@ impl<'a> LimitsVerdict<'a> {
                     .into_iter()
                     .flatten()
                     .chain(super::open_problems(&status))
+                    .chain(
+                        status
+                            .current
+                            .iter()
+                            .filter(|table| table.alert)
+                            .flat_map(|table| table.findings.clone()),
+                    )
                     .collect()
             }),
         }

@@ -124,6 +124,7 @@ impl Document for Plan {
             }),
             ("bad-times", |plan| plan.keeps_bad_times),
             ("column-aliases", |plan| plan.schema.has_column_aliases()),
+            ("source-table", |plan| plan.schema.source_table.is_some()),
             ("connect-types", |plan| plan.schema.connect_types),
             ("unopened-values", |plan| {
                 plan.limits.max_untaken.contains_key(&Kind::UnopenedValues)

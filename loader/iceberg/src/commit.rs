@@ -168,16 +168,23 @@ impl Commit {
         }
     }
 
+    /// Returns the metadata with the updates so far, for a snapshot that the same commit adds.
+    #[must_use]
+    pub fn preview(&self, base: &TableMetadata) -> TableMetadata {
+        let mut table = base.clone();
+        for update in &self.updates {
+            update.apply(&mut table, self.now_ms);
+        }
+        table
+    }
+
     /// Returns the metadata after this commit, and the earlier metadata files that its log no longer lists.
     pub(crate) fn apply(
         &self,
         base: &TableMetadata,
         base_uri: &str,
     ) -> (TableMetadata, Vec<String>) {
-        let mut table = base.clone();
-        for update in &self.updates {
-            update.apply(&mut table, self.now_ms);
-        }
+        let mut table = self.preview(base);
         table.metadata_log.push(MetadataLogEntry {
             timestamp_ms: base.last_updated_ms,
             metadata_file: base_uri.to_owned(),

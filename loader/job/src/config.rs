@@ -16,13 +16,14 @@ pub use self::layers::Layers;
 use crate::failure::Failure;
 
 /// The tables and keys that may differ between the datasets of a job.
-const OVERRIDABLE: [&str; 9] = [
+const OVERRIDABLE: [&str; 10] = [
     "records",
     "schema",
     "grouping",
     "limits",
     "quarantine",
     "drift",
+    "current",
     "completeness",
     "source.registry",
     "source.allow_holes",

@@ -165,8 +165,21 @@ impl Job {
 
     /// Merges the small files of each table, and expires its old rows and snapshots.
     pub fn maintain(&self, maintenance: Maintenance) -> Operation<'_, Report<MaintenanceReport>> {
-        self.on_each("maintain", move |_, dataset| async move {
-            Ok((maintenance.run(&dataset).await?, Ok(None)))
+        self.maintain_topic(maintenance, None)
+    }
+
+    /// Like [`Self::maintain`]. `topic` selects one dataset.
+    pub fn maintain_topic<'a>(
+        &'a self,
+        maintenance: Maintenance,
+        topic: Option<&'a str>,
+    ) -> Operation<'a, Report<MaintenanceReport>> {
+        Operation::new(move |results| async move {
+            let maintain =
+                move |_, dataset| async move { Ok((maintenance.run(&dataset).await?, Ok(None))) };
+            Ok(self
+                .in_turn("maintain", self.datasets(topic).await?, results, maintain)
+                .await)
         })
     }
 
@@ -277,7 +290,11 @@ impl Job {
 
 fn outcome_of_proof(report: &VerifyReport, location: &str) -> Outcome {
     if report.problems.is_empty() {
-        return Ok(None);
+        return Ok(report
+            .current
+            .iter()
+            .any(|table| table.alert)
+            .then_some(Exit::Partial));
     }
     let found = counted(report.problems.len(), "problem");
     let error = anyhow::anyhow!("{found} found in {location}");

@@ -3,6 +3,10 @@
 //! docs/internals/current-protocol.md has the rules.
 
 mod changes;
+mod doubts;
+mod projection;
+mod snapshots;
+mod source;
 mod tombstones;
 mod truncate;
 mod values;
@@ -17,11 +21,16 @@ use arrow_array::{
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef, TimeUnit};
 
 use crate::columns::iceberg::KAFKA_PARTITION;
+use crate::columns::source_table::RecordTime;
 use crate::columns::{KEY, OFFSET, OPERATION, TIMESTAMP, TableSchema, is_of_key};
 use crate::conform::{Matching, conform, position_of};
 use crate::decode::{SOURCE, SOURCE_TIME};
 
 pub use self::changes::{Changes, EventOrigin, without_superseded};
+pub use self::doubts::{DoubtCounter, RowDoubt};
+pub use self::projection::Projection;
+pub use self::snapshots::Snapshots;
+pub(crate) use self::source::position_in;
 pub use self::tombstones::Tombstones;
 pub use self::truncate::Truncates;
 pub use self::values::hash_rows;
@@ -29,6 +38,9 @@ pub use self::values::hash_rows;
 /// The values of [`OPERATION`] that do not stand for a row.
 pub(crate) const DELETE: &str = "d";
 pub(crate) const TRUNCATE: &str = "t";
+
+/// The [`OPERATION`] of a row that a snapshot has read.
+const READ: &str = "r";
 /// The field with which Debezium's `ExtractNewRecordState` marks a delete.
 const DELETED_FIELD: &str = "__deleted";
 
@@ -38,12 +50,16 @@ pub struct KeylessDeletes {
     /// Those of earlier steps too, since an event may reach its partition after a truncate that follows it.
     pub truncates: Truncates,
     pub tombstones: Tombstones,
+    /// The snapshots whose stale rows the user has dropped.
+    pub complete_snapshots: Snapshots,
 }
 
 impl KeylessDeletes {
     /// Returns true if one of them removes an event's row. A stored row has the default origin.
     pub fn remove(&self, events: &EventHeaders, row: usize, origin: EventOrigin) -> bool {
-        self.truncates.remove(events, row) || self.tombstones.remove(events, row, origin)
+        self.truncates.remove(events, row)
+            || self.tombstones.remove(events, row, origin)
+            || self.complete_snapshots.remove(events, row, origin)
     }
 }
 
@@ -197,11 +213,25 @@ impl EventHeaders {
         self.operation(row) == Some(TRUNCATE)
     }
 
+    /// Returns true if Debezium's event needs an earlier one, although it is the first of its partition.
+    pub fn lacks_insert(&self, row: usize) -> bool {
+        self.offsets.value(row) == 0
+            && self.source_text("connector", row).is_some()
+            && matches!(self.operation(row), Some("u" | DELETE))
+    }
+
     /// The partition and the offset; `None` for a row that another writer has added.
     pub fn coordinates(&self, row: usize) -> Option<(i32, i64)> {
         self.offsets
             .is_valid(row)
             .then(|| (self.partitions.value(row), self.offsets.value(row)))
+    }
+
+    fn time(&self, row: usize) -> RecordTime {
+        RecordTime {
+            timestamp_ms: self.timestamp_ms(row),
+            offset: self.offsets.value(row),
+        }
     }
 
     fn timestamp_ms(&self, row: usize) -> i64 {

@@ -45,6 +45,8 @@ mod released;
 #[doc(hidden)]
 pub mod reshape;
 #[doc(hidden)]
+pub mod source_survey;
+#[doc(hidden)]
 pub mod time_survey;
 pub mod transform;
 pub mod untaken;

@@ -487,6 +487,7 @@ impl RecordTransform {
         partition: i32,
         counts: &mut Counts,
     ) -> Result<(), TransformError> {
+        let record = &self.reader.with_plain_tombstone(record);
         let value = RecordPart::Value.of(record);
         let decoded = match (self.reader.select(record), value) {
             (Ok(true), Some(value)) => self.reader.values.decode_payload(value),

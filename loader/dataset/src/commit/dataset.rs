@@ -43,6 +43,9 @@ impl Document for Dataset {
                 dataset.schema.has_column_aliases()
             }),
             ("current", |dataset| dataset.schema.operation),
+            ("source-table", |dataset| {
+                dataset.schema.source_table.is_some()
+            }),
             ("connect-types", |dataset| dataset.schema.connect_types),
         ]
     }

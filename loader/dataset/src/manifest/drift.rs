@@ -105,6 +105,10 @@ impl JudgedRun<'_> {
                 untaken.total(Kind::BadTimes) + untaken.total(Kind::UnreadableTimes),
             ),
         ]);
+        // A current-state table converts these values, and counts those that it cannot.
+        if self.run.current.is_some() && self.run.schema.source_table.is_some() {
+            return counts;
+        }
         for (path, tally) in untaken.names(Kind::MisfitValues) {
             counts.insert((DriftKind::Misfits, path.clone()), tally.count);
         }
@@ -201,7 +205,9 @@ impl Drift {
     /// Adds a load that follows `base`.
     pub fn add_load(&mut self, judged: JudgedRun<'_>, base: Option<&Manifest>) {
         self.add_counts(judged, &judged.counts());
-        self.add_nulls(judged, base.filter(|run| run.pins()));
+        if judged.run.schema.source_table.is_none() {
+            self.add_nulls(judged, base.filter(|run| run.pins()));
+        }
     }
 
     /// Adds some of a run's [counts](JudgedRun::counts).

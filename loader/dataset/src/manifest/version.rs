@@ -38,6 +38,7 @@ impl Document for Manifest {
             }),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),
             ("column-aliases", |run| run.schema.has_column_aliases()),
+            ("source-table", |run| run.schema.source_table.is_some()),
             ("connect-types", |run| run.schema.connect_types),
             ("unopened-values", |run| {
                 run.untaken.total(Kind::UnopenedValues) > 0

@@ -76,7 +76,8 @@ impl LoadReport {
         let mut report = Self::default();
         let updated = updated.map(|tables| report.tables = tables);
         let outcome = loaded.and_then(|loaded| {
-            let exit = loaded.exit();
+            let has_alert = report.tables.current.iter().any(|table| table.alert);
+            let exit = loaded.exit().or_else(|| has_alert.then_some(Exit::Partial));
             (report.outcome, report.left_out, report.manifest) = match loaded {
                 Loaded::Published(run) => (LoadOutcome::Published, run.left_out.clone(), Some(run)),
                 Loaded::Nothing(left_out) => (LoadOutcome::Nothing, left_out, None),

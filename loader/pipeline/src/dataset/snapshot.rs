@@ -162,10 +162,7 @@ impl Snapshot<'_> {
                 return Ok(None);
             };
             match self.dataset.session.iceberg().current(&log)? {
-                Some(mut current) => {
-                    current.table.keep_bounds(newest, filtered);
-                    current.contents(newest).await.map(Some)
-                }
+                Some(mut current) => current.contents(newest, filtered).await.map(Some),
                 None => Ok(None),
             }
         })

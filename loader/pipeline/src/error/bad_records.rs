@@ -47,7 +47,9 @@ pub(super) fn remedy(reason: &str, record: &str) -> String {
         "to leave out only this record and keep the finished tasks, load once with --skip {record}; nothing was published"
     );
     if reason.contains("`[current]`") {
-        return format!("if other columns identify a row, name them in `current.key`\n     {skip}");
+        return format!(
+            "if other columns identify a row, name them in `current.key`; if a table of the database has a new key, set `current.follow_schema = true`\n     {skip}"
+        );
     }
     if reason.contains("`[privacy]` withholds") {
         return format!(

@@ -16,6 +16,7 @@ mod contents;
 mod context;
 mod create;
 pub(crate) mod current;
+mod current_position;
 pub(crate) mod followed_erasures;
 mod followed_rewinds;
 pub(crate) mod follower;
@@ -54,6 +55,12 @@ pub struct Followed {
     pub table: String,
     /// The last run that it has.
     pub run: RunNumber,
+    /// See [`CurrentStatus::findings`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<String>,
+    /// See [`CurrentStatus::alert`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub alert: bool,
 }
 
 #[async_trait]
@@ -74,13 +81,14 @@ impl Follower for &IcebergContext {
     async fn catch_up(&self, at: DatasetHead<'_>, updates: &mut TableUpdates) -> Result<(), Error> {
         if let Some(follower) = self.follower(at).await? {
             let (table, run) = (follower.name(), follower.catch_up().await?.position.run);
-            updates.iceberg = Some(Followed { table, run });
+            updates.iceberg = Some(Followed {
+                table,
+                run,
+                findings: Vec::new(),
+                alert: false,
+            });
             if let Some(current) = self.current(&follower)? {
-                let run = current.catch_up(false).await?;
-                updates.current = Some(Followed {
-                    table: current.table.name(),
-                    run,
-                });
+                updates.current = Some(current.catch_up(current::CurrentRequest::default()).await?);
             }
         }
         Ok(())

@@ -1,5 +1,8 @@
 //! `[current]`: a second table with one row for each key.
 
+use std::collections::BTreeMap;
+
+use loader_rows::columns::source_table::SourceKey;
 use loader_rows::columns::{KEY, TableSchema, is_of_key};
 use loader_rows::decode::Envelope;
 use loader_rows::transform::{BadRecordPolicy, RecordPolicy, TombstonePolicy};
@@ -18,6 +21,15 @@ pub struct CurrentConfig {
     pub table: Option<String>,
     /// The columns that identify a row. Default: the record's key.
     pub key: Vec<String>,
+    /// The table has the columns that the newest change events have, and converts earlier events to them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follow_schema: bool,
+    /// The earlier names of renamed columns, by their later ones.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub aliases: BTreeMap<String, Vec<String>>,
+    /// Keeps only the change log. It is meant for `[overrides]`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub log_only: bool,
 }
 
 impl CurrentConfig {
@@ -36,6 +48,11 @@ impl CurrentConfig {
             .unwrap_or_else(|| vec![KEY.to_owned()])
     }
 
+    /// Returns false if a dataset whose events have this key keeps only its change log.
+    pub(crate) fn has_table(&self, source_key: Option<&SourceKey>) -> bool {
+        !self.log_only && (source_key != Some(&SourceKey::Absent) || !self.key.is_empty())
+    }
+
     /// Returns true if the record's key identifies a row.
     pub(crate) fn uses_record_key(&self) -> bool {
         self.key.iter().all(|name| name == KEY)
@@ -51,6 +68,10 @@ impl JobConfig {
             policy.tombstones = TombstonePolicy::Write;
         }
         policy
+    }
+
+    pub(crate) fn can_follow_schema(&self) -> bool {
+        self.records.has_envelope() && !self.declares_columns() && !self.records.has_reader_schema()
     }
 
     /// Returns true if each record says whether it is a delete.
@@ -72,6 +93,14 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
         current.key.contains(field) || (current.uses_record_key() && is_of_key(field))
     };
     let mut problems = broken([
+        (
+            current.follow_schema && !job.can_follow_schema(),
+            "`current.follow_schema` needs `records.envelope`, and takes the columns from the events; remove those in `[schema]`, and any reader schema",
+        ),
+        (
+            !current.aliases.is_empty() && !current.follow_schema,
+            "`current.aliases` needs `current.follow_schema = true`",
+        ),
         (
             current.table.is_some() && current.table == log.table,
             "`current.table` must differ from `iceberg.table`, which is the change log",
@@ -103,7 +132,8 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
             "with `[current]`, `records.filter` may test only the key (`@key`, or the columns of `current.key`); a row that stops matching would stay",
         ),
         (
-            current.key.is_empty()
+            !current.log_only
+                && current.key.is_empty()
                 && records.key_format.is_none()
                 && (records.has_envelope() || job.source.registry.is_some()),
             "the bytes of a key change with its schema, so `[current]` needs `records.key_format`; for plain keys, set `current.key = [\"_key\"]`",

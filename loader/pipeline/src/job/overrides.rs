@@ -16,21 +16,27 @@ impl JobConfig {
         placeholder_value(&self.output.dataset, placeholder(self)?, location)
     }
 
-    /// Returns the settings for the dataset at a location: those for its topic's name, or else for the longest pattern that matches.
-    #[must_use]
-    pub fn of_dataset(&self, location: &str) -> Cow<'_, Self> {
-        let Some(topic) = self.topic_in(location) else {
-            return Cow::Borrowed(self);
-        };
+    /// Returns the job as the table for a topic's name changes it, or else that for the longest pattern that matches.
+    pub(crate) fn override_for(&self, topic: &str) -> Option<&Self> {
         let matching = self
             .overrides
             .iter()
             .filter(|(pattern, _)| fits(pattern, topic));
-        let Some((_, own)) = matching.max_by_key(|(pattern, _)| (*pattern == topic, pattern.len()))
+        matching
+            .max_by_key(|(pattern, _)| (*pattern == topic, pattern.len()))
+            .map(|(_, own)| own)
+    }
+
+    /// Returns the settings for the dataset at a location.
+    #[must_use]
+    pub fn of_dataset(&self, location: &str) -> Cow<'_, Self> {
+        let Some(own) = self
+            .topic_in(location)
+            .and_then(|topic| self.override_for(topic))
+            .cloned()
         else {
             return Cow::Borrowed(self);
         };
-        let own = own.clone();
         Cow::Owned(Self {
             source: SourceConfig {
                 registry: own.source.registry,
@@ -44,6 +50,7 @@ impl JobConfig {
             limits: own.limits,
             quarantine: own.quarantine,
             drift: own.drift,
+            current: own.current,
             completeness: own.completeness,
             overrides: BTreeMap::new(),
             ..self.clone()

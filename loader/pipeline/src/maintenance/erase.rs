@@ -34,6 +34,7 @@ use super::stray_rejects;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::Access;
+use crate::followers::iceberg::current::CurrentRequest;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::run::load::{LoadFailure, lease_timeout};
 
@@ -224,7 +225,7 @@ impl Erasure {
         let in_table = staging.map_or(position.run, |_| RunNumber(u64::MAX));
         Box::pin(runs::erase(dataset, in_table, &mut search, staging)).await?;
         if let Some(current) = current.filter(|_| !self.dry_run) {
-            current.catch_up(false).await?;
+            current.catch_up(CurrentRequest::default()).await?;
             if let Some(retained) = &mut search.report.table {
                 retained.include(current.table.open().await?.metadata());
             }

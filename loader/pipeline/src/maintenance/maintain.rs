@@ -39,6 +39,10 @@ pub struct Maintenance {
     pub upgrades_files: bool,
     /// Computes the current-state table again from its change log.
     pub rebuilds_current: bool,
+    /// Removes the rows of that table that the database's newest snapshot lacks.
+    pub drops_stale_rows: bool,
+    /// Accepts that table with its present findings.
+    pub accepts_current: bool,
 }
 
 /// The effect of a maintenance.
@@ -63,6 +67,8 @@ pub struct MaintenanceReport {
     pub expired_snapshots: usize,
     /// The files that were deleted because no snapshot has them. A dry run does not count them.
     pub deleted_files: usize,
+    /// The rows that were removed for [`Maintenance::drops_stale_rows`].
+    pub stale_rows: u64,
     /// The same for the current-state table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<Box<Self>>,
@@ -130,12 +136,15 @@ impl Maintenance {
                     .await
                     .map(Box::new),
             ),
-            None => self.rebuilds_current.then(|| {
-                Err(refused(
-                    "the job has no `[current]`",
-                    "leave out --rebuild-current",
-                ))
-            }),
+            None if dataset.session.job().current.is_some() => None,
+            None => (self.rebuilds_current || self.drops_stale_rows || self.accepts_current).then(
+                || {
+                    Err(refused(
+                        "the job has no `[current]`",
+                        "leave out --rebuild-current, --drop-stale-rows and --accept-current",
+                    ))
+                },
+            ),
         };
         let mut snapshots = expiry::ExpireSnapshots::new(self);
         follower.apply(&mut snapshots).await?;

@@ -13,6 +13,7 @@ mod reader_schema;
 mod row_schemas;
 mod sample;
 mod sample_filter;
+mod source_table;
 mod units;
 mod warnings;
 mod writers;
@@ -28,7 +29,7 @@ use tokio::sync::OnceCell;
 
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
-pub use self::key::detect_key_format;
+pub use self::key::{SampledKeys, detect_key_format, sample_keys};
 pub(crate) use self::privacy::check_privacy_of_older_runs;
 pub use self::proposal::{JobProposal, TimeOffer, propose};
 use self::sample::SampleRange;
@@ -134,10 +135,15 @@ impl<'a> InferenceInput<'a> {
         self.refuse_empty_range()?;
         let aliases = self.aliases().await?;
         let has_samples = self.filter_samples(&aliases).await?;
-        let mut found = self.describe_unordered().await?;
-        self.fit_times_to_table(&mut found);
-        self.restore_declared(&mut found);
-        self.add_key_column(&mut found).await?;
+        let mut found = if self.follows_source_table()? {
+            Box::pin(self.by_source_table()).await?
+        } else {
+            let mut found = self.describe_unordered().await?;
+            self.fit_times_to_table(&mut found);
+            self.restore_declared(&mut found);
+            self.add_key_column(&mut found).await?;
+            found
+        };
         self.sample_filter.clear();
         (found.schema.filter, found.schema.aliases) = (self.job.records.filter.clone(), aliases);
         self.check_named_fields(&mut found).await?;
@@ -163,9 +169,11 @@ impl<'a> InferenceInput<'a> {
             found
                 .warnings
                 .extend(self.warnings_of_defaults(pinned.schema, &found.schema));
-            found
-                .warnings
-                .extend(warnings::dropped_columns(pinned.schema, &found.schema));
+            if found.schema.source_table.is_none() {
+                found
+                    .warnings
+                    .extend(warnings::dropped_columns(pinned.schema, &found.schema));
+            }
         }
         Ok(found)
     }
@@ -284,6 +292,7 @@ impl<'a> InferenceInput<'a> {
         if records.headers.is_some() || !base.headers {
             base.headers = records.has_headers();
         }
+        base.source_table = None;
         base.connect_types = self.has_connect_types();
         base.operation |= self.job.current.is_some() && !self.job.has_change_events();
         base.key = records.key.unwrap_or(base.key);

@@ -20,6 +20,8 @@ mod order;
 mod paths;
 #[doc(hidden)]
 pub mod protobuf;
+#[doc(hidden)]
+pub mod source_table;
 mod text;
 pub(crate) mod time_names;
 mod units;
@@ -124,6 +126,10 @@ pub struct TableSchema {
     /// Append the column [`OPERATION`]: `d` for a tombstone, and `u` for any other record. `[current]` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub operation: bool,
+    /// The database's table that the columns follow. `current.follow_schema` sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub source_table: Option<Box<source_table::SourceTable>>,
 }
 
 /// One column.
@@ -233,6 +239,7 @@ impl Default for TableSchema {
             aliases: PathAliases::default(),
             connect_types: false,
             operation: false,
+            source_table: None,
         }
     }
 }

@@ -2,21 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use arrow_array::Array;
-use arrow_array::cast::AsArray;
-use arrow_array::types::Int64Type;
 use serde::{Deserialize, Serialize};
 
-use super::EventHeaders;
+use super::{EventHeaders, READ};
 
-/// The fields of Debezium's `source` that give a position in a database's log, the most significant first.
-const POSITION_FIELDS: [&str; 6] = ["lsn", "file", "pos", "scn", "commit_lsn", "change_lsn"];
 /// The time by which a record's timestamp may follow that of a truncate that was sent after it.
 const MAX_SKEW_MS: i64 = 60_000;
 
-/// The last truncate in each partition.
+/// The last truncate of each shard in each partition, by `PARTITION SHARD`. One without a shard applies to all.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Truncates(BTreeMap<i32, Truncate>);
+pub struct Truncates(BTreeMap<String, Truncate>);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,9 +30,9 @@ impl Truncates {
             source_time_ms: events.source_time_ms(row),
             position: events.position(row),
         };
-        let partition = events.partitions.value(row);
-        if self.0.get(&partition) < Some(&new) {
-            self.0.insert(partition, new);
+        let place = format!("{} {}", events.partitions.value(row), events.shard(row));
+        if self.0.get(&place) < Some(&new) {
+            self.0.insert(place, new);
         }
     }
 
@@ -47,51 +42,22 @@ impl Truncates {
         let mut later = self.0.iter().filter(|(_, truncate)| {
             events.timestamp_ms(row) <= truncate.timestamp_ms.saturating_add(MAX_SKEW_MS)
         });
-        later.any(|(partition, truncate)| {
-            let is_beside = *partition == events.partitions.value(row);
+        later.any(|(place, truncate)| {
+            let (partition, shard) = place.split_once(' ').unwrap_or((place, ""));
+            if !shard.is_empty() && shard != events.shard(row) {
+                return false;
+            }
+            let is_beside = partition.parse() == Ok(events.partitions.value(row));
             if is_beside && events.offsets.value(row) < truncate.offset {
                 return true;
             }
             match events.position(row).zip(truncate.position.as_ref()) {
                 // The rows of a snapshot have the position of the first change after it.
                 Some((own, end)) => {
-                    own < *end || (own == *end && !is_beside && events.operation(row) == Some("r"))
+                    own < *end || (own == *end && !is_beside && events.operation(row) == Some(READ))
                 }
                 None => !is_beside && events.source_time_ms(row) < truncate.source_time_ms,
             }
         })
-    }
-}
-
-impl EventHeaders {
-    fn source_time_ms(&self, row: usize) -> i64 {
-        if self.source_times.is_valid(row) {
-            self.source_times.value(row)
-        } else {
-            self.timestamp_ms(row)
-        }
-    }
-
-    /// Returns a text that sorts as the database's log does. An incremental snapshot has none.
-    fn position(&self, row: usize) -> Option<String> {
-        let source = self
-            .sources
-            .as_struct_opt()
-            .filter(|source| source.is_valid(row))?;
-        let mut position = String::new();
-        for values in POSITION_FIELDS
-            .iter()
-            .filter_map(|name| source.column_by_name(name))
-        {
-            let part = match values.as_primitive_opt::<Int64Type>() {
-                Some(numbers) => numbers.value(row).to_string(),
-                None => values.as_string_opt::<i32>()?.value(row).to_owned(),
-            };
-            if values.is_null(row) || part.is_empty() {
-                break;
-            }
-            position += &format!("{part:0>20} ");
-        }
-        Some(position).filter(|position| !position.is_empty())
     }
 }

@@ -23,6 +23,9 @@ pub(super) fn respelled(json: &str, column: &ColumnBuilder, scratch: &Scratch) -
     let number = || text.map_or_else(|| is_number(json).then_some(json), number_in);
 
     match &column.values {
+        Values::LocalTimestamp(..) if scratch.coerces && text.is_some_and(is_date) => {
+            Some(format!("\"{}T00:00:00\"", text?))
+        }
         // The owner of a table has chosen this type, so the job need not ask for the conversion.
         Values::LocalTimestamp(_, unit) if scratch.coerces || scratch.has_epoch_millis => {
             let time = time(
@@ -68,6 +71,11 @@ pub(super) fn respelled(json: &str, column: &ColumnBuilder, scratch: &Scratch) -
 /// Returns the text if it is a number. With a leading zero or an exponent it may be a code, such as `010` or `1e3`.
 pub(crate) fn number_in(text: &str) -> Option<&str> {
     (is_number(text) && !text.contains(['e', 'E'])).then_some(text)
+}
+
+fn is_date(text: &str) -> bool {
+    text.parse::<jiff::civil::Date>()
+        .is_ok_and(|date| date.to_string() == text)
 }
 
 fn integer(number: &str) -> Option<String> {

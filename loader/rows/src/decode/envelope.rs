@@ -9,16 +9,20 @@
 mod connect;
 mod converters;
 mod debezium;
+mod mongodb;
 mod placeholders;
 
 use serde::{Deserialize, Serialize};
 
 use self::connect::ConnectReader;
+pub use self::connect::is_null_payload;
 pub use self::converters::needs_envelope;
 use self::debezium::ChangeReader;
 pub(super) use self::debezium::read_variable_decimal;
 pub(crate) use self::debezium::{SOURCE, SOURCE_TIME, is_change_field, is_variable_decimal};
 pub use self::debezium::{change_columns, source_example};
+pub use self::mongodb::is_document_event;
+pub(crate) use self::mongodb::{is_document, is_document_date};
 pub(crate) use self::placeholders::{count_placeholders, is_placeholder, restore_placeholders};
 use super::content::Content;
 use super::json::{FieldLookup, lookup, members};

@@ -59,11 +59,11 @@ pub(crate) use self::coercion::number_in;
 pub use self::content::{Payload, RecordPart, RowSchema};
 pub use self::envelope::{Envelope, change_columns};
 pub(crate) use self::envelope::{
-    SOURCE, SOURCE_TIME, count_placeholders, is_change_field, is_placeholder, is_variable_decimal,
-    restore_placeholders,
+    SOURCE, SOURCE_TIME, count_placeholders, is_change_field, is_document, is_document_date,
+    is_placeholder, is_variable_decimal, restore_placeholders,
 };
 #[doc(hidden)]
-pub use self::envelope::{needs_envelope, source_example};
+pub use self::envelope::{is_document_event, is_null_payload, needs_envelope, source_example};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
 pub use self::leniency::Leniency;
 pub(crate) use self::leniency::NON_FINITE;
@@ -251,6 +251,7 @@ impl Decoder {
     /// Makes a record bad if its decoded key has anything that the key's column cannot hold.
     pub(crate) const fn with_exact_keys(mut self, has_exact_keys: bool) -> Self {
         self.rows.has_exact_keys = has_exact_keys;
+        self.rows.has_whole_keys = has_exact_keys && self.format.has_changes();
         self
     }
 

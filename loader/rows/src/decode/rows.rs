@@ -25,6 +25,8 @@ pub(super) struct RowBuilder {
     /// True if a null key makes its record bad.
     needs_key: bool,
     pub(super) has_exact_keys: bool,
+    /// True if each key has all fields of its column, as a primary key does.
+    pub(super) has_whole_keys: bool,
 }
 
 impl RowBuilder {
@@ -41,6 +43,7 @@ impl RowBuilder {
             },
             key: None,
             has_exact_keys: false,
+            has_whole_keys: false,
             needs_key,
         }
     }
@@ -90,8 +93,16 @@ impl RowBuilder {
             scratch.path.push(KEY_FIELD.to_owned());
             json::describe(fault, json.as_bytes(), &scratch.path)
         })?;
+        let lacks_field = self.has_whole_keys
+            && match &mut field.column.values {
+                Values::Struct(inner) => json::members(json.as_bytes())
+                    .is_some_and(|members| members.len() < inner.object().fields.len()),
+                _ => false,
+            };
         if self.has_exact_keys
-            && (scratch.rest.len() > leftover || scratch.unknown_fields > unknown_fields)
+            && (lacks_field
+                || scratch.rest.len() > leftover
+                || scratch.unknown_fields > unknown_fields)
         {
             return Err("the key has other fields or types than its column, so `[current]` cannot compare it".to_owned());
         }

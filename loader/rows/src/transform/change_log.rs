@@ -45,7 +45,9 @@ pub(super) fn complete(
         .flatten()
         .enumerate();
     let keyless = operations.clone().filter(|(row, operation)| {
-        !key.is_empty()
+        // The events from before a table had its key stay in the log.
+        settings.schema.source_table.is_none()
+            && !key.is_empty()
             && !has_key(&key, *row)
             && *operation != Some(TRUNCATE)
             && tombstones.binary_search(row).is_err()

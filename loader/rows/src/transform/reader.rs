@@ -6,12 +6,13 @@ use broker_avro::framing::SchemaId;
 use broker_protocol::record::Record;
 use jiff::tz::TimeZone;
 
+use super::policy::TombstonePolicy;
 use super::{TransformError, TransformSettings};
 use crate::aliases::{AliasSources, PathAliases};
 use crate::columns::{Column, TableSchema, is_of_key};
 use crate::decode::{
     Decoder, FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, count_placeholders,
-    restore_placeholders,
+    is_null_payload, restore_placeholders,
 };
 use crate::filter::Filter;
 use crate::privacy::Redactor;
@@ -28,6 +29,8 @@ pub(super) struct RecordReader {
     pub(super) has_changes: bool,
     /// True if a current-state table needs the placeholders, and the truncates, which have no key.
     is_change_log: bool,
+    /// True if a converter's null counts as a tombstone. Otherwise it is a bad record.
+    reads_null_payloads: bool,
     /// The placeholders and the unopened values in the finished rows.
     findings: Untaken,
     aliases: PathAliases,
@@ -57,9 +60,12 @@ impl RecordReader {
                 .in_zone(zone)
                 .with_leniency(settings.leniency)
                 .with_owner(&settings.owner)
-                .with_exact_keys(schema.columns.iter().any(|column| {
-                    is_of_key(column.json_key()) && settings.row_key.contains(&column.name)
-                }))
+                .with_exact_keys(
+                    schema.source_table.is_none()
+                        && schema.columns.iter().any(|column| {
+                            is_of_key(column.json_key()) && settings.row_key.contains(&column.name)
+                        }),
+                )
                 .withholding(is_private),
             keys: keys.map(|keys| Box::new(keys.withholding(is_private))),
             filter: filter.transpose()?,
@@ -68,6 +74,12 @@ impl RecordReader {
                 .clone()
                 .map(|privacy| Redactor::new(privacy, format)),
             is_change_log: !settings.row_key.is_empty(),
+            reads_null_payloads: (format.has_envelope()
+                || (format.is_json() && !settings.row_key.is_empty()))
+                && matches!(
+                    settings.policy.tombstones,
+                    TombstonePolicy::Write | TombstonePolicy::Skip
+                ),
             has_envelope: format.has_envelope(),
             has_changes: format.has_changes(),
             findings: Untaken::default(),
@@ -76,6 +88,17 @@ impl RecordReader {
                 .then(|| schema.record_types.clone()),
             needed_schema_part: RecordPart::Value,
         })
+    }
+
+    /// Returns the record, without its value if that is a converter's null.
+    #[inline(always)]
+    pub(super) fn with_plain_tombstone<'a>(&self, record: &Record<'a>) -> Record<'a> {
+        Record {
+            value: record
+                .value
+                .filter(|value| !(self.reads_null_payloads && is_null_payload(value))),
+            ..*record
+        }
     }
 
     /// Returns false if the filter leaves the record out. Otherwise the next row gets the record's decoded key.

@@ -160,7 +160,7 @@ impl Archive {
             .ok_or_else(|| {
                 Error::refused(
                     format!("{table} does not exist yet"),
-                    "run `logferry load JOB`",
+                    "run `logferry load JOB`; a topic without keys has only its change log",
                 )
             })?;
         for warning in snapshot
@@ -171,7 +171,15 @@ impl Archive {
         {
             omissions.observer.warn(&format!("{table}: {warning}"));
         }
-        let (summary, _) = snapshot.summarize(|_| {}).await?;
+        let (mut summary, _) = snapshot.summarize(|_| {}).await?;
+        // Such a table has its own columns and ids.
+        if contents
+            .last_run
+            .iter()
+            .any(|run| run.schema.source_table.is_some())
+        {
+            summary.schemas.clear();
+        }
         let mut archive = Self {
             place: dataset.place.clone(),
             newest: None,

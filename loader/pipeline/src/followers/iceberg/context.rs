@@ -193,6 +193,9 @@ impl IcebergContext {
             entry,
             lister: FileLister::new(io.clone(), event_time_id),
             event_time_id,
+            source_key: at
+                .newest
+                .and_then(|run| Some(run.schema.source_table.as_ref()?.key.clone())),
             time_paths: at
                 .newest
                 .iter()

@@ -8,8 +8,9 @@ use loader_iceberg::commit::NewTable;
 use loader_iceberg::partition::PartitionField;
 use loader_iceberg::schema::Schema;
 
+use super::current_position::CurrentPosition;
 use super::follower::TableFollower;
-use super::position::{CurrentPosition, Position};
+use super::position::Position;
 use crate::error::{Error, refused};
 use crate::now_ms;
 

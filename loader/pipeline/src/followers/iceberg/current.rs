@@ -5,12 +5,15 @@
 //! ```
 //! docs/internals/current-protocol.md has the rules.
 
+mod change_log;
 mod events;
+mod findings;
 mod inspect;
 mod spill;
 mod steps;
 mod update;
 
+use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
@@ -18,17 +21,18 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::LiveFiles;
 use loader_iceberg::schema::Schema;
 use loader_iceberg::snapshot::SnapshotChange;
-use loader_rows::conform::field_id;
-use loader_rows::current::ChangeColumns;
+use loader_rows::current::DoubtCounter;
 
+use self::change_log::ChangeLog;
 use self::events::Events;
 use self::steps::Steps;
 use self::update::TableUpdate;
-use super::IcebergContext;
+use super::current_position::{CurrentPosition, EventLoss};
 use super::follower::{TableChange, TableFollower, TableState};
-use super::position::CurrentPosition;
-use crate::error::{Error, internal, refused};
+use super::{Followed, IcebergContext};
+use crate::error::{Error, internal};
 use crate::job::CurrentConfig;
+use crate::job::placeholders::name_in;
 
 pub use self::inspect::CurrentStatus;
 pub(crate) use self::inspect::REBUILD;
@@ -39,34 +43,18 @@ pub(crate) struct CurrentTable<'a> {
     pub(crate) table: TableFollower,
     log: &'a TableFollower,
     config: &'a CurrentConfig,
+    /// Set if the job has a dataset for each topic.
+    topic: Option<TopicName>,
+    has_change_events: bool,
     memory: &'a tokio::sync::Mutex<()>,
 }
 
-/// One snapshot of the change log.
-struct ChangeLog<'a> {
-    follower: &'a TableFollower,
-    state: TableState,
-    columns: ChangeColumns,
-}
-
-impl ChangeLog<'_> {
-    fn key_ids(&self) -> Vec<i32> {
-        self.columns
-            .key
-            .fields()
-            .iter()
-            .filter_map(|field| field_id(field))
-            .collect()
-    }
-
-    /// Returns true if the log has only gained events since a position.
-    fn continues(&self, position: &CurrentPosition) -> bool {
-        position.key_ids == self.key_ids()
-            && self
-                .state
-                .metadata()
-                .follows_only_by(position.log_snapshot_id, &["append", "replace"])
-    }
+/// The things that the user may ask for beside an update.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct CurrentRequest {
+    pub(crate) rebuilds: bool,
+    pub(crate) drops_stale_rows: bool,
+    pub(crate) accepts: bool,
 }
 
 fn arrow_failed(error: arrow_schema::ArrowError) -> Error {
@@ -83,29 +71,46 @@ impl IcebergContext {
             || matches!(log.place.store.stat(&table.home).await, Ok(Some(_)))
     }
 
-    /// Returns `None` unless the job has `[current]`.
+    /// Returns `None` unless `[current]` gives this dataset a table.
     pub(crate) fn current<'a>(
         &'a self,
         log: &'a TableFollower,
     ) -> Result<Option<CurrentTable<'a>>, Error> {
-        let Some(config) = self.job.as_ref().and_then(|job| job.current.as_ref()) else {
+        let Some(job) = &self.job else {
+            return Ok(None);
+        };
+        let topic = name_in(job, &log.place.uri());
+        let job = topic
+            .as_ref()
+            .and_then(|topic| job.override_for(topic.as_str()))
+            .unwrap_or(job);
+        let Some(config) = job
+            .current
+            .as_ref()
+            .filter(|config| config.has_table(log.source_key.as_ref()))
+        else {
             return Ok(None);
         };
         Ok(Some(CurrentTable {
             table: self.follower_of_current(log, config)?,
             log,
             config,
+            topic,
+            has_change_events: job.has_change_events(),
             memory: &self.memory,
         }))
     }
 }
 
 impl CurrentTable<'_> {
-    /// Creates the table if necessary, applies the log's new runs, and returns the last run that it then has.
-    pub(crate) fn catch_up(&self, rebuilds: bool) -> BoxFuture<'_, Result<RunNumber, Error>> {
+    /// Creates the table if necessary, and applies the log's new runs.
+    pub(crate) fn catch_up(
+        &self,
+        request: CurrentRequest,
+    ) -> BoxFuture<'_, Result<Followed, Error>> {
         Box::pin(async move {
             if self.table.open_if_any().await?.is_none() {
-                // A catalog numbers the columns of a new table itself. The others follow with the ids of the log.
+                // A catalog numbers the columns of a new table itself. The others follow with the ids that an update chooses.
                 let first = self
                     .log
                     .open()
@@ -124,52 +129,59 @@ impl CurrentTable<'_> {
             let _memory = self.memory.lock().await;
             let mut change = FollowLog {
                 current: self,
-                rebuilds,
+                request,
                 staging: None,
             };
             let followed = self.table.apply(&mut change).await;
             if let Some(staging) = change.staging {
                 staging.discard().await;
             }
-            Ok(followed?.position.run)
+            let position = followed?.position;
+            let current = position.current.unwrap_or_default();
+            let findings = Vec::from_iter(
+                self.findings(&current)
+                    .into_iter()
+                    .map(|finding| finding.text),
+            );
+            Ok(Followed {
+                table: self.table.name(),
+                run: position.run,
+                alert: current.columns.is_some() && !findings.is_empty(),
+                findings,
+            })
         })
     }
 
-    /// Call it after reading the table, so that the log is at least as new. Returns `None` before its first run.
-    async fn open_log(&self) -> Result<Option<ChangeLog<'_>>, Error> {
-        let state = self.log.open().await?;
-        let Some(last) = self.log.last_run(&state).await? else {
-            return Ok(None);
-        };
-        let ids = last.table.map(|pin| pin.field_ids).unwrap_or_default();
-        let columns = ChangeColumns::new(
-            state.metadata().schema()?.to_arrow(),
-            (&last.schema, &ids),
-            &self.config.key_in(&last.schema),
-        );
-        let columns = columns.map_err(|name| {
-            refused(
-                format!(
-                    "`[current]` needs the column `{name}`, which the table {} lacks",
-                    self.log.name()
-                ),
-                "correct `current.key`, or load into a new dataset",
-            )
-        })?;
-        Ok(Some(ChangeLog {
-            follower: self.log,
-            state,
-            columns,
-        }))
+    /// Returns the number of rows that the newest snapshot of the database lacks.
+    pub(crate) async fn stale_rows(&self) -> Result<u64, Error> {
+        let position = self
+            .table
+            .open_if_any()
+            .await?
+            .and_then(|state| state.position.current);
+        Ok(position.map_or(0, |position| position.stale_rows()))
     }
 }
 
 struct FollowLog<'a> {
     current: &'a CurrentTable<'a>,
-    /// True until the table was marked for the rebuild that the user has asked for.
-    rebuilds: bool,
+    /// It is cleared once the table's position has it.
+    request: CurrentRequest,
     /// Keeps the sweep away from the new files.
     staging: Option<Staging>,
+}
+
+impl CurrentRequest {
+    /// Returns false if the position already has the request.
+    fn enter(self, position: &mut CurrentPosition, run: RunNumber) -> bool {
+        let has_dropped = self.drops_stale_rows && position.drop_stale_rows();
+        let has_accepted = self.accepts && position.accept(run);
+        let rebuilds = self.rebuilds && !position.needs_rebuild();
+        if rebuilds {
+            position.demand_rebuild();
+        }
+        has_dropped || has_accepted || rebuilds
+    }
 }
 
 impl TableChange for FollowLog<'_> {
@@ -178,39 +190,37 @@ impl TableChange for FollowLog<'_> {
         follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
-        let Some(log) = self.current.open_log().await? else {
+        let table = state.metadata();
+        let Some(log) = self.current.open_log(table).await? else {
             return Ok(None);
         };
-        let (table, log_table, mut commit) =
-            (state.metadata(), log.state.metadata(), state.commit());
-        if table.schema()?.to_arrow() != log.columns.all {
-            commit.set_schema(
-                table,
-                log_table.schema()?.clone(),
-                table.last_column_id.max(log_table.last_column_id),
-            );
-        }
-        commit.set_properties(table, follower.config.properties.clone());
-        if !commit.is_empty() {
-            return Ok(Some(commit));
-        }
         let mut position = state.position.clone();
         let current = position.current.get_or_insert_default();
-        self.rebuilds &= !current.needs_rebuild();
-        if self.rebuilds {
-            current.demand_rebuild();
+        // A request concerns what the user has seen, so it precedes the new runs.
+        if self.request.enter(current, position.run) {
             return follower
                 .snapshot(state, SnapshotChange::default(), position)
                 .await
                 .map(Some);
         }
-        let after = match log.continues(current) {
-            true if current.log_snapshot_id == log_table.main_id() => return Ok(None),
+        self.request = CurrentRequest::default();
+
+        let mut commit = state.commit();
+        if table.schema()?.to_arrow() != log.columns.all {
+            commit.set_schema(table, log.wanted.schema.clone(), log.wanted.last_column_id);
+        }
+        commit.set_properties(table, follower.config.properties.clone());
+        let log_snapshot_id = log.state.metadata().main_id();
+        let after = match log.continues(current, table) {
+            true if current.log_snapshot_id == log_snapshot_id => {
+                return Ok(Some(commit).filter(|commit| !commit.is_empty()));
+            }
             true => position.run,
             false => RunNumber(0),
         };
+
         let steps = Steps::read(&follower.place, after, log.state.position.run).await?;
-        if steps.after == RunNumber(0) {
+        if steps.is_rebuild() {
             if position.run > RunNumber(0)
                 && !table.follows_only_by(position.snapshot_id, &["replace"])
             {
@@ -219,17 +229,21 @@ impl TableChange for FollowLog<'_> {
                     follower.name()
                 );
             }
-            *current = CurrentPosition::default();
+            *current = steps.start_of_rebuild(&current.decisions);
         }
         let change = Box::pin(self.write(state, &log, &steps, current)).await?;
-        (current.key_ids, current.log_snapshot_id, position.run) =
-            (log.key_ids(), log_table.main_id(), steps.through);
-        follower.snapshot(state, change, position).await.map(Some)
+        current.key_ids = log.key_ids();
+        current.log_snapshot_id = log_snapshot_id;
+        position.run = steps.through;
+        follower
+            .add_snapshot(state, commit, change, position)
+            .await
+            .map(Some)
     }
 }
 
 impl FollowLog<'_> {
-    /// Writes the files of some steps, and enters their truncates and omissions in the position.
+    /// Writes the files of some steps, and enters what their events show in the position.
     async fn write(
         &mut self,
         state: &TableState,
@@ -237,61 +251,79 @@ impl FollowLog<'_> {
         steps: &Steps,
         position: &mut CurrentPosition,
     ) -> Result<SnapshotChange, Error> {
-        let (follower, is_rebuild) = (&self.current.table, steps.after == RunNumber(0));
-        if !is_rebuild && steps.through == steps.after {
+        let follower = &self.current.table;
+        let earlier = position.clone();
+        let had_rest = earlier.columns.as_ref().is_some_and(|own| own.has_rest);
+        let has_new_columns = earlier
+            .columns
+            .as_ref()
+            .map(|own| (own.version, own.checksum))
+            != log
+                .own_columns(had_rest)
+                .map(|own| (own.version, own.checksum));
+        if !steps.is_rebuild() && steps.through == steps.after && !has_new_columns {
             return Ok(SnapshotChange::default());
         }
         let staging = match &mut self.staging {
             Some(staging) => staging,
             none => none.insert(follower.begin_staging().await?),
         };
-        let (files, none) = (follower.list(state).await?, LiveFiles::default());
-        let mut events = Events::read(log, steps, position.truncates.clone()).await?;
-        let mut update = TableUpdate::new(
-            follower,
-            state,
-            (if is_rebuild { &none } else { &files }, &log.columns),
-            staging.run(),
-        )
-        .await?;
-        if events.deletes.truncates != position.truncates || !events.deletes.tombstones.is_empty() {
+        let files = follower.list(state).await?;
+        let kept = if steps.is_rebuild() {
+            &LiveFiles::default()
+        } else {
+            &files
+        };
+
+        let mut events = Events::read(log, steps, position).await?;
+        position.truncates = events.deletes.truncates.clone();
+        position.snapshots = std::mem::take(&mut events.snapshots);
+        let mut doubts = DoubtCounter::new(
+            &log.columns,
+            &log.present,
+            position.whole_snapshots(),
+            log.aliases,
+            position.decisions.accepted_version,
+        );
+        let mut update =
+            TableUpdate::new(follower, state, (kept, &log.columns), staging.run()).await?;
+        if position.truncates != earlier.truncates || !events.deletes.tombstones.is_empty() {
             update.delete(&events.deletes).await?;
         }
-        let mut nulls = 0;
         while let Some(mut changes) = events.next_pass()? {
-            update.apply(&mut changes).await?;
-            nulls += changes.unavailable_values;
+            update.apply(&mut changes, &mut doubts).await?;
+            events.omissions.add(
+                findings::UNAVAILABLE_VALUES,
+                changes.unavailable_values,
+                EventLoss::inside(steps.through),
+            );
+        }
+        if has_new_columns
+            || !earlier.doubts.is_empty()
+            || position.snapshots.has_rows_after(steps.after.0)
+        {
+            update.count_kept_rows(&earlier.doubts, &mut doubts).await?;
         }
         let mut change = update.finish().await?;
         change
             .removed
-            .extend(files.all().filter(|_| is_rebuild).cloned());
+            .extend(files.all().filter(|_| steps.is_rebuild()).cloned());
         if !staging.exists().await? {
             return Err(staging.gone().into());
         }
+
         if let count @ 1.. = events.unmarked_tombstones {
             tracing::warn!(
                 "rows of nulls from before `[current]` that were taken for tombstones: {count}"
             );
         }
-        position.truncates = events.deletes.truncates;
-        for (kind, count) in steps
-            .omissions
-            .clone()
-            .into_iter()
-            .chain([
-                (inspect::UNAVAILABLE_VALUES, nulls),
-                ("deletes_without_a_key", events.unmatched_deletes),
-            ])
-            .filter(|(_, count)| *count > 0)
-        {
-            tracing::warn!(
-                "{}: {}",
-                follower.name(),
-                inspect::describe_omission(kind, count)
-            );
-            *position.omissions.entry(kind.to_owned()).or_default() += count;
+        if !self.current.config.uses_record_key() {
+            events.omissions.forget(findings::CHANGED_KEYS);
         }
+        events.omissions.enter(position, steps.after);
+        position.columns = log.own_columns(had_rest || doubts.has_rest);
+        position.doubts = doubts.counts;
+        position.settle();
         Ok(change)
     }
 }

@@ -17,6 +17,7 @@ use loader_iceberg::io::{FileIo, OWN_PREFIX, path_of};
 use loader_iceberg::listing::{FileLister, LiveFile, LiveFiles};
 use loader_iceberg::metadata::{Snapshot, TableMetadata};
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_rows::columns::source_table::SourceKey;
 use loader_store::StorePath;
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -56,6 +57,8 @@ pub(crate) struct TableFollower {
     pub(crate) event_time_id: i32,
     /// The paths of the fields that may give the event time.
     pub(super) time_paths: Vec<String>,
+    /// The key of the database's table that the newest run follows.
+    pub(super) source_key: Option<SourceKey>,
     pub(crate) config: IcebergConfig,
     pub(crate) parquet: ParquetSettings,
     pub(crate) engine: EngineConfig,
@@ -400,10 +403,23 @@ impl TableFollower {
     pub(crate) async fn snapshot(
         &self,
         state: &TableState,
+        change: SnapshotChange,
+        position: Position,
+    ) -> Result<Commit, Error> {
+        self.add_snapshot(state, state.commit(), change, position)
+            .await
+    }
+
+    /// Like [`Self::snapshot`] in a commit that may have changed the schema.
+    pub(super) async fn add_snapshot(
+        &self,
+        state: &TableState,
+        mut commit: Commit,
         mut change: SnapshotChange,
         mut position: Position,
     ) -> Result<Commit, Error> {
-        let (base, mut commit) = (state.metadata(), state.commit());
+        let changed = (!commit.is_empty()).then(|| commit.preview(state.metadata()));
+        let base = changed.as_ref().unwrap_or_else(|| state.metadata());
         state.warn_of_rollback();
         position.erasures.advance(base);
         (change.summary).extend(position.erasures.current.summary_entry());

@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{LoadedRange, Manifest};
 use loader_iceberg::metadata::{Snapshot, TableMetadata};
-use loader_rows::current::Truncates;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::current_position::CurrentPosition;
 use super::followed_erasures::FollowedErasures;
 use super::followed_rewinds::{FollowedRewind, RewindState};
 use crate::privacy::Privacy;
@@ -56,29 +56,6 @@ pub(crate) struct Position {
     /// Set for a current-state table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) current: Option<CurrentPosition>,
-}
-
-/// The state from which a current-state table continues.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CurrentPosition {
-    /// The field ids of the key. It is empty if the table must be rebuilt.
-    pub(super) key_ids: Vec<i32>,
-    /// The snapshot of the change log that the last step has read.
-    pub(super) log_snapshot_id: Option<i64>,
-    pub(super) truncates: Truncates,
-    /// Counts the reasons for which rows may differ from their source, by their names in `--json`.
-    pub(super) omissions: BTreeMap<String, u64>,
-}
-
-impl CurrentPosition {
-    pub(super) const fn needs_rebuild(&self) -> bool {
-        self.key_ids.is_empty()
-    }
-
-    pub(super) fn demand_rebuild(&mut self) {
-        self.key_ids.clear();
-    }
 }
 
 /// Whether a table's `main` descends from logferry's last snapshot.

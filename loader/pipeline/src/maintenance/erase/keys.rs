@@ -12,7 +12,12 @@ pub(super) fn fields_of_key(
     named: &[String],
 ) -> Result<Vec<String>, Error> {
     let mut fields = named.to_vec();
-    let Some(current) = &job.current else {
+    let source_key = schema.source_table.as_ref().map(|table| &table.key);
+    let Some(current) = job
+        .current
+        .as_ref()
+        .filter(|current| current.has_table(source_key))
+    else {
         return Ok(fields);
     };
     let paths = |name: String| match schema
@@ -33,16 +38,19 @@ pub(super) fn fields_of_key(
         .filter(|field| *field != KEY && !allowed.contains(field))
     {
         let is_namesake = |path: &&String| {
-            job.has_change_events()
+            (job.has_change_events() || source_key.is_some())
                 && path
                     .split_once('.')
                     .is_some_and(|(_, member)| member == field)
         };
-        let path = allowed
-            .iter()
-            .find(is_namesake)
-            .ok_or_else(|| outside_key(field, &allowed))?;
-        fields.push(path.clone());
+        // A hashed key has no such field. Its tombstones stay, and bring nothing back.
+        let is_in_key =
+            current.key.is_empty() && source_key.is_some_and(|key| key.fields().contains(&**field));
+        match allowed.iter().find(is_namesake) {
+            Some(path) => fields.push(path.clone()),
+            None if is_in_key => {}
+            None => return Err(outside_key(field, &allowed)),
+        }
     }
     Ok(fields)
 }

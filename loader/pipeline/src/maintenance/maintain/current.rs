@@ -8,7 +8,7 @@ use loader_iceberg::listing::{LiveFile, LiveFiles};
 use super::{Maintenance, MaintenanceReport, expiry, sweep};
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
-use crate::followers::iceberg::current::{CurrentTable, REBUILD};
+use crate::followers::iceberg::current::{CurrentRequest, CurrentTable, REBUILD};
 use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 
@@ -21,8 +21,16 @@ pub(super) async fn maintain(
         table: Some(follower.name()),
         ..MaintenanceReport::default()
     };
+    if maintenance.drops_stale_rows {
+        report.stale_rows = current.stale_rows().await?;
+    }
     if !maintenance.dry_run {
-        current.catch_up(maintenance.rebuilds_current).await?;
+        let request = CurrentRequest {
+            rebuilds: maintenance.rebuilds_current,
+            drops_stale_rows: maintenance.drops_stale_rows,
+            accepts: maintenance.accepts_current,
+        };
+        current.catch_up(request).await?;
     } else if follower.open_if_any().await?.is_none() {
         return Ok(report);
     }

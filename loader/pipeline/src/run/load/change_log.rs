@@ -31,10 +31,20 @@ impl Load {
         let Some(config) = &self.job.current else {
             return Ok(());
         };
+        let source_key = plan.schema.source_table.as_ref().map(|table| &table.key);
+        let follows_table = source_key.is_some();
+        if !config.has_table(source_key) {
+            if self.job.has_change_events() {
+                plan.policy = self.job.records.policy();
+            }
+            return Ok(());
+        }
+
         let last = last_load(place, newest).await?;
         let mut current = PlannedCurrent::default();
-        current.key = config.key_in(&plan.schema);
-        check_columns(&plan.schema, &current.key, last.as_ref())?;
+        let present = plan.schema.present();
+        current.key = config.key_in(&present);
+        check_columns(&present, &current.key, last.as_ref())?;
         self.check_job_changes(&mut current, &plan.schema, last.as_ref())?;
         let writing = RecordPolicy {
             tombstones: TombstonePolicy::Write,
@@ -66,7 +76,7 @@ impl Load {
             ));
         }
         plan.guessed_columns
-            .retain(|name| !current.key.contains(name));
+            .retain(|name| follows_table || !current.key.contains(name));
         let ends: i64 = source.logs().map(|(.., log)| log.job_end()).sum();
         current.is_behind = !plan.left_out.is_empty()
             || plan
@@ -76,6 +86,7 @@ impl Load {
                 .sum::<i64>()
                 < ends;
         current.is_awaited = current.may_lack_deletes
+            || (follows_table && last.iter().any(|run| run.schema.source_table.is_none()))
             || (!current.is_behind && last.iter().any(Manifest::is_behind));
         current.caught_up_ms = match last {
             None => plan.planned_at_ms,
@@ -104,7 +115,10 @@ impl Load {
         let Some((config, last)) = self.job.current.as_ref().zip(last) else {
             return Ok(());
         };
-        if config.key_in(&last.schema) == [KEY] && config.key_in(schema) != [KEY] {
+        if config.key_in(&last.schema) == [KEY]
+            && config.key_in(schema) != [KEY]
+            && schema.source_table.is_none()
+        {
             return Err(refused(
                 "the rows that were loaded without `records.key_format` lack the decoded key",
                 CurrentConfig::USE_LOADED_KEY,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
+use loader_rows::decode::is_document_event;
 
 use super::{InferenceInput, RowFormat};
 use crate::columns::{REST, TableSchema};
@@ -190,7 +191,17 @@ impl InferenceInput<'_> {
     /// Returns the envelope that most sampled values have.
     async fn detect_envelope(&self) -> Result<Option<Envelope>, Error> {
         let (format, mut counts) = (self.format_with(None), BTreeMap::new());
-        let mut count = |json: &str| *counts.entry(Envelope::of_json(json)).or_default() += 1;
+        let mut count = |json: &str| {
+            // Without `[current]`, these events are loaded whole unless the job names their envelope.
+            let is_document = self.job.current.is_some() && is_document_event(json);
+            *counts
+                .entry(if is_document {
+                    Envelope::Debezium
+                } else {
+                    Envelope::of_json(json)
+                })
+                .or_default() += 1;
+        };
         self.sample_as_json(&format, RecordPart::Value, &mut count)
             .await?;
         let is_possible = |envelope: &Envelope| {

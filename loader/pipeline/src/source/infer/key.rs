@@ -4,6 +4,7 @@ use broker_client::Client;
 use broker_client::protocol::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
+use loader_rows::decode::is_null_payload;
 use loader_rows::decode::json::is_json;
 
 use super::{InferenceInput, RowFormat};
@@ -16,7 +17,17 @@ use crate::source::snapshot;
 /// The name of the inferred column for the decoded key.
 const KEY_COLUMN: &str = "key";
 
-/// Returns the job's format of keys, or else the one that all sampled keys have; `None` if they are just bytes.
+/// The keys in the samples.
+#[derive(Debug)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct SampledKeys {
+    pub has_keys: bool,
+    /// The job's format of keys, or else the one that all sampled keys have; `None` if they are just bytes.
+    pub format: Option<RecordFormat>,
+}
+
+/// Returns [`SampledKeys::format`].
 ///
 /// # Errors
 /// The topics cannot be sampled.
@@ -26,6 +37,19 @@ pub fn detect_key_format<'a>(
     job: &'a JobConfig,
     topics: &'a [TopicName],
 ) -> BoxFuture<'a, Result<Option<RecordFormat>, Error>> {
+    Box::pin(async move { Ok(sample_keys(client, job, topics).await?.format) })
+}
+
+/// Samples the keys of topics.
+///
+/// # Errors
+/// The topics cannot be sampled.
+#[doc(hidden)]
+pub fn sample_keys<'a>(
+    client: &'a Client,
+    job: &'a JobConfig,
+    topics: &'a [TopicName],
+) -> BoxFuture<'a, Result<SampledKeys, Error>> {
     Box::pin(async move {
         let source = snapshot::take(client, job, topics, None, None)
             .await?
@@ -43,6 +67,7 @@ pub fn detect_key_format<'a>(
             formats.extend(
                 record
                     .key
+                    .filter(|key| !is_null_payload(key))
                     .map(format_of)
                     .filter(|format| !formats.contains(format)),
             );
@@ -50,15 +75,13 @@ pub fn detect_key_format<'a>(
         InferenceInput::of_new_dataset(client, job, &source)?
             .sample(&mut note)
             .await?;
-        if formats.is_empty() {
-            tracing::warn!(
-                "no sampled record has a key; name the columns that identify a row in `current.key`"
-            );
-        }
-        Ok(job
+
+        let has_keys = !formats.is_empty();
+        let format = job
             .records
             .key_format
-            .or_else(|| formats.pop()?.filter(|_| formats.is_empty())))
+            .or_else(|| formats.pop()?.filter(|_| formats.is_empty()));
+        Ok(SampledKeys { has_keys, format })
     })
 }
 

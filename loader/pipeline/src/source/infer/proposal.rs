@@ -8,6 +8,7 @@ use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::record::Record;
 use futures::future::BoxFuture;
+use loader_rows::decode::is_null_payload;
 use loader_rows::partitioner::EventTimeSource;
 use loader_rows::time_survey::{TimeCandidate, TimeSurvey};
 
@@ -127,6 +128,7 @@ pub fn propose<'a>(
             has_batches: job.records.batches,
             ..JobProposal::default()
         };
+        let reads_null_payloads = job.records.has_envelope() || job.current.is_some();
         let mut times = Vec::new();
         let mut survey = TimeSurvey::new(&proposal.schema.columns);
         let mut pending_ms = Vec::new();
@@ -138,7 +140,10 @@ pub fn propose<'a>(
         input
             .sample(&mut |topic, record| {
                 let decoder = decoder.of(topic);
-                times.extend(proposal.add(record, decoder));
+                let value = record
+                    .value
+                    .filter(|value| !(reads_null_payloads && is_null_payload(value)));
+                times.extend(proposal.add(&Record { value, ..*record }, decoder));
                 pending_ms.resize(decoder.rows(), record.timestamp);
                 if decoder.bytes() > TRIAL_BYTES {
                     drain(decoder, std::mem::take(&mut pending_ms));
@@ -150,7 +155,7 @@ pub fn propose<'a>(
         }
 
         proposal.timestamps_ms = without_outliers(times);
-        if job.leniency().coerces && proposal.time_column.is_none() {
+        if job.leniency().coerces && job.current.is_none() && proposal.time_column.is_none() {
             proposal.event_times = survey
                 .candidates()
                 .into_iter()

@@ -47,6 +47,17 @@ pub(super) fn split(json: &[u8]) -> Option<(&str, &str)> {
     (schema == "null" || schema.starts_with('{')).then_some((schema, payload))
 }
 
+/// Returns true for the JSON of a null value that has a schema. Debezium's `ExtractNewRecordState` writes one for a delete.
+#[must_use]
+pub fn is_null_payload(json: &[u8]) -> bool {
+    let end = ["}", "null", ":", "\"payload\""]
+        .iter()
+        .try_fold(json, |left, token| {
+            left.trim_ascii_end().strip_suffix(token.as_bytes())
+        });
+    json == b"null" || (end.is_some() && split(json).is_some())
+}
+
 impl ConnectReader {
     /// JSON without the converter's object stays as it is, because `schemas.enable` may change within a topic.
     pub(super) fn open<'a>(&'a mut self, json: &'a [u8]) -> Result<Content<'a>, String> {
@@ -203,7 +214,15 @@ fn avro_type(connect: &Value, records: &mut usize) -> Result<Value, String> {
                 .and_then(Value::as_array)
                 .ok_or("a struct has no `fields`")?;
             let field = |field: &Value| {
-                Ok(json!({ "name": field.get("field"), "type": nullable(Some(field), records)? }))
+                // No reader uses this default. It only tells that a row from before the field has a value too.
+                let is_required = field.get("optional") == Some(&Value::Bool(false));
+                let default = field
+                    .get("default")
+                    .cloned()
+                    .or_else(|| is_required.then_some(Value::Bool(true)));
+                Ok(
+                    json!({ "name": field.get("field"), "type": nullable(Some(field), records)?, "default": default }),
+                )
             };
             let fields = declared.iter().map(field).collect::<Result<_, String>>()?;
             return Ok(record(fields, records));

@@ -9,6 +9,7 @@ use broker_avro::logical::{AnyDecimal, Logical, Unit};
 use broker_avro::schema::{Field, Kind, Name, Schema, Type, TypeId};
 use broker_avro::to_json::{self, quote};
 
+use super::mongodb;
 use crate::columns::{Column, ColumnType, OPERATION};
 use crate::decode::content::{AvroDatum, Content};
 use crate::decode::json::{FieldLookup, checked, lookup, members};
@@ -44,6 +45,7 @@ pub fn source_example(row: &str) -> Option<String> {
         "postgresql" => r#""sequence":"","txId":0,"lsn":0"#,
         "mysql" | "mariadb" => r#""gtid":"","file":"","pos":0,"row":0,"thread":0"#,
         "sqlserver" => r#""change_lsn":"","commit_lsn":"","event_serial_no":0"#,
+        "mongodb" => r#""lsid":"","txnNumber":0,"wallTime":0"#,
         "db2" => r#""change_lsn":"","commit_lsn":"""#,
         "oracle" => r#""txId":"","scn":"","commit_scn":"""#,
         _ => return None,
@@ -97,13 +99,14 @@ impl ChangeReader {
                         row_schema(event.schema).map(Arc::new),
                     )
                 };
-                let schema = self
-                    .schemas
-                    .entry(address)
-                    .or_insert_with(derived)
-                    .1
-                    .as_ref()
-                    .ok_or(NO_EVENT)?;
+                let (_, Some(schema)) = self.schemas.entry(address).or_insert_with(derived) else {
+                    // A document is text, whatever the converter.
+                    let json = content.to_json().map_err(|_| NO_EVENT)?;
+                    row_as_json(json.as_bytes(), &mut self.json)
+                        .filter(|()| mongodb::is_document(&self.json))
+                        .ok_or(NO_EVENT)?;
+                    return Ok(Content::Json(self.json.as_bytes(), None));
+                };
                 self.datum.clear();
                 row_as_avro(event, &mut self.datum)
                     .map_err(|why| format!("not a datum of {}: {why}", event.label()))?;
@@ -127,7 +130,17 @@ fn row_as_json(json: &[u8], out: &mut String) -> Option<()> {
             .map(|(_, value)| *value)
     };
     let (operation, source) = (field("op")?, members(field("source")?.as_bytes())?);
-    let row = field("after").or_else(|| field("before")).unwrap_or("{}");
+    let document;
+    let row = match (field("after"), field("before")) {
+        (Some(row), _) | (None, Some(row)) if !row.starts_with('"') => row,
+        // An update may have only the document before it, which is not its row.
+        (None, Some(_)) if operation == "\"u\"" => "{}",
+        (Some(text), _) | (None, Some(text)) => {
+            document = mongodb::document(text)?;
+            &document
+        }
+        (None, None) => "{}",
+    };
     let inside = row.strip_prefix('{')?.strip_suffix('}')?.trim();
     let time = source
         .iter()

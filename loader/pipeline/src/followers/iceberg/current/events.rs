@@ -4,15 +4,18 @@ use arrow_array::RecordBatch;
 use arrow_schema::ArrowError;
 use futures::TryStreamExt;
 use loader_dataset::layout::RunNumber;
+use loader_rows::columns::source_table::RecordTime;
 use loader_rows::current::{
-    ChangeColumns, Changes, EventOrigin, KeylessDeletes, Truncates, has_key,
+    ChangeColumns, Changes, EventOrigin, KeylessDeletes, Projection, Snapshots, has_key,
 };
 
+use super::findings::MISSING_START;
 use super::spill::EventBuckets;
-use super::steps::Steps;
+use super::steps::{Omissions, Steps};
 use super::{ChangeLog, arrow_failed};
 use crate::error::{Error, refused};
 use crate::followers::iceberg::checksums::ChecksumCheck;
+use crate::followers::iceberg::current_position::{CurrentPosition, EventLoss};
 use crate::followers::iceberg::{TableFile, run_column};
 use crate::job::CurrentConfig;
 
@@ -20,18 +23,25 @@ pub(super) struct Events<'a> {
     columns: &'a ChangeColumns,
     buckets: EventBuckets<'a>,
     pub(super) deletes: KeylessDeletes,
-    /// The deletes that have no key of any kind.
-    pub(super) unmatched_deletes: u64,
+    projection: Option<Projection>,
+    pub(super) snapshots: Snapshots,
+    /// The newest event outside a snapshot.
+    last_change: Option<RecordTime>,
+    /// Those of the steps, and those that the events show.
+    pub(super) omissions: Omissions,
     pub(super) unmarked_tombstones: u64,
+    /// True if a partition of the first load begins with an update or a delete.
+    lacks_insert: bool,
 }
 
 impl<'a> Events<'a> {
     pub(super) async fn read(
         log: &'a ChangeLog<'a>,
         steps: &Steps,
-        truncates: Truncates,
+        position: &CurrentPosition,
     ) -> Result<Self, Error> {
-        let (follower, files) = (log.follower, log.follower.list(&log.state).await?);
+        let follower = log.follower;
+        let files = log.follower.list(&log.state).await?;
         let applied =
             (steps.after > RunNumber(0)).then(|| log.state.sequence_number_through(steps.after));
         let wanted = Vec::from_iter(files.data.values().filter(|file| {
@@ -45,20 +55,23 @@ impl<'a> Events<'a> {
             &follower.engine,
             wanted.iter().map(|file| file.rows).sum(),
         );
-        let (mut events, mut checksums) = (
-            Self {
-                columns: &log.columns,
-                buckets,
-                deletes: KeylessDeletes {
-                    truncates,
-                    ..KeylessDeletes::default()
-                },
-                unmatched_deletes: 0,
-                unmarked_tombstones: 0,
+        let mut events = Self {
+            columns: &log.columns,
+            buckets,
+            deletes: KeylessDeletes {
+                truncates: position.truncates.clone(),
+                complete_snapshots: position.decisions.complete_snapshots.clone(),
+                ..KeylessDeletes::default()
             },
-            ChecksumCheck::default(),
-        );
-        let with_runs = run_column::append_to(log.columns.all.fields());
+            projection: log.projection(steps),
+            snapshots: position.snapshots.clone(),
+            last_change: None,
+            omissions: steps.omissions.clone(),
+            unmarked_tombstones: 0,
+            lacks_insert: false,
+        };
+        let mut checksums = ChecksumCheck::default();
+        let with_runs = run_column::append_to(log.stored.fields());
         for file in wanted {
             let file = TableFile::of(follower, &files, file).await?;
             checksums.require_intact(&follower.place, &file).await?;
@@ -67,37 +80,69 @@ impl<'a> Events<'a> {
                 events.add(&rows, steps)?;
             }
         }
+        events.snapshots.finish(events.last_change);
+        // With a snapshot, that event is rather the first of a partition that was added.
+        if events.lacks_insert
+            && !events.snapshots.replace_loss(0, true)
+            && let Some(run) = steps.first_load
+        {
+            events
+                .omissions
+                .add(MISSING_START, 1, EventLoss::inside(run));
+        }
         Ok(events)
     }
 
     fn add(&mut self, rows: &RecordBatch, steps: &Steps) -> Result<(), Error> {
+        let runs = run_column::runs_of(rows);
+        let projected = self
+            .projection
+            .as_mut()
+            .map(|projection| projection.project(rows))
+            .transpose()
+            .map_err(arrow_failed)?;
+        let rows = projected.as_ref().unwrap_or(rows);
         let headers = self.columns.headers_of(rows).map_err(arrow_failed)?;
-        let (keys, mut origins) = (
-            self.columns.keys_of(rows).map_err(arrow_failed)?,
-            Vec::new(),
-        );
-        for (row, run) in run_column::runs_of(rows).into_iter().enumerate() {
+        let keys = self.columns.keys_of(rows).map_err(arrow_failed)?;
+        let mut origins = Vec::new();
+        for (row, run) in runs.into_iter().enumerate() {
             let found = headers
                 .coordinates(row)
                 .and_then(|at| Some((at, steps.origin_of(run, at)?)));
-            self.unmarked_tombstones += u64::from(
-                found.is_some() && self.columns.is_unmarked_tombstone(rows, &headers, row),
-            );
-            origins.push(match found {
-                None => None,
-                Some(_) if headers.is_truncate(row) => {
-                    self.deletes.truncates.add(&headers, row);
-                    None
-                }
-                Some((_, origin)) if has_key(keys.columns(), row) => Some(origin),
-                Some((_, origin)) if self.columns.is_delete(rows, &headers, row) => {
-                    self.unmatched_deletes +=
-                        u64::from(!self.deletes.tombstones.add(&headers, row, origin));
-                    None
-                }
-                Some((at, _)) => return Err(lacks_key(at)),
-            });
+            let Some((at, origin)) = found else {
+                origins.push(None);
+                continue;
+            };
+            let load = RunNumber(origin.run);
+            self.unmarked_tombstones +=
+                u64::from(self.columns.is_unmarked_tombstone(rows, &headers, row));
+            self.lacks_insert |= steps.first_load == Some(load) && headers.lacks_insert(row);
+            self.last_change = self
+                .last_change
+                .max(self.snapshots.add(&headers, row, origin.run));
+
+            let is_keyed = !headers.is_truncate(row) && has_key(keys.columns(), row);
+            origins.push(is_keyed.then_some(origin));
+            if is_keyed {
+                continue;
+            }
+            if headers.is_truncate(row) {
+                self.deletes.truncates.add(&headers, row);
+            } else if self.columns.is_delete(rows, &headers, row) {
+                let is_unmatched = !self.deletes.tombstones.add(&headers, row, origin);
+                self.omissions.add(
+                    "deletes_without_a_key",
+                    is_unmatched.into(),
+                    EventLoss::inside(load),
+                );
+            } else if self.projection.is_some() {
+                self.omissions
+                    .add("events_without_a_key", 1, EventLoss::inside(load));
+            } else {
+                return Err(lacks_key(at));
+            }
         }
+
         if self.deletes.tombstones.bytes() > self.buckets.max_bytes {
             return Err(refused(
                 "the tombstones without the columns of `current.key` exceed a quarter of the memory",

@@ -1,6 +1,6 @@
 //! Reads a current-state table for `status`, `verify` and `sql`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
@@ -8,20 +8,23 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_iceberg::listing::manifests;
-use loader_rows::current::{Truncates, hash_rows};
+use loader_rows::current::hash_rows;
 use serde::Serialize;
 
+use super::change_log::{ChangeLog, NumberedSchema};
 use super::events::Events;
+use super::findings::describe_omission;
 use super::steps::Steps;
 use super::{CurrentTable, arrow_failed};
 use crate::error::{Error, chain, refused};
 use crate::followers::DatasetHead;
+use crate::followers::iceberg::current_position::UserDecisions;
+use crate::followers::iceberg::follower::TableState;
 use crate::followers::iceberg::{IcebergContext, TableContents, TableFile, checksums};
 
 /// The remedy for any fault of the table.
 pub(crate) const REBUILD: &str =
     "`logferry maintain JOB --rebuild-current` computes it again from the change log";
-pub(super) const UNAVAILABLE_VALUES: &str = "unavailable_values";
 
 /// The state of a current-state table.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -39,6 +42,10 @@ pub struct CurrentStatus {
     pub pending_since_ms: Option<i64>,
     /// Counts the reasons for which its rows may differ from their source.
     pub omissions: BTreeMap<String, u64>,
+    /// Describes each of them, with its remedy.
+    pub findings: Vec<String>,
+    /// True if there are findings and the table follows its source's schema, so that the checks fail.
+    pub alert: bool,
     /// The reason that its rows cannot be trusted or read.
     pub error: Option<String>,
 }
@@ -52,23 +59,11 @@ impl CurrentStatus {
                 self.run.next().directory()
             )
         });
-        self.error.clone().into_iter().chain(waiting).chain(
-            self.omissions
-                .iter()
-                .map(|(kind, count)| describe_omission(kind, *count)),
-        )
-    }
-}
-
-pub(super) fn describe_omission(kind: &str, count: u64) -> String {
-    match kind {
-        UNAVAILABLE_VALUES => format!(
-            "large values that were stored as null, because no event of their key had them: {count}; `replica identity full` prevents that"
-        ),
-        _ => format!(
-            "rows may be missing or outdated because of {}: {count}",
-            kind.replace('_', " ")
-        ),
+        self.error
+            .clone()
+            .into_iter()
+            .chain(waiting)
+            .chain(self.findings.iter().cloned())
     }
 }
 
@@ -145,14 +140,12 @@ impl CurrentTable<'_> {
             .open_if_any()
             .await?
             .filter(|state| state.position.snapshot_id.is_some());
-        let (state, log) = state
-            .zip(self.open_log().await?)
-            .ok_or_else(|| faulty("it is not built yet".to_owned()))?;
+        let unbuilt = || faulty("it is not built yet".to_owned());
+        let state = state.ok_or_else(unbuilt)?;
+        let log = self.open_log(state.metadata()).await?.ok_or_else(unbuilt)?;
         let position = state.position.current.clone().unwrap_or_default();
-        (status.run, status.pending_runs) = (
-            state.position.run,
-            newest.0.saturating_sub(state.position.run.0),
-        );
+        status.run = state.position.run;
+        status.pending_runs = newest.0.saturating_sub(state.position.run.0);
         if status.pending_runs > 0 {
             status.pending_since_ms = Some(
                 read_manifest(&self.table.place, status.run.next())
@@ -169,27 +162,40 @@ impl CurrentTable<'_> {
                 .sum::<u64>()
         };
         status.rows = rows(false).saturating_sub(rows(true));
-        if !log.continues(&position) {
+        if !log.continues(&position, state.metadata()) {
             return Err(faulty(
-                "its rows, its key or the past of its change log were changed since the last load"
+                "its rows, its columns, its key or the past of its change log were changed since the last load"
                     .to_owned(),
             ));
         }
-        status.omissions = position.omissions;
+        for finding in self.findings(&position) {
+            *status.omissions.entry(finding.kind).or_default() += finding.count;
+            status.findings.push(finding.text);
+        }
+        status.alert = position.columns.is_some() && !status.findings.is_empty();
         if log.state.position.has_foreign_deletes || log.state.position.expired_before_ms.is_some()
         {
-            status
-                .omissions
-                .insert("deletions_from_the_change_log".to_owned(), 1);
+            let kind = "deletions_from_the_change_log";
+            status.omissions.insert(kind.to_owned(), 1);
+            status.findings.push(describe_omission(kind, 1));
         }
-        if !compares_rows {
-            return Ok(());
+        if compares_rows {
+            self.compare_rows(status, &state, &log, &position.decisions)
+                .await?;
         }
-        let (mut found, mut expected, files) = (
-            RowDigest::default(),
-            RowDigest::default(),
-            self.table.list(&state).await?,
-        );
+        Ok(())
+    }
+
+    async fn compare_rows(
+        &self,
+        status: &mut CurrentStatus,
+        state: &TableState,
+        log: &ChangeLog<'_>,
+        decisions: &UserDecisions,
+    ) -> Result<(), Error> {
+        let mut found = RowDigest::default();
+        let mut expected = RowDigest::default();
+        let files = self.table.list(state).await?;
         for file in files.data.values() {
             let file = TableFile::of(&self.table, &files, file).await?;
             let mut batches = file.rows(&log.columns.all).await.map_err(read_failed)?;
@@ -201,7 +207,7 @@ impl CurrentTable<'_> {
             }
         }
         let steps = Steps::read(&self.table.place, RunNumber(0), status.run).await?;
-        let mut events = Events::read(&log, &steps, Truncates::default()).await?;
+        let mut events = Events::read(log, &steps, &steps.start_of_rebuild(decisions)).await?;
         while let Some(mut changes) = events.next_pass()? {
             while let Some(rows) = changes.next_rows().map_err(arrow_failed)? {
                 expected.add(&rows);
@@ -217,16 +223,39 @@ impl CurrentTable<'_> {
         }
     }
 
-    /// Lists the table for a query.
-    pub(crate) async fn contents(&self, newest: &Manifest) -> Result<TableContents, Error> {
-        if self.table.open_if_any().await?.is_none() {
+    /// Lists the table for a query that filters by some columns. Its last run has the columns of this table.
+    pub(crate) async fn contents(
+        &mut self,
+        newest: &Manifest,
+        filtered: &HashSet<String>,
+    ) -> Result<TableContents, Error> {
+        let Some(state) = self.table.open_if_any().await? else {
             return Err(refused(
                 format!("the table {} does not exist yet", self.table.name()),
                 "run `logferry load JOB`",
             ));
+        };
+        let mut last = newest.clone();
+        last.schema.source_table = None;
+        if let Some(own) = state
+            .position
+            .current
+            .as_ref()
+            .and_then(|position| position.columns.as_ref())
+        {
+            last.schema = match own.run == newest.number {
+                true => newest.schema.present(),
+                false => read_manifest(&self.table.place, own.run)
+                    .await?
+                    .schema
+                    .present(),
+            };
+            last.table.get_or_insert_default().field_ids =
+                NumberedSchema::of(&last.schema, state.metadata())?.field_ids();
         }
+        self.table.keep_bounds(&last, filtered);
         let mut contents = self.table.contents(newest).await?;
-        contents.last_run = Some(newest.clone());
+        contents.last_run = Some(last);
         Ok(contents)
     }
 }

@@ -8,7 +8,9 @@ use loader_dataset::data_file::FileOutput;
 use loader_iceberg::deletes;
 use loader_iceberg::listing::LiveFiles;
 use loader_iceberg::snapshot::SnapshotChange;
-use loader_rows::current::{ChangeColumns, Changes, EventOrigin, KeylessDeletes};
+use loader_rows::current::{
+    ChangeColumns, Changes, DoubtCounter, EventOrigin, KeylessDeletes, RowDoubt,
+};
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
@@ -67,8 +69,11 @@ impl<'a> TableUpdate<'a> {
                 has_changed: false,
             });
         }
+        // The same commit gives the table these columns.
+        let mut writer = Rewriter::new(follower, state, writer)?;
+        writer.schema = Arc::clone(&columns.all);
         let output = NewFiles {
-            writer: Rewriter::new(follower, state, writer)?,
+            writer,
             open: None,
             max_bytes: follower.config.file_bytes.0,
             spec_id: spec.spec_id,
@@ -103,7 +108,11 @@ impl<'a> TableUpdate<'a> {
         Ok(())
     }
 
-    pub(super) async fn apply(&mut self, changes: &mut Changes<'_>) -> Result<(), Error> {
+    pub(super) async fn apply(
+        &mut self,
+        changes: &mut Changes<'_>,
+        doubts: &mut DoubtCounter<'_>,
+    ) -> Result<(), Error> {
         for stored in &mut self.stored {
             let replaced = stored.hide_replaced(self.columns, changes).await?;
             let inherited =
@@ -130,14 +139,41 @@ impl<'a> TableUpdate<'a> {
                     let here =
                         Vec::from_iter(here.iter().map(|(position, key)| (position - start, *key)));
                     self.output
-                        .write(&changes.inherit(&rows, &here).map_err(arrow_failed)?)
+                        .write(
+                            &changes.inherit(&rows, &here).map_err(arrow_failed)?,
+                            doubts,
+                        )
                         .await?;
                 }
                 (left, start) = (later, start + rows.num_rows());
             }
         }
         while let Some(rows) = changes.next_rows().map_err(arrow_failed)? {
-            self.output.write(&rows).await?;
+            self.output.write(&rows, doubts).await?;
+        }
+        Ok(())
+    }
+
+    /// Counts the doubts of the stored rows that stay, which had the `earlier` ones.
+    pub(super) async fn count_kept_rows(
+        &mut self,
+        earlier: &[(RowDoubt, u64)],
+        doubts: &mut DoubtCounter<'_>,
+    ) -> Result<(), Error> {
+        let wanted = doubts.needed_columns(earlier);
+        for stored in self
+            .stored
+            .iter()
+            .filter(|stored| stored.hidden.len() < stored.file.live.rows)
+        {
+            let mut batches = stored
+                .file
+                .filtered_rows(&wanted, &stored.hidden, None)
+                .await
+                .map_err(read_failed)?;
+            while let Some(rows) = batches.try_next().await.map_err(read_failed)? {
+                doubts.add(&rows).map_err(arrow_failed)?;
+            }
         }
         Ok(())
     }
@@ -219,7 +255,12 @@ impl StoredRows {
 }
 
 impl NewFiles<'_> {
-    async fn write(&mut self, rows: &RecordBatch) -> Result<(), Error> {
+    async fn write(
+        &mut self,
+        rows: &RecordBatch,
+        doubts: &mut DoubtCounter<'_>,
+    ) -> Result<(), Error> {
+        doubts.add(rows).map_err(arrow_failed)?;
         let output = match &mut self.open {
             Some(output) => output,
             none => none.insert(self.writer.create().await?),

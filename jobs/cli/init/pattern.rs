@@ -1,0 +1,151 @@
+//! A job for a pattern of topics, such as those of a database.
+
+use broker_client::ClientConfig;
+use broker_client::protocol::ids::TopicName;
+use loader_pipeline::job::JobConfig;
+use loader_pipeline::job::placeholders::placeholder;
+use loader_pipeline::run::targets::at_source;
+use loader_pipeline::source::infer;
+
+use super::policies::Policies;
+use super::topic::TopicSettings;
+use super::{Draft, Init, format_keys, job_text};
+use crate::cli::columns::quoted;
+use crate::cli::warn;
+use crate::failure::Failure;
+use crate::text::counted;
+
+impl Init {
+    pub(super) async fn draft_for_pattern(
+        &self,
+        config: &ClientConfig,
+        mut job: JobConfig,
+    ) -> Result<Draft, Failure> {
+        if placeholder(&job).is_none() {
+            job.output.dataset = format!("{}/{{topic}}", job.output.dataset.trim_end_matches('/'));
+        }
+        let session = loader_job::Job::from(job.clone()).session();
+        let topics = Vec::from_iter(
+            at_source(&session)
+                .await?
+                .found
+                .into_iter()
+                .flat_map(|target| target.topics),
+        );
+        if topics.is_empty() {
+            return Err(loader_job::unmatched(&self.topic));
+        }
+
+        let client = session.client().await?;
+        let mut found = Vec::new();
+        for topic in &topics {
+            match TopicSettings::find(&client, job.clone(), topic, self.records.format()).await {
+                Ok(own) => found.push((topic, own)),
+                Err(failure) if failure.exit() == loader_job::Exit::Usage => warn(&format!(
+                    "{topic} gets no settings of its own; unless it is empty, give it some, or list it in `source.exclude`: {}",
+                    failure.line()
+                )),
+                Err(failure) => return Err(failure),
+            }
+        }
+
+        let is_database = self.adopt_database(&mut job, &mut found);
+        let mut overrides = String::new();
+        let mut preview = Vec::new();
+        for (topic, own) in &found {
+            for warning in &own.policies.warnings {
+                warn(&format!("{topic}: {warning}"));
+            }
+            if own.lacks_keys {
+                warn(&format!(
+                    "{topic} has no keys, and keeps only its log; if columns identify a row, name them as `key` in `[overrides.\"{topic}\".current]`"
+                ));
+            }
+            if !is_database || format_keys(&own.job.records) != format_keys(&job.records) {
+                overrides += &override_text(topic, own);
+            }
+            preview.extend(own.preview.last().map(|line| format!("{topic}: {line}")));
+        }
+        let excluded = topics
+            .iter()
+            .filter(|topic| job.source.exclude.iter().any(|name| name == topic.as_str()))
+            .count();
+
+        // Later topics probably have the format that all present ones share.
+        found.dedup_by_key(|(_, own)| format_keys(&own.job.records));
+        if let [(_, shared)] = &found[..] {
+            job.records = shared.job.records.clone();
+        }
+        let policies = Policies::of(&infer::JobProposal::default(), &job, 0);
+        let text = job_text(
+            config,
+            &job,
+            "# Loads infer the columns of each topic, also of a new one. `[overrides]` has the settings of single topics.",
+            &policies,
+        );
+        Ok(Draft {
+            text: text + &overrides,
+            contents: counted(topics.len() - excluded, "topic"),
+            preview,
+        })
+    }
+
+    /// Gives the job the settings of a database's tables, if there are any, and excludes the other topics.
+    fn adopt_database(
+        &self,
+        job: &mut JobConfig,
+        found: &mut Vec<(&TopicName, TopicSettings)>,
+    ) -> bool {
+        // Beside Debezium's events, the connector's own topics have at most Connect's envelope.
+        let tables = found
+            .iter()
+            .map(|(_, own)| own)
+            .filter(|own| own.follows_schema());
+        let Some(model) = tables.max_by_key(|own| (own.job.records.envelope, !own.lacks_keys))
+        else {
+            return false;
+        };
+        job.records = model.job.records.clone();
+        job.current.clone_from(&model.job.current);
+
+        // This topic appears only with the first transaction.
+        if let Some(prefix) = self
+            .topic
+            .strip_suffix(".*")
+            .filter(|prefix| !prefix.contains(['.', '*', '?']))
+        {
+            job.source.exclude.push(format!("{prefix}.transaction"));
+        }
+        found.retain(|(topic, own)| {
+if job.source.exclude.contains(&topic.to_string()) { return false; }
+let is_table = own.job.records.envelope == job.records.envelope;
+if !is_table {
+warn(&format!("{topic} does not have the events of a table; the job lists it in `source.exclude`"));
+job.source.exclude.push(topic.to_string());
+}
+is_table
+});
+        true
+    }
+}
+
+/// Returns the tables of `[overrides]` for one topic.
+fn override_text(topic: &TopicName, own: &TopicSettings) -> String {
+    let Policies {
+        time_column,
+        window,
+        other_times,
+        records,
+        limits,
+        ..
+    } = &own.policies;
+    let table = format!("[overrides.{}.", quoted(topic.as_str()));
+    let format = format_keys(&own.job.records);
+    let limits = limits.replacen('[', &table, 1);
+    let current = if own.lacks_keys && !own.follows_schema() {
+        format!("\n{table}current]\nlog_only = true")
+    } else {
+        String::new()
+    };
+    format!("\n\n{table}grouping]\nevent_time = [{time_column}\"record timestamp\"]\n{window}{other_times}\n{table}records]\n{format}{records}{limits}{current}").trim_end().to_owned()
+}

@@ -1,0 +1,288 @@
+//! Finds the definitions of a table in samples of its change events. This module is internal to logferry.
+
+mod json_types;
+mod timeline;
+
+use std::sync::Arc;
+
+use broker_avro::schema::{Field, Kind, Schema};
+use broker_protocol::record::Record;
+
+use self::json_types::JsonTypes;
+use self::timeline::Timeline;
+use crate::columns::avro::{AvroColumns, NoColumns, root_records};
+use crate::columns::source_table::types::common;
+use crate::columns::source_table::{
+    RecordTime, SourceColumn, SourceKey, SourceTable, TableDefinition,
+};
+use crate::columns::{
+    ColumnType, KEY_FIELD, MAX_INFERRED_COLUMNS, OPERATION, TableSchema, with_key,
+};
+use crate::current::{DELETE, TRUNCATE, position_in};
+use crate::decode::json::{FieldLookup, lookup, members};
+use crate::decode::{
+    Decoder, RecordPart, Refusal, RowSchema, SOURCE, change_columns, is_document, is_null_payload,
+    source_example,
+};
+
+/// The evidence of the records so far.
+#[derive(Debug, Default)]
+pub struct SourceSurvey {
+    rows: Timeline<RowFields>,
+    /// The fields of the keys; `None` for a record without one.
+    keys: Timeline<Option<Vec<String>>>,
+    row_types: JsonTypes,
+    key_types: JsonTypes,
+    /// Unknown until an event without a schema.
+    has_documents: Option<bool>,
+}
+
+#[derive(Debug)]
+enum RowFields {
+    Typed(Arc<Schema>),
+    /// Without a schema, a row still names its null columns.
+    Named(Vec<String>),
+    /// Those of a document, or of a delete without a schema. It may lack some.
+    Partial,
+}
+
+impl PartialEq for RowFields {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Typed(one), Self::Typed(other)) => Arc::ptr_eq(one, other),
+            (Self::Named(one), Self::Named(other)) => one == other,
+            (one, other) => matches!((one, other), (Self::Partial, Self::Partial)),
+        }
+    }
+}
+
+fn names_in(json: &str) -> Vec<String> {
+    members(json.as_bytes())
+        .into_iter()
+        .flatten()
+        .map(|(name, _)| name.into_owned())
+        .collect()
+}
+
+fn has_operation(row: &str, wanted: &[&str]) -> bool {
+    matches!(lookup(row, OPERATION), FieldLookup::Found(found) if wanted.contains(&found.trim_matches('"')))
+}
+
+impl SourceSurvey {
+    /// Takes the next record, with decoders that render its value and its key.
+    pub fn add(
+        &mut self,
+        record: &Record<'_>,
+        values: &mut Decoder,
+        keys: Option<&mut Decoder>,
+    ) -> Result<(), Refusal> {
+        let time = RecordTime {
+            timestamp_ms: record.timestamp,
+            offset: record.offset,
+        };
+        let value = RecordPart::Value
+            .of(record)
+            .filter(|value| !is_null_payload(value.bytes));
+        let position = |values: &mut Decoder| position_in(&values.render(value?).ok()?);
+
+        if let Some(value) = value {
+            let fields = match values.row_schema(value)? {
+                Some(RowSchema::Avro(schema)) => RowFields::Typed(schema),
+                _ => self.add_json(time, &values.render(value)?),
+            };
+            self.rows.add(time, fields, || position(values));
+        }
+
+        let Some(keys) = keys else { return Ok(()) };
+        let key = RecordPart::Key
+            .of(record)
+            .filter(|key| !is_null_payload(key.bytes));
+        if let Some(key) = key {
+            let json = keys.render(key)?;
+            self.key_types.add(time, &with_key(&json));
+            self.keys
+                .add(time, Some(names_in(&json)), || position(values));
+        } else if let Some(value) = value
+            && !has_operation(&values.render(value)?, &[TRUNCATE])
+        {
+            self.keys.add(time, None, || position(values));
+        }
+        Ok(())
+    }
+
+    fn add_json(&mut self, time: RecordTime, row: &str) -> RowFields {
+        self.row_types.add(time, row);
+        if self.has_documents.is_none()
+            && let Some(example) = source_example(row)
+        {
+            self.row_types.add_example(&example);
+        }
+        if *self.has_documents.get_or_insert_with(|| is_document(row)) {
+            self.row_types.note_dates(row);
+            return RowFields::Partial;
+        }
+        match has_operation(row, &[DELETE, TRUNCATE]) {
+            true => RowFields::Partial,
+            false => RowFields::Named(names_in(row)),
+        }
+    }
+
+    /// Returns true if no record has had a row.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Gives a change log the definitions that were found. `log` has the columns, units and rules of its last run.
+    pub fn apply(
+        &self,
+        log: &mut TableSchema,
+        partition_keys: &[&str],
+        hashes_keys: bool,
+    ) -> Result<(), NoColumns> {
+        let mut table = log
+            .source_table
+            .take()
+            .unwrap_or_else(|| SourceTable::of_log(log).into());
+        table.has_new_key = false;
+        table.has_documents |= self.has_documents == Some(true);
+        let known_ms = table.changed_at_ms;
+        let is_late = |time: &RecordTime| Some(time.timestamp_ms) < known_ms;
+
+        let mut has_rows = !table.columns.is_empty();
+        for (_, fields) in self
+            .keys
+            .in_order()
+            .into_iter()
+            .filter(|(time, _)| !is_late(time))
+        {
+            table.set_key(
+                fields
+                    .as_ref()
+                    .map(|fields| self.key_type(&table.key, fields)),
+                has_rows,
+                hashes_keys,
+            );
+            has_rows = true;
+        }
+
+        // The log also gets the columns that came and went within the samples.
+        let mut sources: Vec<SourceColumn> = Vec::new();
+        let mut schemas = Vec::new();
+        let mut last = None;
+        for (time, fields) in self
+            .rows
+            .in_order()
+            .into_iter()
+            .filter(|(time, _)| !is_late(time))
+        {
+            if last.replace(fields) == Some(fields) {
+                continue;
+            }
+            if let RowFields::Typed(schema) = fields {
+                schemas.push(&**schema);
+            }
+            table.redefine(&self.definition(fields, &table)?, time);
+            sources.retain(|source| table.column(&source.field).is_none());
+            sources.splice(0..0, table.columns.iter().cloned());
+        }
+        if let SourceKey::Present(key_type) = &table.key {
+            sources.push(SourceColumn::new(KEY_FIELD, Some(key_type.clone())));
+        }
+
+        log.follow(&sources, partition_keys);
+        log.adopt_units(&log.units_in(schemas.pop()));
+        log.source_table = Some(table);
+        Ok(())
+    }
+
+    fn key_type(&self, old: &SourceKey, fields: &[String]) -> ColumnType {
+        let old = match old {
+            SourceKey::Present(old) => Some(old),
+            SourceKey::Absent | SourceKey::Dropped => None,
+        };
+        self.key_types.of_key(old, fields)
+    }
+
+    fn definition(
+        &self,
+        fields: &RowFields,
+        table: &SourceTable,
+    ) -> Result<TableDefinition, NoColumns> {
+        let names = match fields {
+            RowFields::Typed(schema) => return typed_definition(schema, table),
+            RowFields::Named(names) => names.clone(),
+            RowFields::Partial => {
+                let takes_new = table.has_documents || table.columns.is_empty();
+                let new = self
+                    .row_types
+                    .fields()
+                    .filter(|field| takes_new && table.column(field).is_none());
+                table
+                    .columns
+                    .iter()
+                    .map(|column| column.field.clone())
+                    .chain(new)
+                    .take(MAX_INFERRED_COLUMNS - 1)
+                    .collect()
+            }
+        };
+        let mut columns = self.row_types.of_columns(&names, table);
+        for own in change_columns() {
+            if let Some(column) = columns.iter_mut().find(|column| column.field == own.name) {
+                column.column_type = Some(own.column_type);
+            }
+        }
+        Ok(TableDefinition {
+            columns,
+            ..TableDefinition::default()
+        })
+    }
+}
+
+fn typed_definition(schema: &Schema, table: &SourceTable) -> Result<TableDefinition, NoColumns> {
+    let mut found = AvroColumns::default();
+    found.read_zoned_times();
+    found.add(schema, &[])?;
+    let mut typed = found.replacing(&TableSchema::default(), []);
+    typed.limit_to_microseconds();
+    let units = typed.units_in([schema]);
+
+    let mut definition = TableDefinition::default();
+    for column in &typed.columns {
+        let field = column.json_key();
+        // An upgrade of the connector changes the fields of its `source`.
+        let earlier = table
+            .column(field)
+            .filter(|_| field == SOURCE)
+            .and_then(|earlier| earlier.column_type.as_ref());
+        let column_type = earlier
+            .and_then(|earlier| common(earlier, &column.column_type))
+            .unwrap_or_else(|| column.column_type.clone());
+        definition.columns.push(SourceColumn {
+            unit: units.get(&column.name).copied(),
+            ..SourceColumn::new(field, Some(column_type))
+        });
+    }
+
+    let is_filled = |field: &&Field| {
+        let is_required = schema
+            .branches(&field.type_id)
+            .iter()
+            .all(|id| !matches!(schema.get(*id).kind, Kind::Null));
+        is_required
+            || field
+                .default
+                .as_ref()
+                .is_some_and(|default| !default.is_null())
+    };
+    let fields = root_records(schema)
+        .into_iter()
+        .flatten()
+        .flat_map(|id| schema.get(id).kind.fields());
+    definition.filled = fields
+        .filter(is_filled)
+        .map(|field| field.name.clone())
+        .collect();
+    Ok(definition)
+}
