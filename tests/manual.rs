@@ -153,6 +153,7 @@ fn the_page_of_the_job_file_names_every_key() {
         "file_order",
         "inferred_despite_table",
         "connect_types",
+        "source_table",
         "operation",
         "paths",
         "privacy",

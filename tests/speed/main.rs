@@ -91,7 +91,7 @@ enum Part {
         #[arg(long, value_name = "FILE")]
         earlier: Option<PathBuf>,
     },
-    /// A file of JSON lines to Parquet, beside an earlier build. Runs only by name.
+    /// A file of JSON lines to Parquet, beside an earlier build and `convert --reshape`. Runs only by name.
     File(loads::files::Options),
     /// Nested JSON to Parquet, beside two file readers. Runs only by name.
     Nested {

@@ -4,7 +4,7 @@ mod current;
 mod sink;
 mod year;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -25,6 +25,9 @@ pub(crate) struct Options {
     /// Days of hourly loads.
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u64).range(2..))]
     days: u64,
+    /// Compares `current` with this earlier build of logferry instead.
+    #[arg(long, value_name = "FILE")]
+    earlier: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -36,7 +39,10 @@ enum Measurement {
 
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     if options.only == Some(Measurement::Current) {
-        return current::run(rounds);
+        return match &options.earlier {
+            Some(earlier) => current::compare_builds(earlier, rounds),
+            None => current::run(rounds),
+        };
     }
     if options.only != Some(Measurement::Year) {
         sink::run(options.records, options.bucket, rounds)?;

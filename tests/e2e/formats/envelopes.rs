@@ -60,6 +60,14 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from ({sys.argv[3]}) order by
 
 pub(super) const TOPICS: [&str; 3] = ["json", "avro", "schemaless"];
 
+/// Returns the connector's settings, separated by spaces.
+pub(super) fn postgres_connector(port: u16) -> String {
+    format!(
+        "connector.class=io.debezium.connector.postgresql.PostgresConnector plugin.name=pgoutput database.hostname=127.0.0.1 \
+         database.port={port} database.user=postgres database.dbname=postgres signal.data.collection=public.signals"
+    )
+}
+
 /// Debezium on the table `items`. It writes each event to all [`TOPICS`].
 pub(super) struct Capture {
     engine: Process,
@@ -85,10 +93,12 @@ impl Capture {
             .unwrap();
         let (mut java, classes) = java_program("Capture");
         java.args([
-            &database.port().to_string(),
             &world.broker.address,
             &world.url(),
-        ]);
+            &TOPICS.join(","),
+            "table.include.list=public.items",
+        ])
+        .args(postgres_connector(database.port()).split(' '));
         let engine = Process::start("debezium", &java, &classes.path().join("log")).unwrap();
         Self {
             engine,
@@ -103,7 +113,7 @@ impl Capture {
             Ok(engine
                 .output()?
                 .lines()
-                .filter(|line| *line == "sent")
+                .filter(|line| line.starts_with("sent items"))
                 .count()
                 == events)
         };

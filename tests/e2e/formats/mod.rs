@@ -5,6 +5,7 @@
 //! | `protobuf` | generated schemas against Google's library; files, framing and bad records |
 //! | `registry` | Confluent's three serializers through three versions; verdicts on compatibility |
 //! | `envelopes` | Debezium on PostgreSQL; Connect's JSON |
+//! | `databases` | whole databases as current-state tables, while their tables are altered |
 //! | `converters` | the logical types of Connect and Debezium through each converter |
 //! | `finer_times` | times with more digits than their column |
 //! | `lines` | access logs, syslog, patterns and delimited values |
@@ -16,6 +17,7 @@
 
 mod converters;
 mod current_state;
+mod databases;
 mod envelopes;
 mod finer_times;
 mod lines;
@@ -98,7 +100,11 @@ fn program(name: &str) -> PathBuf {
 
 /// Compiles a program against Debezium and Connect. The command needs the returned classes.
 fn java_program(name: &str) -> (Command, TempDir) {
-    let jars = test_support::jars::DEBEZIUM.fetch().unwrap();
+    java_program_with(name, test_support::jars::DEBEZIUM)
+}
+
+fn java_program_with(name: &str, jars: test_support::jars::Jars) -> (Command, TempDir) {
+    let jars = jars.fetch().unwrap();
     let classes =
         test_support::compile_java_strictly(&program(&format!("{name}.java")), &jars).unwrap();
     let mut java = test_support::java(

@@ -187,11 +187,15 @@ impl OurBroker {
 
     /// Produces lines of the form `KEY|VALUE` to the topic `t`. An empty key or value is null.
     pub(crate) fn add_keyed(&self, partition: u64, lines: &[impl ToString]) {
+        self.add_keyed_to("t", partition, lines);
+    }
+
+    pub(crate) fn add_keyed_to(&self, topic: &str, partition: u64, lines: &[impl ToString]) {
         let mut kcat = Command::new("kcat");
         kcat.args([
             "-PZK|",
             "-t",
-            "t",
+            topic,
             "-b",
             &self.address,
             "-p",

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::{Python, jars};
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/tables/programs");
-const READERS: [&str; 3] = [
+pub(crate) const READERS: [&str; 3] = [
     "pyiceberg[hive,pyiceberg-core]==0.12.0",
     "pyarrow==26.0.1",
     "duckdb==2.0.1",
@@ -45,7 +45,7 @@ pub(crate) struct LineClient {
 }
 
 impl LineClient {
-    fn start(command: &mut Command) -> Self {
+    pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -68,7 +68,7 @@ impl LineClient {
         )
     }
 
-    fn ask(&mut self, question: &Value) -> Value {
+    pub(crate) fn ask(&mut self, question: &Value) -> Value {
         writeln!(self.child.stdin.as_ref().unwrap(), "{question}").unwrap();
         let mut line = String::new();
         self.answers.read_line(&mut line).unwrap();

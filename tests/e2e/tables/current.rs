@@ -1,5 +1,9 @@
 //! Current-state tables. Each rule is in docs/internals/current-protocol.md.
 
+mod alterations;
+mod connectors;
+mod snapshots;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -19,6 +23,26 @@ const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 fn fixture(more: &str) -> Fixture {
     Fixture::new(&[SHORT_LEASE, TABLE, CURRENT, more].concat())
+}
+
+const FOLLOWING: &str =
+    "follow_schema = true\n[records]\nenvelope = 'debezium'\nkey_format = 'json'\n";
+
+/// Returns an event without a schema. `source` is added to the usual fields.
+fn event(operation: &str, key: &Value, row: &Value, source: &Value) -> String {
+    let mut all = json!({"connector": "postgresql", "ts_ms": 1, "snapshot": "false", "db": "shop"});
+    all.as_object_mut()
+        .unwrap()
+        .extend(source.as_object().cloned().unwrap_or_default());
+    let key = if key.is_null() {
+        String::new()
+    } else {
+        key.to_string()
+    };
+    format!(
+        "{key}|{}",
+        json!({"op": operation, if operation == "d" { "before" } else { "after" }: row, "source": all})
+    )
 }
 
 fn row(id: u64, text: &str) -> String {
@@ -62,6 +86,36 @@ impl Fixture {
     fn load_keyed(&self, lines: &[String]) {
         self.broker.add_keyed(0, lines);
         self.job.load().expect(0);
+    }
+
+    /// Loads, and asserts the findings and that all three checks agree on them.
+    #[track_caller]
+    fn load_finding(&self, lines: &[String], omissions: &Value) {
+        self.broker.add_keyed(0, lines);
+        let loaded = self.job.load();
+        assert_eq!(
+            self.job.status()["current"]["omissions"],
+            *omissions,
+            "{}",
+            loaded.stderr
+        );
+        let (code, verdict) = if *omissions == json!({}) {
+            (0, 0)
+        } else {
+            (76, 2)
+        };
+        loaded.expect(code);
+        self.run("verify", &[]).expect(code);
+        assert_eq!(
+            self.job
+                .command("status")
+                .arg("--max-age=1h")
+                .output()
+                .unwrap()
+                .status
+                .code(),
+            Some(verdict)
+        );
     }
 
     fn grow(&self, partitions: u64) {

@@ -86,5 +86,6 @@ pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
     let names = builds.map(|(name, _)| name);
     Rounds::of(&names, &costs, |cost| cost.per_cpu_second(records))
         .print("load", "records/CPU s")?;
-    Rounds::of(&names, &costs, Cost::megabytes).print("load", "MB at the peak")
+    Rounds::of(&names, &costs, Cost::megabytes).print("load", "MB at the peak")?;
+    super::reshape::run(address, scratch.path(), rounds)
 }

@@ -8,6 +8,7 @@ pub(crate) mod files;
 pub(crate) mod formats;
 pub(crate) mod nested;
 pub(crate) mod network;
+mod reshape;
 mod spark;
 pub(crate) mod threads;
 

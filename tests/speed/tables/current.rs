@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use test_support::{Python, Scratch, jars, probe};
 
 use super::command;
-use crate::cost::{Cost, cost, output};
-use crate::peers::Peer;
+use crate::cost::{Cost, cost, output, take_turns};
+use crate::peers::{Peer, logferry};
 use crate::rounds::Rounds;
 
 const CHANGES: u64 = 20_000;
@@ -84,7 +84,7 @@ fn compare(
         ),
     )?;
     let load = |version, ids: &mut dyn Iterator<Item = u64>| {
-        write_items(&directory.join("items.json"), version, ids)?;
+        write_items(&directory.join("items.json"), version, ids, false)?;
         output(&mut command(
             directory,
             &[
@@ -110,10 +110,7 @@ fn compare(
         "create or replace table c.spark.items {properties} as from {ours}"
     ))?;
     for version in (1..).take(WARM_UP_ROUNDS + rounds) {
-        let loaded = load(
-            version,
-            &mut (0..CHANGES).map(|n| (version * CHANGES + n) * 7_919 % rows),
-        )?;
+        let loaded = load(version, &mut changed_ids(version, rows))?;
         sql(&format!(
             "create or replace table c.spark.changes using iceberg as select * from c.d{rows}._iceberg where version = {version}"
         ))?;
@@ -135,15 +132,94 @@ fn compare(
     cost(&command(directory, &["maintain", "job.toml"]))?.print(&title, "logferry", "maintain")
 }
 
-fn write_items(path: &Path, version: u64, ids: &mut dyn Iterator<Item = u64>) -> Result<()> {
+/// Gives each build the job of its own `init`, for plain records and for Debezium's events.
+pub(super) fn compare_builds(earlier: &Path, rounds: usize) -> Result<()> {
+    const ROWS: u64 = 1_000_000;
+    let earlier = earlier.canonicalize()?;
+    for (title, is_event) in [("keyed records", false), ("change events", true)] {
+        let scratch = Scratch::new("logferry-speed-")?;
+        let broker = Peer::ours()?;
+        broker.create_topic("items", 6)?;
+        let produce = |version, ids: &mut dyn Iterator<Item = u64>| {
+            write_items(&scratch.path().join("items.json"), version, ids, is_event)?;
+            output(&mut command(
+                scratch.path(),
+                &[
+                    "produce",
+                    "items",
+                    "-fitems.json",
+                    "--key-separator= ",
+                    "-b",
+                    &broker.address,
+                ],
+            ))
+        };
+        produce(0, &mut (0..ROWS))?;
+
+        let mut loads = [
+            ("this build", logferry()),
+            ("earlier build", Command::new(&earlier)),
+        ];
+        for (name, load) in &mut loads {
+            let directory = scratch.path().join(&name);
+            fs::create_dir(&directory)?;
+            output(
+                Command::new(load.get_program())
+                    .args(["init", "items", "--current", "-b", &broker.address])
+                    .current_dir(&directory),
+            )?;
+            cost(
+                load.args(["load", "items.toml", "--create"])
+                    .current_dir(directory),
+            )?
+            .print(title, name, "first load")?;
+        }
+        let mut costs = Vec::new();
+        for version in (1..).take(rounds) {
+            produce(version, &mut changed_ids(version, ROWS))?;
+            costs.extend(take_turns(&loads, 1, |_| Ok(()))?);
+        }
+        Rounds::of(&loads.map(|(name, _)| name), &costs, |cost| {
+            cost.cpu.as_secs_f64()
+        })
+        .print(title, "CPU s")?;
+    }
+    Ok(())
+}
+
+fn changed_ids(version: u64, rows: u64) -> impl Iterator<Item = u64> {
+    (0..CHANGES).map(move |n| (version * CHANGES + n) * 7_919 % rows)
+}
+
+fn write_items(
+    path: &Path,
+    version: u64,
+    ids: &mut dyn Iterator<Item = u64>,
+    is_event: bool,
+) -> Result<()> {
     let mut file = BufWriter::new(File::create(path)?);
     for id in ids {
         let name = (id + version).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        writeln!(
-            file,
-            r#"{id} {{"id":{id},"version":{version},"name":"{name:x}","cents":{}}}"#,
+        let row = format!(
+            r#"{{"id":{id},"version":{version},"name":"{name:x}","cents":{}}}"#,
             name % 10_000
-        )?;
+        );
+        if is_event {
+            let (operation, snapshot) = if version == 0 {
+                ("r", true)
+            } else {
+                ("u", false)
+            };
+            let source = format!(
+                r#"{{"connector":"postgresql","ts_ms":1,"snapshot":"{snapshot}","db":"shop","table":"items","lsn":{version}}}"#
+            );
+            writeln!(
+                file,
+                r#"{{"id":{id}}} {{"before":null,"after":{row},"source":{source},"op":"{operation}"}}"#
+            )?;
+        } else {
+            writeln!(file, "{id} {row}")?;
+        }
     }
     Ok(file.flush()?)
 }

@@ -248,11 +248,42 @@ pub const DEBEZIUM: Jars = Jars {
         "io.debezium:debezium-api:$",
         "io.debezium:debezium-embedded:$",
         "io.debezium:debezium-connector-postgres:$",
-        "io.apicurio:apicurio-registry-utils-converter:2.6.13.Final io.apicurio org.apache.kafka",
+        AVRO_CONVERTER,
         "org.apache.avro:avro:1.12.2",
         "org.slf4j:slf4j-simple:1.7.36",
     ],
 };
+
+/// Like [`DEBEZIUM`], with the connector for `MariaDB`.
+pub const DEBEZIUM_MARIADB: Jars = Jars {
+    name: "debezium-mariadb",
+    version: DEBEZIUM.version,
+    artifacts: &[
+        "io.debezium:debezium-api:$",
+        "io.debezium:debezium-embedded:$",
+        "io.debezium:debezium-connector-mariadb:$",
+        AVRO_CONVERTER,
+        "org.apache.avro:avro:1.12.2",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ],
+};
+
+/// Like [`DEBEZIUM`], with the connector for `MongoDB`.
+pub const DEBEZIUM_MONGODB: Jars = Jars {
+    name: "debezium-mongodb",
+    version: "3.6.1.Final",
+    artifacts: &[
+        "io.debezium:debezium-api:$",
+        "io.debezium:debezium-embedded:$",
+        "io.debezium:debezium-connector-mongodb:$",
+        AVRO_CONVERTER,
+        "org.apache.avro:avro:1.12.2",
+        "org.slf4j:slf4j-simple:1.7.36",
+    ],
+};
+
+const AVRO_CONVERTER: &str =
+    "io.apicurio:apicurio-registry-utils-converter:2.6.13.Final io.apicurio org.apache.kafka";
 
 /// Apache Hadoop's HDFS: NameNode, DataNode, shell.
 pub const HADOOP: Jars = Jars {

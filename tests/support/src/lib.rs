@@ -16,6 +16,7 @@
 pub mod cache;
 mod certificates;
 pub mod clock;
+mod databases;
 mod delay_proxy;
 mod go;
 mod hdfs;
@@ -50,6 +51,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 pub use certificates::{Authority, Identity};
+pub use databases::DatabaseServer;
 pub use delay_proxy::{DelayProxy, RequestCounts};
 pub use go::{go_build, go_package_folder};
 pub use hdfs::{Hdfs, HdfsNode, HdfsOptions, HdfsStatus};

@@ -96,7 +96,7 @@ impl Postgres {
     }
 }
 
-fn output_of(command: &mut Command) -> Result<String> {
+pub(crate) fn output_of(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output()?;
     let problem = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?} failed: {problem}");
