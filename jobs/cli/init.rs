@@ -55,7 +55,7 @@ const CURRENT: &str = r#"[current]
 # A bad record stops the load, because its row would be outdated."#;
 
 const FOLLOW_SCHEMA: &str = "
-# The table has the columns that the database has now, and the checks fail while it may differ.
+# The table has the columns that the database has now, and loads exit with 76 while it may differ.
 follow_schema = true";
 
 /// Write a commented job file for a topic, with columns inferred from its records.

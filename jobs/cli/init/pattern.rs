@@ -116,15 +116,15 @@ impl Init {
         {
             job.source.exclude.push(format!("{prefix}.transaction"));
         }
-        found.retain(|(topic, own)| {
-if job.source.exclude.contains(&topic.to_string()) { return false; }
-let is_table = own.job.records.envelope == job.records.envelope;
-if !is_table {
-warn(&format!("{topic} does not have the events of a table; the job lists it in `source.exclude`"));
-job.source.exclude.push(topic.to_string());
-}
-is_table
-});
+        found.retain(|(topic, _)| !job.source.exclude.contains(&topic.to_string()));
+        for (topic, _) in found.extract_if(.., |(_, own)| {
+            own.job.records.envelope != job.records.envelope
+        }) {
+            warn(&format!(
+                "{topic} has no events of a table; the job lists it in `source.exclude`"
+            ));
+            job.source.exclude.push(topic.to_string());
+        }
         true
     }
 }

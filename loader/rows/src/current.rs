@@ -29,7 +29,7 @@ use crate::decode::{SOURCE, SOURCE_TIME};
 pub use self::changes::{Changes, EventOrigin, without_superseded};
 pub use self::doubts::{DoubtCounter, RowDoubt};
 pub use self::projection::Projection;
-pub use self::snapshots::Snapshots;
+pub use self::snapshots::{LastChanges, Snapshots};
 pub(crate) use self::source::position_in;
 pub use self::tombstones::Tombstones;
 pub use self::truncate::Truncates;
@@ -51,7 +51,7 @@ pub struct KeylessDeletes {
     pub truncates: Truncates,
     pub tombstones: Tombstones,
     /// The snapshots whose stale rows the user has dropped.
-    pub complete_snapshots: Snapshots,
+    pub confirmed_snapshots: Snapshots,
 }
 
 impl KeylessDeletes {
@@ -59,7 +59,7 @@ impl KeylessDeletes {
     pub fn remove(&self, events: &EventHeaders, row: usize, origin: EventOrigin) -> bool {
         self.truncates.remove(events, row)
             || self.tombstones.remove(events, row, origin)
-            || self.complete_snapshots.remove(events, row, origin)
+            || self.confirmed_snapshots.is_stale_event(events, row, origin)
     }
 }
 

@@ -146,43 +146,32 @@ impl SourceSurvey {
             .unwrap_or_else(|| SourceTable::of_log(log).into());
         table.has_new_key = false;
         table.has_documents |= self.has_documents == Some(true);
-        let known_ms = table.changed_at_ms;
-        let is_late = |time: &RecordTime| Some(time.timestamp_ms) < known_ms;
 
-        let mut has_rows = !table.columns.is_empty();
-        for (_, fields) in self
-            .keys
-            .in_order()
-            .into_iter()
-            .filter(|(time, _)| !is_late(time))
-        {
-            table.set_key(
-                fields
-                    .as_ref()
-                    .map(|fields| self.key_type(&table.key, fields)),
-                has_rows,
-                hashes_keys,
-            );
-            has_rows = true;
+        for (event, fields) in self.keys.in_order() {
+            if !event.precedes(table.key_since.as_ref()) {
+                table.set_key(
+                    fields
+                        .as_ref()
+                        .map(|fields| self.key_type(&table.key, fields)),
+                    &event,
+                    hashes_keys,
+                );
+            }
         }
 
         // The log also gets the columns that came and went within the samples.
         let mut sources: Vec<SourceColumn> = Vec::new();
         let mut schemas = Vec::new();
         let mut last = None;
-        for (time, fields) in self
-            .rows
-            .in_order()
-            .into_iter()
-            .filter(|(time, _)| !is_late(time))
-        {
-            if last.replace(fields) == Some(fields) {
+        for (event, fields) in self.rows.in_order() {
+            if event.precedes(table.columns_since.as_ref()) || last.replace(fields) == Some(fields)
+            {
                 continue;
             }
             if let RowFields::Typed(schema) = fields {
                 schemas.push(&**schema);
             }
-            table.redefine(&self.definition(fields, &table)?, time);
+            table.redefine(&self.definition(fields, &table)?, &event);
             sources.retain(|source| table.column(&source.field).is_none());
             sources.splice(0..0, table.columns.iter().cloned());
         }

@@ -155,6 +155,7 @@ impl<'a> InferenceInput<'a> {
             self.refuse_columns_of_filtered()?;
         }
         self.apply_privacy(&mut found).await?;
+        self.refuse_renamed_private_field(&found.schema)?;
         self.apply_misfit_policy(&mut found)?;
         self.warn_of_private_copies(&mut found).await?;
         found.warnings.extend(self.warning_of_end_time());

@@ -14,7 +14,7 @@ use std::mem::discriminant;
 use serde::{Deserialize, Serialize};
 
 use self::types::{converts_alike, promotes};
-use super::{Column, ColumnType, KEY_FIELD, NumberUnit};
+use super::{Column, ColumnType, KEY_FIELD, NumberUnit, OPERATION};
 
 /// The earlier names of fields, by their later ones.
 pub type FieldAliases = BTreeMap<String, Vec<String>>;
@@ -36,8 +36,9 @@ pub struct SourceTable {
     pub version: u32,
     /// The last version that has changed the conversion of earlier events.
     pub rebuild_version: u32,
-    /// The timestamp of the first event with these columns. A lagging partition may still bring earlier ones.
-    pub(crate) changed_at_ms: Option<i64>,
+    /// The first events with these columns, and with this key.
+    pub(crate) columns_since: Option<SampledEvent>,
+    pub(crate) key_since: Option<SampledEvent>,
     /// The changes after which earlier events do not tell a column's values.
     pub changes: Vec<ColumnChange>,
 }
@@ -98,6 +99,34 @@ pub enum ChangeKind {
     Retyped,
 }
 
+/// An event's place in its database.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SourcePosition {
+    /// It sorts as the database's log does.
+    pub(crate) text: String,
+    pub(crate) time_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SampledEvent {
+    pub(crate) time: RecordTime,
+    pub(crate) position: Option<SourcePosition>,
+}
+
+impl SampledEvent {
+    /// Returns true for an event of a lagging partition, and for one that a restarted connector has sent again. Positions
+    /// alone cannot tell, because they start again in a new database.
+    pub(crate) fn precedes(&self, known: Option<&Self>) -> bool {
+        let Some(known) = known else { return false };
+        let positions = self.position.as_ref().zip(known.position.as_ref());
+        self.time.timestamp_ms < known.time.timestamp_ms
+            || positions
+                .is_some_and(|(own, known)| own.text < known.text && own.time_ms <= known.time_ms)
+    }
+}
+
 /// The columns that some events have.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TableDefinition {
@@ -140,7 +169,8 @@ impl SourceKey {
 }
 
 impl SourceTable {
-    pub(crate) fn column(&self, field: &str) -> Option<&SourceColumn> {
+    #[must_use]
+    pub fn column(&self, field: &str) -> Option<&SourceColumn> {
         find(&self.columns, field)
     }
 
@@ -164,55 +194,50 @@ impl SourceTable {
     }
 
     /// Takes the columns that events have from `since` on.
-    pub(crate) fn redefine(&mut self, new: &TableDefinition, since: RecordTime) {
+    pub(crate) fn redefine(&mut self, new: &TableDefinition, since: &SampledEvent) {
         if self.columns == new.columns {
             return;
         }
-        let old = std::mem::replace(&mut self.columns, new.columns.clone());
+        let mut old = std::mem::replace(&mut self.columns, new.columns.clone());
+        // A dataset that has not followed its table so far has its later columns after `_op`. They are judged as new now.
+        if self.columns_since.replace(since.clone()).is_none() {
+            let first = old
+                .iter()
+                .position(|column| column.field == OPERATION)
+                .unwrap_or(old.len());
+            old.extract_if(first.., |column| {
+                !column.field.starts_with('_') && self.column(&column.field).is_some()
+            })
+            .for_each(drop);
+        }
         let gone: Vec<_> = old
             .iter()
             .filter(|column| self.column(&column.field).is_none())
             .collect();
-        // The columns that a dataset had before it followed its table are not in the database's order.
-        let knows_order = self.changed_at_ms.replace(since.timestamp_ms).is_some();
+        let renames = likely_renames(&old, &new.columns, &gone);
         self.version += 1;
 
-        let mut unpaired = gone.clone();
-        for (position, column) in new.columns.iter().enumerate().filter(|_| !old.is_empty()) {
-            let mut former = find(&old, &column.field);
-            let kind = if let Some(former) = former {
-                self.note_new_type(former, column);
-                let has_moved_back = || {
-                    knows_order
-                        && rank(&new.columns, &old, column) > rank(&old, &new.columns, former)
-                };
-                let has_type_of = |other: &&SourceColumn| other.column_type == column.column_type;
-                (gone.iter().any(has_type_of) && (former != column || has_moved_back()))
+        for column in new.columns.iter().filter(|_| !old.is_empty()) {
+            let kept = find(&old, &column.field);
+            let former = kept.or_else(|| renames.get(&column.field).copied());
+            let kind = if let Some(kept) = kept {
+                self.note_new_type(kept, column);
+                let has_moved_back =
+                    || rank(&new.columns, &old, column) > rank(&old, &new.columns, kept);
+                let resembles_gone = gone
+                    .iter()
+                    .any(|other| other.column_type == column.column_type);
+                (resembles_gone && (kept != column || has_moved_back()))
                     .then_some(ChangeKind::Replaced)
             } else if self.dropped.remove(&column.field) {
                 self.rebuild_version = self.version;
                 Some(ChangeKind::Replaced)
+            } else if let Some(former) = former {
+                Some(ChangeKind::MayBeRenamed(former.field.clone()))
             } else {
-                let likeness = |other: &&SourceColumn| {
-                    (
-                        old.get(position) == Some(other),
-                        other.column_type == column.column_type,
-                    )
-                };
-                former = unpaired
-                    .iter()
-                    .copied()
-                    .rev()
-                    .max_by_key(likeness)
-                    .or_else(|| gone.first().copied());
-                unpaired.retain(|other| Some(*other) != former);
-                match former {
-                    Some(former) => Some(ChangeKind::MayBeRenamed(former.field.clone())),
-                    None => new
-                        .filled
-                        .contains(&column.field)
-                        .then_some(ChangeKind::Filled),
-                }
+                new.filled
+                    .contains(&column.field)
+                    .then_some(ChangeKind::Filled)
             };
 
             let is_uncertain = !self.has_documents
@@ -221,19 +246,23 @@ impl SourceTable {
                 .into_iter()
                 .chain(is_uncertain.then_some(ChangeKind::Retyped))
             {
-                self.changes.retain(|known| {
-                    known.field != column.field || discriminant(&known.kind) != discriminant(&kind)
-                });
-                self.changes.push(ColumnChange {
-                    field: column.field.clone(),
-                    kind,
-                    version: self.version,
-                    since,
-                });
+                self.record(&column.field, kind, since.time);
             }
         }
         self.dropped
             .extend(gone.iter().map(|column| column.field.clone()));
+    }
+
+    fn record(&mut self, field: &str, kind: ChangeKind, since: RecordTime) {
+        self.changes.retain(|known| {
+            known.field != field || discriminant(&known.kind) != discriminant(&kind)
+        });
+        self.changes.push(ColumnChange {
+            field: field.to_owned(),
+            kind,
+            version: self.version,
+            since,
+        });
     }
 
     fn note_new_type(&mut self, old: &SourceColumn, new: &SourceColumn) {
@@ -258,9 +287,13 @@ impl SourceTable {
     pub(crate) fn set_key(
         &mut self,
         key_type: Option<ColumnType>,
-        has_rows: bool,
+        since: &SampledEvent,
         is_hashed: bool,
     ) {
+        // Columns without a first event are from before the dataset followed its table.
+        let has_rows =
+            self.key_since.is_some() || (self.columns_since.is_none() && !self.columns.is_empty());
+        self.key_since.get_or_insert_with(|| since.clone());
         let key = match key_type {
             Some(key_type) => SourceKey::Present(key_type),
             None if self.key == SourceKey::Absent => return,
@@ -274,9 +307,45 @@ impl SourceTable {
         self.has_new_key |=
             has_rows && !was_unknown && (is_hashed || key.fields() != self.key.fields());
         self.key = key;
+        self.key_since = Some(since.clone());
         self.version += 1;
         self.rebuild_version = self.version;
     }
+}
+
+/// Pairs each column that is gone with the added one that is most like it, by the latter's field.
+fn likely_renames<'a>(
+    old: &[SourceColumn],
+    new: &'a [SourceColumn],
+    gone: &[&'a SourceColumn],
+) -> BTreeMap<&'a String, &'a SourceColumn> {
+    let mut pairs = Vec::new();
+    for (position, added) in new
+        .iter()
+        .enumerate()
+        .filter(|(_, column)| find(old, &column.field).is_none())
+    {
+        pairs.extend(gone.iter().map(|former| {
+            (
+                (
+                    former.column_type != added.column_type,
+                    old.get(position) != Some(former),
+                ),
+                &added.field,
+                *former,
+            )
+        }));
+    }
+    pairs.sort_by_key(|(differences, ..)| *differences);
+
+    let mut renames = BTreeMap::new();
+    let mut paired = BTreeSet::new();
+    for (_, field, former) in pairs {
+        if !renames.contains_key(field) && paired.insert(&former.field) {
+            renames.insert(field, former);
+        }
+    }
+    renames
 }
 
 /// Returns a column's position among those of `columns` that `others` has too.

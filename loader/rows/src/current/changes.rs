@@ -189,6 +189,7 @@ enum ValueSource {
 
 #[derive(Debug)]
 struct NewRow {
+    run: u64,
     at: RowIndex,
     /// By column.
     filled: Vec<(usize, ValueSource)>,
@@ -216,6 +217,8 @@ pub struct Changes<'a> {
     batch_rows: usize,
     /// The placeholders that have become nulls.
     pub unavailable_values: u64,
+    /// The last run with one of them.
+    pub unavailable_run: u64,
 }
 
 impl<'a> Changes<'a> {
@@ -238,6 +241,7 @@ impl<'a> Changes<'a> {
             };
             Some(NewRow {
                 at: last.at,
+                run: last.run,
                 filled: placeholders(columns, &batches, last.at)
                     .into_iter()
                     .map(source)
@@ -256,6 +260,7 @@ impl<'a> Changes<'a> {
             next: 0,
             batch_rows: events.len() / (bytes / BATCH_BYTES + 1) + 1,
             unavailable_values: 0,
+            unavailable_run: 0,
         })
     }
 
@@ -325,8 +330,7 @@ impl<'a> Changes<'a> {
                 Some(_) => (null_at, 0),
             };
             let places = Vec::from_iter(rows.iter().map(place));
-            self.unavailable_values +=
-                places.iter().filter(|(batch, _)| *batch == null_at).count() as u64;
+
             let mut others = vec![new_null_array(field.data_type(), 1)];
             if let Some(stored) =
                 stored.filter(|_| places.iter().any(|(batch, _)| *batch > null_at))
@@ -349,6 +353,18 @@ impl<'a> Changes<'a> {
                 &Vec::from_iter(sources.map(|values| &**values as &dyn Array)),
                 &places,
             )?);
+        }
+
+        // A placeholder never stands for null, so the earlier row of a renamed column does not fill it.
+        for (at, (row, _)) in rows.iter().enumerate() {
+            for _ in row
+                .filled
+                .iter()
+                .filter(|(column, _)| arrays.get(*column).is_some_and(|values| values.is_null(at)))
+            {
+                self.unavailable_values += 1;
+                self.unavailable_run = self.unavailable_run.max(row.run);
+            }
         }
         RecordBatch::try_new(Arc::clone(&self.columns.all), arrays)
     }

@@ -1,5 +1,6 @@
 //! Counts the rows of a current-state table that may differ from their database.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
@@ -11,6 +12,7 @@ use super::{ChangeColumns, Snapshots};
 use crate::columns::TableSchema;
 use crate::columns::source_table::{ChangeKind, ColumnChange, FieldAliases};
 use crate::decode::json::members;
+use crate::untaken::{MAX_NAMES, OTHERS};
 
 /// The field that every document has.
 const DOCUMENT_ID: &str = "_id";
@@ -38,8 +40,8 @@ pub struct DoubtCounter<'a> {
     changes: Vec<(&'a ColumnChange, &'a str)>,
     /// The number of rows for each doubt.
     pub counts: Vec<(RowDoubt, u64)>,
-    /// True if a row has anything in its rest column.
-    pub has_rest: bool,
+    /// The fields in the rest column, or [`OTHERS`] beyond a limit.
+    pub rest_fields: BTreeSet<String>,
 }
 
 impl<'a> DoubtCounter<'a> {
@@ -82,7 +84,7 @@ impl<'a> DoubtCounter<'a> {
             snapshots,
             changes,
             counts: Vec::new(),
-            has_rest: false,
+            rest_fields: BTreeSet::new(),
         }
     }
 
@@ -129,7 +131,7 @@ impl<'a> DoubtCounter<'a> {
         self.count(
             RowDoubt::Stale,
             all()
-                .filter(|row| self.snapshots.outdate(&headers, *row))
+                .filter(|row| self.snapshots.is_stale(&headers, *row))
                 .count(),
         );
 
@@ -173,7 +175,14 @@ impl<'a> DoubtCounter<'a> {
                 .and_then(|rest| members(rest.as_bytes()))
                 .unwrap_or_default()
             {
-                self.has_rest = true;
+                if !self.rest_fields.contains(&*field) {
+                    let name = if self.rest_fields.len() < MAX_NAMES {
+                        &field
+                    } else {
+                        OTHERS
+                    };
+                    self.rest_fields.insert(name.to_owned());
+                }
                 let column = self
                     .present
                     .columns

@@ -10,11 +10,29 @@ use crate::columns::source_table::RecordTime;
 /// The number of snapshots at which older ones are forgotten before all events are read.
 const MAX_SNAPSHOTS: usize = 10_000;
 
-/// Rows without a position, such as documents, belong to one snapshot unless this pause or a change lies between them.
+/// Rows without a position, such as documents, belong to one snapshot unless this pause lies between them, or a
+/// change that an earlier update has seen.
 const MAX_PAUSE_MS: i64 = 15 * 60_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshots(Vec<Snapshot>);
+
+/// The newest event outside a snapshot, for each shard.
+#[derive(Debug, Default)]
+pub struct LastChanges(Vec<(String, RecordTime)>);
+
+impl LastChanges {
+    fn add(&mut self, events: &EventHeaders, row: usize) {
+        match self
+            .0
+            .iter_mut()
+            .find(|(shard, _)| events.is_of_shard(row, shard))
+        {
+            Some((_, last)) => *last = events.time(row).max(*last),
+            None => self.0.push((events.shard(row), events.time(row))),
+        }
+    }
+}
 
 /// The rows of one table that were read at one position of the database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,8 +82,14 @@ impl Snapshot {
             .is_some_and(|first| *first <= Marker::First)
     }
 
+    /// Returns true if it has just begun, or else is of a table with one row.
+    fn has_only_first_row(&self) -> bool {
+        self.markers.last() == Some(&Marker::FirstOfAll)
+    }
+
     fn has_end(&self) -> bool {
-        self.markers.contains(&Marker::Last) || self.markers.last() == Some(&Marker::FirstOfAll)
+        self.markers.contains(&Marker::Last)
+            || (self.later_change.is_some() && (self.has_only_first_row() || !self.has_start()))
     }
 
     /// Returns true unless it is known to lack its end.
@@ -101,7 +125,7 @@ impl Snapshot {
         let time = events.time(row);
         let is_comparable =
             time.timestamp_ms < start.timestamp_ms || partition == events.partitions.value(row);
-        time < start && is_comparable && self.shard == events.shard(row)
+        time < start && is_comparable && events.is_of_shard(row, &self.shard)
     }
 }
 
@@ -110,14 +134,17 @@ impl Snapshots {
         self.0.is_empty()
     }
 
-    /// Takes an event, in any order. Returns its time if it is a change, and not the row of a snapshot.
-    pub fn add(&mut self, events: &EventHeaders, row: usize, run: u64) -> Option<RecordTime> {
+    /// Takes an event, in any order.
+    pub fn add(&mut self, events: &EventHeaders, row: usize, run: u64, changes: &mut LastChanges) {
         let time = events.time(row);
         if events.operation(row) != Some(READ) {
-            return Some(time);
+            return changes.add(events, row);
         }
+        let Some(marker) = Marker::of(events, row) else {
+            return;
+        };
         let single = Snapshot {
-            markers: [Marker::of(events, row)?].into(),
+            markers: [marker].into(),
             shard: events.shard(row),
             position: events.position(row),
             start: (time, events.partitions.value(row)),
@@ -128,15 +155,14 @@ impl Snapshots {
         };
         if !self.0.iter_mut().rev().any(|known| known.absorb(&single)) {
             if self.0.len() >= MAX_SNAPSHOTS {
-                self.finish(None);
+                self.finish(changes);
             }
             self.0.push(single);
         }
-        None
     }
 
     /// Keeps the newest snapshot of each shard, and the newest that may be whole.
-    pub fn finish(&mut self, last_change: Option<RecordTime>) {
+    pub fn finish(&mut self, changes: &LastChanges) {
         self.0.sort_by(|one, other| {
             (&other.shard, other.last_run, other.end).cmp(&(&one.shard, one.last_run, one.end))
         });
@@ -145,6 +171,11 @@ impl Snapshots {
             older.shard == newer.shard && (newer.may_be_whole() || !older.may_be_whole())
         });
         for snapshot in &mut self.0 {
+            let last_change = changes
+                .0
+                .iter()
+                .find(|(shard, _)| *shard == snapshot.shard)
+                .map(|(_, time)| *time);
             snapshot.later_change = snapshot
                 .later_change
                 .or_else(|| last_change.filter(|change| *change > snapshot.end));
@@ -157,14 +188,23 @@ impl Snapshots {
 
     /// Counts the snapshots with rows after a run that are being taken, or were interrupted.
     pub fn unfinished_after(&self, run: u64) -> usize {
-        self.0
-            .iter()
-            .filter(|snapshot| {
-                snapshot.last_run > run
-                    && !snapshot.may_be_whole()
-                    && snapshot.later_change.is_none()
-            })
-            .count()
+        let is_unfinished = |shard: &&[Snapshot]| match shard {
+            [newest, ..] if newest.last_run <= run || newest.may_be_whole() => false,
+            [only] => !only.has_only_first_row(),
+            // If the connector has given it up, the table is as good as it was before.
+            several => several
+                .first()
+                .is_some_and(|newest| newest.later_change.is_none()),
+        };
+        self.by_shard().filter(is_unfinished).count()
+    }
+
+    fn by_shard(&self) -> impl Iterator<Item = &[Snapshot]> {
+        self.0.chunk_by(|one, next| one.shard == next.shard)
+    }
+
+    pub fn has_finished(&self) -> bool {
+        self.0.iter().any(Snapshot::has_end)
     }
 
     /// Returns those with rows after a run that may be whole.
@@ -181,28 +221,27 @@ impl Snapshots {
 
     /// Returns true if each shard has a whole snapshot from after a run has lost events. If the loss precedes all events
     /// of that run, the snapshot may begin there.
-    pub fn replace_loss(&self, run: u64, precedes_events: bool) -> bool {
+    pub fn is_newer_than_loss(&self, run: u64, precedes_events: bool) -> bool {
         let replaces = |snapshot: &Snapshot| {
-            let has_ended =
-                snapshot.has_end() || (snapshot.may_be_whole() && snapshot.later_change.is_some());
-            has_ended
+            snapshot.has_end()
                 && (snapshot.first_run > run
                     || (snapshot.first_run == run && precedes_events && snapshot.has_start()))
         };
-        !self.is_empty()
-            && self
-                .0
-                .chunk_by(|one, next| one.shard == next.shard)
-                .all(|shard| shard.iter().any(replaces))
+        !self.is_empty() && self.by_shard().all(|shard| shard.iter().any(replaces))
     }
 
     /// Returns true if a row is older than a snapshot of its table, which would have replaced it if it still existed.
-    pub(super) fn outdate(&self, rows: &EventHeaders, row: usize) -> bool {
+    pub(super) fn is_stale(&self, rows: &EventHeaders, row: usize) -> bool {
         self.0.iter().any(|snapshot| snapshot.outdates(rows, row))
     }
 
-    /// Like [`Self::outdate`] for an event. One of a later run stays, whatever its clock has said.
-    pub(super) fn remove(&self, events: &EventHeaders, row: usize, origin: EventOrigin) -> bool {
+    /// Like [`Self::is_stale`] for an event. One of a later run stays, whatever its clock has said.
+    pub(super) fn is_stale_event(
+        &self,
+        events: &EventHeaders,
+        row: usize,
+        origin: EventOrigin,
+    ) -> bool {
         self.0.iter().any(|snapshot| {
             (1..=snapshot.last_run).contains(&origin.run) && snapshot.outdates(events, row)
         })

@@ -5,6 +5,7 @@ use arrow_array::types::Int64Type;
 use arrow_array::{Array as _, ArrayRef};
 
 use super::EventHeaders;
+use crate::columns::source_table::SourcePosition;
 use crate::decode::SOURCE;
 use crate::decode::json::{FieldLookup, lookup};
 
@@ -24,11 +25,14 @@ fn sortable(parts: impl Iterator<Item = Option<String>>) -> Option<String> {
 }
 
 /// Returns the position in the JSON of an event's row.
-pub(crate) fn position_in(row: &str) -> Option<String> {
+pub(crate) fn position_in(row: &str) -> Option<SourcePosition> {
     let FieldLookup::Found(source) = lookup(row, SOURCE) else {
         return None;
     };
-    sortable(
+    let FieldLookup::Found(time) = lookup(source, "ts_ms") else {
+        return None;
+    };
+    let text = sortable(
         POSITION_FIELDS
             .iter()
             .filter_map(|name| match lookup(source, name) {
@@ -37,7 +41,11 @@ pub(crate) fn position_in(row: &str) -> Option<String> {
                 }
                 _ => None,
             }),
-    )
+    )?;
+    Some(SourcePosition {
+        text,
+        time_ms: time.parse().ok()?,
+    })
 }
 
 impl EventHeaders {
@@ -73,6 +81,18 @@ impl EventHeaders {
                 .filter_map(|name| self.source_field(name, row))
                 .map(part),
         )
+    }
+
+    pub(super) fn is_of_shard(&self, row: usize, shard: &str) -> bool {
+        let mut parts = SHARD_FIELDS
+            .iter()
+            .filter_map(|name| self.source_text(name, row));
+        let after_first = shard.strip_prefix(parts.next().unwrap_or_default());
+        after_first.and_then(|left| {
+            parts.try_fold(left, |left, part| {
+                left.strip_prefix('.')?.strip_prefix(part)
+            })
+        }) == Some("")
     }
 
     /// Returns the full name of the event's table, as far as it has one.

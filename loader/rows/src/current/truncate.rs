@@ -44,7 +44,7 @@ impl Truncates {
         });
         later.any(|(place, truncate)| {
             let (partition, shard) = place.split_once(' ').unwrap_or((place, ""));
-            if !shard.is_empty() && shard != events.shard(row) {
+            if !shard.is_empty() && !events.is_of_shard(row, shard) {
                 return false;
             }
             let is_beside = partition.parse() == Ok(events.partitions.value(row));

@@ -1,6 +1,6 @@
 //! Orders what the samples of several partitions show by the time of their records.
 
-use crate::columns::source_table::RecordTime;
+use crate::columns::source_table::{RecordTime, SampledEvent, SourcePosition};
 
 #[derive(Debug)]
 pub(super) struct Timeline<T>(Vec<Segment<T>>);
@@ -11,7 +11,7 @@ struct Segment<T> {
     first: RecordTime,
     last: RecordTime,
     /// The database's position of the first, which orders the records of one millisecond across partitions.
-    position: Option<String>,
+    position: Option<SourcePosition>,
     value: T,
 }
 
@@ -30,7 +30,7 @@ impl<T: PartialEq> Timeline<T> {
         &mut self,
         time: RecordTime,
         value: T,
-        position: impl FnOnce() -> Option<String>,
+        position: impl FnOnce() -> Option<SourcePosition>,
     ) {
         match self.0.last_mut() {
             Some(segment) if segment.value == value && segment.last.offset < time.offset => {
@@ -47,7 +47,7 @@ impl<T: PartialEq> Timeline<T> {
     }
 
     /// Returns the value at both ends of each segment.
-    pub(super) fn in_order(&self) -> Vec<(RecordTime, &T)> {
+    pub(super) fn in_order(&self) -> Vec<(SampledEvent, &T)> {
         let mut ends: Vec<_> = self
             .0
             .iter()
@@ -62,7 +62,15 @@ impl<T: PartialEq> Timeline<T> {
             )
         });
         ends.into_iter()
-            .map(|(time, segment)| (time, &segment.value))
+            .map(|(time, segment)| {
+                (
+                    SampledEvent {
+                        time,
+                        position: segment.position.clone(),
+                    },
+                    &segment.value,
+                )
+            })
             .collect()
     }
 }

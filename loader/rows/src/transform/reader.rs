@@ -200,6 +200,10 @@ impl RecordReader {
     pub(super) fn report(&self, schema: &TableSchema, account: &mut Untaken) {
         self.values.report(account);
         account.merge(&self.findings);
+        if let Some(table) = &schema.source_table {
+            account
+                .retain(|kind, name| kind != Kind::EmptyColumns || !table.dropped.contains(name));
+        }
         if let Some(privacy) = &schema.privacy {
             account.retain(|kind, path| {
                 !matches!(

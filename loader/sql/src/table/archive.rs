@@ -160,7 +160,7 @@ impl Archive {
             .ok_or_else(|| {
                 Error::refused(
                     format!("{table} does not exist yet"),
-                    "run `logferry load JOB`; a topic without keys has only its change log",
+                    "run `logferry load JOB`; a topic without keys also needs `current.key`",
                 )
             })?;
         for warning in snapshot

@@ -163,3 +163,86 @@ fn a_column_that_another_engine_renames_is_rebuilt() {
     table.job.load().expect(0);
     table.assert_current(&json!([[1, "a"]]));
 }
+
+#[test]
+fn events_that_a_restarted_connector_sends_again_do_not_undo_a_change() {
+    let table = fixture(FOLLOWING);
+    let at = |lsn: u64, row: Value| event("c", &json!({"id": lsn}), &row, &json!({"lsn": lsn}));
+    table.load_keyed(&[at(1, json!({"id": 1}))]);
+    for _ in 0..2 {
+        table.load_finding(
+            &[
+                at(2, json!({"id": 2})),
+                at(3, json!({"id": 3, "text": "c"})),
+            ],
+            &json!({}),
+        );
+    }
+}
+
+#[test]
+fn a_rename_from_before_the_job_followed_is_reported() {
+    let table = fixture(DEBEZIUM);
+    table.load_keyed(&[insert(&json!({"id": 1, "old": "a"}))]);
+    table.load_keyed(&[with_text(2, "b")]);
+    table
+        .job
+        .edit("[current]", "[current]\nfollow_schema = true");
+    table.load_finding(&[with_text(3, "c")], &json!({"outdated_values": 1}));
+}
+
+#[test]
+fn the_placeholder_of_a_renamed_column_is_reported_until_it_has_an_alias() {
+    let table = fixture(FOLLOWING);
+    table.load_keyed(&[insert(&json!({"id": 1, "old": "large"}))]);
+    table.load_finding(
+        &[with_text(1, super::PLACEHOLDER)],
+        &json!({"unavailable_values": 1}),
+    );
+    table
+        .job
+        .edit("[current]", "[current]\naliases.text = ['old']");
+    table.load_keyed(&[]);
+    table.assert_current(&json!([[1, "large"]]));
+}
+
+#[test]
+fn a_private_column_is_not_stored_in_clear_under_a_new_name() {
+    let mut table = fixture(&format!(
+        "{FOLLOWING}[privacy]\nmask = ['old']\nsecret_env = 'SECRET'\n"
+    ));
+    table.job.set("SECRET", &"s".repeat(32));
+    table.load_keyed(&[insert(&json!({"id": 1, "old": "private"}))]);
+    let hash = &table.ask_current(&json!(["select", ["old"]]))[0][0];
+    table.broker.add_keyed(0, &[with_text(2, "private")]);
+    table
+        .job
+        .load()
+        .expect(2)
+        .says(&["give `text` the same rule"]);
+    table.job.edit("['old']", "['old', 'text']");
+    table
+        .job
+        .edit("[current]", "[current]\naliases.text = ['old']");
+    table.load_keyed(&[]);
+    table.assert_current(&json!([[1, hash], [2, hash]]));
+}
+
+#[test]
+fn an_erasure_finds_a_key_under_its_earlier_name() {
+    let table = fixture(&format!("aliases.id = ['old']\n{FOLLOWING}"));
+    table.load_keyed(&[1, 2].map(|id| {
+        event(
+            "c",
+            &json!({"old": id}),
+            &json!({"old": id, "text": "a"}),
+            &Value::Null,
+        )
+    }));
+    table.load_finding(&[with_text(1, "b")], &json!({"changed_keys": 1}));
+    table.run("maintain", &["--accept-current"]).expect(0);
+    table
+        .run("erase", &["--field=id", "--value=1", "--execute"])
+        .expect(0);
+    table.assert_current(&json!([[2, "a"]]));
+}

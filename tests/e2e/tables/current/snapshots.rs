@@ -111,3 +111,28 @@ fn an_earlier_job_is_told_of_stale_rows_and_keeps_its_exit_codes() {
     table.run("maintain", &["--drop-stale-rows"]).expect(0);
     table.assert_current(&json!([[1, "r"], [3, "r"]]));
 }
+
+#[test]
+fn neither_a_first_row_nor_a_change_of_another_shard_ends_a_snapshot() {
+    let table = fixture(FOLLOWING);
+    table.load_keyed(&all_three(1));
+    let other = event(
+        "c",
+        &json!({"id": 4}),
+        &json!({"id": 4, "text": "c"}),
+        &json!({"db": "other"}),
+    );
+    table.load_finding(
+        &[read(1, "first", 9), other],
+        &json!({"unfinished_snapshots": 1}),
+    );
+    table.load_finding(&all_three(9)[1..], &json!({}));
+}
+
+#[test]
+fn an_interrupted_first_snapshot_stays_unfinished_when_changes_follow() {
+    fixture(FOLLOWING).load_finding(
+        &[read(1, FIRST, 1), update(1)],
+        &json!({"unfinished_snapshots": 1}),
+    );
+}

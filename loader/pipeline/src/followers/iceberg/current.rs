@@ -146,7 +146,7 @@ impl CurrentTable<'_> {
             Ok(Followed {
                 table: self.table.name(),
                 run: position.run,
-                alert: current.columns.is_some() && !findings.is_empty(),
+                alert: current.has_alert(),
                 findings,
             })
         })
@@ -253,14 +253,7 @@ impl FollowLog<'_> {
     ) -> Result<SnapshotChange, Error> {
         let follower = &self.current.table;
         let earlier = position.clone();
-        let had_rest = earlier.columns.as_ref().is_some_and(|own| own.has_rest);
-        let has_new_columns = earlier
-            .columns
-            .as_ref()
-            .map(|own| (own.version, own.checksum))
-            != log
-                .own_columns(had_rest)
-                .map(|own| (own.version, own.checksum));
+        let has_new_columns = log.has_new_columns(&earlier);
         if !steps.is_rebuild() && steps.through == steps.after && !has_new_columns {
             return Ok(SnapshotChange::default());
         }
@@ -285,6 +278,10 @@ impl FollowLog<'_> {
             log.aliases,
             position.decisions.accepted_version,
         );
+        doubts.rest_fields = earlier
+            .columns
+            .map(|own| own.rest_fields)
+            .unwrap_or_default();
         let mut update =
             TableUpdate::new(follower, state, (kept, &log.columns), staging.run()).await?;
         if position.truncates != earlier.truncates || !events.deletes.tombstones.is_empty() {
@@ -295,7 +292,7 @@ impl FollowLog<'_> {
             events.omissions.add(
                 findings::UNAVAILABLE_VALUES,
                 changes.unavailable_values,
-                EventLoss::inside(steps.through),
+                EventLoss::inside(RunNumber(changes.unavailable_run)),
             );
         }
         if has_new_columns
@@ -321,7 +318,7 @@ impl FollowLog<'_> {
             events.omissions.forget(findings::CHANGED_KEYS);
         }
         events.omissions.enter(position, steps.after);
-        position.columns = log.own_columns(had_rest || doubts.has_rest);
+        position.columns = log.own_columns(doubts.rest_fields);
         position.doubts = doubts.counts;
         position.settle();
         Ok(change)

@@ -1,6 +1,6 @@
 //! The part of its position that only a current-state table has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use loader_dataset::layout::RunNumber;
 use loader_rows::columns::source_table::FieldAliases;
@@ -54,11 +54,12 @@ pub(super) struct OwnColumns {
     /// The run whose manifest has the present columns, and their version.
     pub(super) run: RunNumber,
     pub(super) version: u32,
+    /// Those that present columns use.
     pub(super) aliases: FieldAliases,
     /// The checksum of the table's schema, which another writer may change.
     pub(super) checksum: u32,
-    /// True if a row may have values in its rest column.
-    pub(super) has_rest: bool,
+    /// The fields that a row may have in its rest column.
+    pub(super) rest_fields: BTreeSet<String>,
 }
 
 /// The findings that the user has settled. They outlast a rebuild.
@@ -71,7 +72,7 @@ pub(super) struct UserDecisions {
     /// Any other doubt is reported once more rows have it.
     pub(super) accepted_doubts: Vec<(RowDoubt, u64)>,
     /// The snapshots whose stale rows are dropped.
-    pub(super) complete_snapshots: Snapshots,
+    pub(super) confirmed_snapshots: Snapshots,
 }
 
 impl EventLoss {
@@ -95,7 +96,9 @@ impl CurrentPosition {
     /// Returns true if a snapshot has replaced what was lost, or the user has accepted it.
     pub(super) fn has_settled(&self, loss: EventLoss) -> bool {
         loss.run <= self.decisions.accepted_run
-            || self.snapshots.replace_loss(loss.run.0, !loss.is_inside)
+            || self
+                .snapshots
+                .is_newer_than_loss(loss.run.0, !loss.is_inside)
     }
 
     /// Forgets the settled omissions, and the accepted rows that are gone.
@@ -129,12 +132,20 @@ impl CurrentPosition {
         self.snapshots.whole_after(self.decisions.accepted_run.0)
     }
 
+    fn has_findings(&self) -> bool {
+        !self.omissions.is_empty()
+            || self.open_doubts().next().is_some()
+            || self.unfinished_snapshots() > 0
+    }
+
+    /// A job without `follow_schema` keeps its exit codes.
+    pub(super) fn has_alert(&self) -> bool {
+        self.columns.is_some() && self.has_findings()
+    }
+
     /// Accepts the table as it is after a run. Returns false if nothing was open.
     pub(super) fn accept(&mut self, run: RunNumber) -> bool {
-        if self.omissions.is_empty()
-            && self.open_doubts().next().is_none()
-            && self.unfinished_snapshots() == 0
-        {
+        if !self.has_findings() {
             return false;
         }
         self.omissions.clear();
@@ -159,7 +170,7 @@ impl CurrentPosition {
         }
         self.doubts.retain(|(doubt, _)| *doubt != RowDoubt::Stale);
         self.decisions
-            .complete_snapshots
+            .confirmed_snapshots
             .replace(self.whole_snapshots());
         self.demand_rebuild();
         true

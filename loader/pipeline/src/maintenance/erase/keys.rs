@@ -52,6 +52,20 @@ pub(super) fn fields_of_key(
             None => return Err(outside_key(field, &allowed)),
         }
     }
+
+    // The events from before a rename have the key under its earlier names.
+    if let Some(table) = &schema.source_table {
+        for path in fields.clone() {
+            let (prefix, field) = path.split_at(path.find('.').map_or(0, |dot| dot + 1));
+            fields.extend(
+                table
+                    .names_of(field, &current.aliases)
+                    .iter()
+                    .skip(1)
+                    .map(|earlier| format!("{prefix}{earlier}")),
+            );
+        }
+    }
     Ok(fields)
 }
 

@@ -23,6 +23,12 @@ pub(super) async fn maintain(
     };
     if maintenance.drops_stale_rows {
         report.stale_rows = current.stale_rows().await?;
+        if report.stale_rows == 0 {
+            tracing::warn!(
+                "no finished snapshot shows stale rows in {}",
+                follower.name()
+            );
+        }
     }
     if !maintenance.dry_run {
         let request = CurrentRequest {

@@ -1,6 +1,9 @@
 //! Columns that follow the definition of a database's table.
 
+use loader_rows::columns::TableSchema;
+use loader_rows::columns::source_table::{ChangeKind, ColumnChange};
 use loader_rows::decode::{RecordPart, Refusal};
+use loader_rows::privacy::selects;
 use loader_rows::source_survey::SourceSurvey;
 
 use super::reader_schema::{no_columns, no_samples};
@@ -48,7 +51,13 @@ impl InferenceInput<'_> {
         })
         .await?;
         if self.needs_samples() && survey.is_empty() {
-            return Err(no_samples(obstacle));
+            return Err(match obstacle {
+                Some(reason) if self.job.source.has_patterns() => refused(
+                    format!("no sampled record can be loaded; the first: {reason}"),
+                    "if the topic is not that of a table, list it in `source.exclude`; otherwise give it its format in `[overrides]`",
+                ),
+                obstacle => no_samples(obstacle),
+            });
         }
 
         let mut schema = self.base();
@@ -66,5 +75,38 @@ impl InferenceInput<'_> {
             )
             .map_err(no_columns)?;
         Ok(RowFormat::guessed(format, schema))
+    }
+
+    /// Refuses a new column without a rule of `[privacy]`, if it has appeared when a private one was dropped.
+    pub(super) fn refuse_renamed_private_field(&self, schema: &TableSchema) -> Result<(), Error> {
+        let (Some(table), Some(rules), Some(config)) =
+            (&schema.source_table, &schema.privacy, &self.job.privacy)
+        else {
+            return Ok(());
+        };
+        let is_stored = |field: &str| {
+            self.pinned
+                .iter()
+                .flat_map(|pinned| &pinned.schema.columns)
+                .any(|column| column.json_key() == field)
+        };
+        for ColumnChange { field, kind, .. } in &table.changes {
+            if let ChangeKind::MayBeRenamed(former) = kind
+                && rules.covers(former)
+                && !rules.covers(field)
+                && !selects(&config.public, field)
+                && !is_stored(field)
+            {
+                return Err(refused(
+                    format!(
+                        "`{former}`, which `[privacy]` hides, may have been renamed to `{field}`"
+                    ),
+                    format!(
+                        "give `{field}` the same rule; if it holds nothing private, list it in `privacy.public`"
+                    ),
+                ));
+            }
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! One snapshot of a change log, and the columns that it gives its current-state table.
 
+use std::collections::BTreeSet;
+
 use arrow_schema::SchemaRef;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_iceberg::evolution::fit;
@@ -9,6 +11,7 @@ use loader_rows::columns::TableSchema;
 use loader_rows::columns::source_table::{FieldAliases, SourceKey};
 use loader_rows::conform::field_id;
 use loader_rows::current::{ChangeColumns, Projection};
+use loader_rows::untaken::OTHERS;
 
 use super::CurrentTable;
 use super::steps::Steps;
@@ -125,7 +128,7 @@ impl CurrentTable<'_> {
                 return Err(refused(
                     "the newest events have no key, so the current-state table is no longer updated",
                     format!(
-                        "give the database's table a key again; or in {settings}, name the columns that identify a row in `key`, or set `log_only = true`"
+                        "give the database's table a key again; or in {settings}, name the columns that identify a row in `key`, or set `log_only = true` and drop this table"
                     ),
                 ));
             }
@@ -179,15 +182,72 @@ impl ChangeLog<'_> {
             .collect()
     }
 
+    /// Returns true if a field's column stays as the table has it, or absent.
+    fn keeps_column(&self, field: &str, table: &TableMetadata) -> bool {
+        let column = self
+            .present
+            .columns
+            .iter()
+            .find(|column| column.json_key() == field);
+        let name = column.map_or(field, |column| &column.name);
+        let found = |schema: &Schema| schema.fields.iter().find(|own| own.name == name).cloned();
+        let is_dropped = self
+            .present
+            .source_table
+            .iter()
+            .any(|source| source.dropped.contains(field));
+        field != OTHERS
+            && !is_dropped
+            && table
+                .schema()
+                .is_ok_and(|schema| found(schema) == found(&self.wanted.schema))
+    }
+
+    fn used_aliases(&self) -> FieldAliases {
+        let used = |field: &String| {
+            let source = self
+                .present
+                .source_table
+                .as_ref()
+                .filter(|source| source.column(field).is_some())?;
+            Some((
+                field.clone(),
+                source
+                    .names_of(field, self.aliases)
+                    .into_iter()
+                    .skip(1)
+                    .map(str::to_owned)
+                    .collect(),
+            ))
+        };
+        self.aliases.keys().filter_map(used).collect()
+    }
+
+    pub(super) fn has_new_columns(&self, position: &CurrentPosition) -> bool {
+        let both = self
+            .present
+            .source_table
+            .as_ref()
+            .zip(position.columns.as_ref());
+        both.is_some_and(|(source, own)| {
+            source.version != own.version || checksum(&self.wanted.schema) != own.checksum
+        })
+    }
+
     /// Returns true if the log has only gained events since a position, and earlier ones still give the table's rows.
     pub(super) fn continues(&self, position: &CurrentPosition, table: &TableMetadata) -> bool {
         let converts_alike = match (&self.present.source_table, &position.columns) {
             (Some(source), Some(own)) => {
                 (source.rebuild_version..=source.version).contains(&own.version)
-                    // Any new column may take values from the rest column, or from an alias.
-                    && (source.version == own.version || (!own.has_rest && own.aliases.is_empty()))
-                    && own.aliases == *self.aliases
-                    && table.schema().is_ok_and(|schema| checksum(schema) == own.checksum)
+                    && (source.version == own.version
+                        || own
+                            .rest_fields
+                            .iter()
+                            .all(|field| self.keeps_column(field, table)))
+                    && own.aliases == self.used_aliases()
+                    && table
+                        .schema()
+                        .is_ok_and(|schema| checksum(schema) == own.checksum)
                     && !self.wanted.has_replaced_column
             }
             (source, own) => source.is_none() && own.is_none(),
@@ -201,13 +261,13 @@ impl ChangeLog<'_> {
     }
 
     /// Returns `None` if the table has the log's columns.
-    pub(super) fn own_columns(&self, has_rest: bool) -> Option<OwnColumns> {
+    pub(super) fn own_columns(&self, rest_fields: BTreeSet<String>) -> Option<OwnColumns> {
         Some(OwnColumns {
             run: self.last.number,
             version: self.present.source_table.as_ref()?.version,
-            aliases: self.aliases.clone(),
+            aliases: self.used_aliases(),
             checksum: checksum(&self.wanted.schema),
-            has_rest,
+            rest_fields,
         })
     }
 

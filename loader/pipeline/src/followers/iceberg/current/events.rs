@@ -4,9 +4,10 @@ use arrow_array::RecordBatch;
 use arrow_schema::ArrowError;
 use futures::TryStreamExt;
 use loader_dataset::layout::RunNumber;
-use loader_rows::columns::source_table::RecordTime;
+
 use loader_rows::current::{
-    ChangeColumns, Changes, EventOrigin, KeylessDeletes, Projection, Snapshots, has_key,
+    ChangeColumns, Changes, EventOrigin, KeylessDeletes, LastChanges, Projection, Snapshots,
+    has_key,
 };
 
 use super::findings::MISSING_START;
@@ -25,8 +26,7 @@ pub(super) struct Events<'a> {
     pub(super) deletes: KeylessDeletes,
     projection: Option<Projection>,
     pub(super) snapshots: Snapshots,
-    /// The newest event outside a snapshot.
-    last_change: Option<RecordTime>,
+    last_changes: LastChanges,
     /// Those of the steps, and those that the events show.
     pub(super) omissions: Omissions,
     pub(super) unmarked_tombstones: u64,
@@ -60,12 +60,12 @@ impl<'a> Events<'a> {
             buckets,
             deletes: KeylessDeletes {
                 truncates: position.truncates.clone(),
-                complete_snapshots: position.decisions.complete_snapshots.clone(),
+                confirmed_snapshots: position.decisions.confirmed_snapshots.clone(),
                 ..KeylessDeletes::default()
             },
             projection: log.projection(steps),
             snapshots: position.snapshots.clone(),
-            last_change: None,
+            last_changes: LastChanges::default(),
             omissions: steps.omissions.clone(),
             unmarked_tombstones: 0,
             lacks_insert: false,
@@ -80,10 +80,10 @@ impl<'a> Events<'a> {
                 events.add(&rows, steps)?;
             }
         }
-        events.snapshots.finish(events.last_change);
+        events.snapshots.finish(&events.last_changes);
         // With a snapshot, that event is rather the first of a partition that was added.
         if events.lacks_insert
-            && !events.snapshots.replace_loss(0, true)
+            && !events.snapshots.has_finished()
             && let Some(run) = steps.first_load
         {
             events
@@ -117,9 +117,8 @@ impl<'a> Events<'a> {
             self.unmarked_tombstones +=
                 u64::from(self.columns.is_unmarked_tombstone(rows, &headers, row));
             self.lacks_insert |= steps.first_load == Some(load) && headers.lacks_insert(row);
-            self.last_change = self
-                .last_change
-                .max(self.snapshots.add(&headers, row, origin.run));
+            self.snapshots
+                .add(&headers, row, origin.run, &mut self.last_changes);
 
             let is_keyed = !headers.is_truncate(row) && has_key(keys.columns(), row);
             origins.push(is_keyed.then_some(origin));

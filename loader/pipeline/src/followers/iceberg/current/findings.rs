@@ -114,6 +114,11 @@ impl CurrentTable<'_> {
                     ChangeKind::Retyped => {
                         "got a type that the database may convert differently".to_owned()
                     }
+                    ChangeKind::MayBeRenamed(former) if self.config.aliases.contains_key(field) => {
+                        format!(
+                            "took the place of `{former}` (its entry in `aliases` names no column that is gone)"
+                        )
+                    }
                     ChangeKind::MayBeRenamed(former) => {
                         let [new, old] = [field, former].map(|name| Value::from(&**name));
                         remedy = format!(

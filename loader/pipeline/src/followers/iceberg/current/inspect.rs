@@ -44,7 +44,7 @@ pub struct CurrentStatus {
     pub omissions: BTreeMap<String, u64>,
     /// Describes each of them, with its remedy.
     pub findings: Vec<String>,
-    /// True if there are findings and the table follows its source's schema, so that the checks fail.
+    /// True if the table follows its source's schema, and has findings that a snapshot or the user must settle.
     pub alert: bool,
     /// The reason that its rows cannot be trusted or read.
     pub error: Option<String>,
@@ -172,7 +172,7 @@ impl CurrentTable<'_> {
             *status.omissions.entry(finding.kind).or_default() += finding.count;
             status.findings.push(finding.text);
         }
-        status.alert = position.columns.is_some() && !status.findings.is_empty();
+        status.alert = position.has_alert();
         if log.state.position.has_foreign_deletes || log.state.position.expired_before_ms.is_some()
         {
             let kind = "deletions_from_the_change_log";

@@ -84,7 +84,8 @@ struct RunOutline {
     recovered: u64,
     /// True if it has change events, and begins after the first offset of a partition.
     starts_late: bool,
-    has_one_partition: bool,
+    /// False if a gap in one partition may be newer than the events of another.
+    has_gaps_first: bool,
 }
 
 const ACCEPTED_GAPS: &str = "accepted_gaps";
@@ -101,7 +102,8 @@ impl RunOutline {
             number: run.number,
             starts_late: (has_delete_events || source.is_some())
                 && run.partitions.iter().any(|state| state.start > 0),
-            has_one_partition: run.partitions.len() == 1,
+            has_gaps_first: run.partitions.len() == 1
+                || run.partitions.iter().all(|state| state.start == 0),
             is_load,
             is_behind: run.is_behind() && run.partitions.len() + run.left_out.len() > 1,
             ranges: run
@@ -219,10 +221,9 @@ impl Steps {
                 .map(|(partition, start, end)| ((partition, start), (end, run.number))),
         );
 
-        // Beside a gap, another partition may still have older events.
         let gap = EventLoss {
             run: run.number,
-            is_inside: !run.has_one_partition,
+            is_inside: !run.has_gaps_first,
         };
         if self.is_rebuild() && run.is_load && self.first_load.is_none() {
             self.first_load = Some(run.number);
@@ -254,12 +255,12 @@ impl Steps {
         let mut decisions = match self.runs.contains(&earlier.accepted_run) {
             true => earlier.clone(),
             false => UserDecisions {
-                complete_snapshots: earlier.complete_snapshots.clone(),
+                confirmed_snapshots: earlier.confirmed_snapshots.clone(),
                 ..UserDecisions::default()
             },
         };
         decisions
-            .complete_snapshots
+            .confirmed_snapshots
             .retain_runs(|run| self.runs.contains(&RunNumber(run)));
         CurrentPosition {
             decisions,
