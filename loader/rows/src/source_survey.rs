@@ -21,7 +21,7 @@ use crate::columns::{
 use crate::current::{DELETE, TRUNCATE, position_in};
 use crate::decode::json::{FieldLookup, lookup, members};
 use crate::decode::{
-    Decoder, RecordPart, Refusal, RowSchema, SOURCE, change_columns, is_document, is_null_payload,
+    Decoder, RecordPart, Refusal, SOURCE, SampledRow, change_columns, is_document, is_null_payload,
     source_example,
 };
 
@@ -64,8 +64,8 @@ fn names_in(json: &str) -> Vec<String> {
         .collect()
 }
 
-fn has_operation(row: &str, wanted: &[&str]) -> bool {
-    matches!(lookup(row, OPERATION), FieldLookup::Found(found) if wanted.contains(&found.trim_matches('"')))
+fn is_truncate(row: &str) -> bool {
+    matches!(lookup(row, OPERATION), FieldLookup::Found(found) if found.trim_matches('"') == TRUNCATE)
 }
 
 impl SourceSurvey {
@@ -86,9 +86,9 @@ impl SourceSurvey {
         let position = |values: &mut Decoder| position_in(&values.render(value?).ok()?);
 
         if let Some(value) = value {
-            let fields = match values.row_schema(value)? {
-                Some(RowSchema::Avro(schema)) => RowFields::Typed(schema),
-                _ => self.add_json(time, &values.render(value)?),
+            let fields = match values.schema_or_json(value)? {
+                SampledRow::Typed(schema) => RowFields::Typed(Arc::clone(schema)),
+                SampledRow::Json(row) => self.add_json(time, row)?,
             };
             self.rows.add(time, fields, || position(values));
         }
@@ -103,14 +103,15 @@ impl SourceSurvey {
             self.keys
                 .add(time, Some(names_in(&json)), || position(values));
         } else if let Some(value) = value
-            && !has_operation(&values.render(value)?, &[TRUNCATE])
+            && !is_truncate(&values.render(value)?)
         {
             self.keys.add(time, None, || position(values));
         }
         Ok(())
     }
 
-    fn add_json(&mut self, time: RecordTime, row: &str) -> RowFields {
+    fn add_json(&mut self, time: RecordTime, row: &str) -> Result<RowFields, Refusal> {
+        let fields = members(row.as_bytes()).ok_or_else(|| Refusal::bad("not a JSON object"))?;
         self.row_types.add(time, row);
         if self.has_documents.is_none()
             && let Some(example) = source_example(row)
@@ -119,12 +120,20 @@ impl SourceSurvey {
         }
         if *self.has_documents.get_or_insert_with(|| is_document(row)) {
             self.row_types.note_dates(row);
-            return RowFields::Partial;
+            return Ok(RowFields::Partial);
         }
-        match has_operation(row, &[DELETE, TRUNCATE]) {
+        let lacks_row = fields.iter().any(|(name, value)| {
+            name == OPERATION && matches!(value.trim_matches('"'), DELETE | TRUNCATE)
+        });
+        Ok(match lacks_row {
             true => RowFields::Partial,
-            false => RowFields::Named(names_in(row)),
-        }
+            false => RowFields::Named(
+                fields
+                    .into_iter()
+                    .map(|(name, _)| name.into_owned())
+                    .collect(),
+            ),
+        })
     }
 
     /// Returns true if no record has had a row.

@@ -105,6 +105,12 @@ impl Refusal {
     }
 }
 
+/// The part of a row that shows its columns.
+pub(crate) enum SampledRow<'a> {
+    Typed(&'a Arc<Schema>),
+    Json(&'a str),
+}
+
 /// An Avro writer schema, or the reason that every record with its id is bad.
 pub type WriterSchema = Result<Arc<Schema>, String>;
 
@@ -409,6 +415,21 @@ impl Decoder {
         Ok(content
             .map_err(|refusal| with_advice(refusal, &self.format, payload))?
             .schema())
+    }
+
+    /// Returns the Avro schema of a record's row, or else the row as JSON, which may be malformed.
+    pub(crate) fn schema_or_json<'a>(
+        &'a mut self,
+        payload: Payload<'a>,
+    ) -> Result<SampledRow<'a>, Refusal> {
+        match self.contents.read(payload) {
+            Ok(Content::Avro(datum)) => Ok(SampledRow::Typed(datum.schema)),
+            Ok(Content::Json(json, _)) if let Ok(json) = str::from_utf8(json) => {
+                Ok(SampledRow::Json(json))
+            }
+            Ok(_) => Err(Refusal::bad("not JSON")),
+            Err(refusal) => Err(with_advice(refusal, &self.format, payload)),
+        }
     }
 
     /// Answers [`Refusal::Needs`] with an Avro schema.
