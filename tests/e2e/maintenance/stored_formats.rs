@@ -236,6 +236,21 @@ fn a_current_state_table_of_version_1_equals_its_log_and_is_maintained() {
 }
 
 #[test]
+fn a_current_state_table_with_its_own_columns_keeps_its_rows_findings_and_decisions() {
+    with_table("source-table-1", &OurBroker::holding(&["{}"]), |job| {
+        job.edit("[iceberg]", "[records]\nenvelope = 'debezium'\nkey_format = 'json'\n[current]\nfollow_schema = true\n[iceberg]");
+        for _ in 0..2 {
+            let current = &job.run("verify", &[]).expect(76).json["current"];
+            assert_eq!(
+                json!([current["rows"], current["omissions"]]),
+                json!([2, {"outdated_values": 1}])
+            );
+            job.prints("maintain", &["--rebuild-current"]);
+        }
+    });
+}
+
+#[test]
 fn a_rewind_splits_a_file_that_0_8_has_merged() {
     with_table("0.8.0/merged", &source_of_0_8(), |job| {
         assert_eq!(field_id_of_runs(job), FIELD_ID_IN_0_8);
