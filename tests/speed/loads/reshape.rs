@@ -9,7 +9,7 @@ use crate::cost::{Cost, output, take_turns};
 use crate::peers::logferry;
 use crate::rounds::Rounds;
 
-/// Takes the topic `lines`. The reshaping turns all its integers into text.
+/// Takes the topic `lines`. One reshaping turns its first column of integers into text, and the other all of them.
 pub(super) fn run(brokers: &str, directory: &Path, rounds: usize) -> Result<()> {
     let command = |arguments: &[&str]| {
         let mut command = logferry();
@@ -28,24 +28,29 @@ pub(super) fn run(brokers: &str, directory: &Path, rounds: usize) -> Result<()> 
     fs::write(directory.join("drift.toml"), init("new", &[])?)?;
     fs::write(directory.join("strict.toml"), init("new", &["--no-guess"])?)?;
     fs::write(
-        directory.join("text.toml"),
+        directory.join("all.toml"),
         init("new", &[])?.replace("int64", "string"),
+    )?;
+    fs::write(
+        directory.join("one.toml"),
+        init("new", &[])?.replacen("int64", "string", 1),
     )?;
     output(&mut command(&["load", "old.toml", "--create"]))?;
 
+    let reshape = |job| {
+        command(&[
+            "convert",
+            job,
+            "--reshape",
+            "--from",
+            &directory.join("old").to_string_lossy(),
+        ])
+    };
     let commands = [
         ("with [drift]", command(&["load", "drift.toml", "--create"])),
         ("--no-guess", command(&["load", "strict.toml", "--create"])),
-        (
-            "--reshape",
-            command(&[
-                "convert",
-                "text.toml",
-                "--reshape",
-                "--from",
-                &directory.join("old").to_string_lossy(),
-            ]),
-        ),
+        ("reshape one", reshape("one.toml")),
+        ("reshape all", reshape("all.toml")),
     ];
     let costs = take_turns(&commands, rounds, |_| {
         Ok(fs::remove_dir_all(directory.join("new"))?)
