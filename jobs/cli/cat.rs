@@ -7,6 +7,7 @@ mod group;
 mod last;
 mod printer;
 mod reading;
+mod script;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -103,7 +104,14 @@ impl Cat {
             let stop = shutdown::on_signal()?;
             let bounds = || self.ranges.of_group(self.follow);
             if let Some(config) = self.membership.config(&topics, &self.brokers, bounds)? {
-                Box::pin(group::print(&client, config, &mut printer, &stop)).await?;
+                Box::pin(group::print(
+                    &client,
+                    config,
+                    self.membership.exec.as_deref(),
+                    &mut printer,
+                    &stop,
+                ))
+                .await?;
             } else {
                 let printing = Box::pin(self.print_topics(&client, &topics, &mut printer));
                 if stop.run_until_cancelled(printing).await.transpose()? == Some(true) {

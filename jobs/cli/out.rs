@@ -2,7 +2,7 @@
 //!
 //! Lines for people may hold anybody's text, so they are [escaped](printable) here. Callers escape nothing.
 
-use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 
 use loader_job::{Operation, Report};
 use serde::Serialize;
@@ -11,12 +11,15 @@ use crate::failure::Outcome;
 use crate::text::printable;
 
 /// Buffered standard output.
-#[derive(Debug)]
-pub(super) struct Out(BufWriter<StdoutLock<'static>>);
+pub(super) struct Out(BufWriter<Box<dyn Write>>);
 
 impl Out {
     pub(super) fn new() -> Self {
-        Self(BufWriter::with_capacity(64 << 10, io::stdout().lock()))
+        Self::to(io::stdout().lock())
+    }
+
+    pub(super) fn to(destination: impl Write + 'static) -> Self {
+        Self(BufWriter::with_capacity(64 << 10, Box::new(destination)))
     }
 
     /// Writes a line and its end. Returns false if the reader has closed the pipe.

@@ -1,5 +1,6 @@
 //! `logferry cat --group …`, through the broker's coordinator or through ZooKeeper.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::Client;
@@ -13,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::printer::Printer;
 use super::reading::PartitionRange;
+use super::script;
 use crate::cli::{Brokers, warn};
 use crate::failure::Failure;
 
@@ -36,6 +38,14 @@ pub(super) struct GroupArguments {
     /// Continue at the oldest record, with a warning, if an offset of the group is outside the log.
     #[arg(long, requires = "group")]
     accept_gap: bool,
+    /// Give the new records to this shell command, and commit them only if it reads them all and succeeds.
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        requires = "group",
+        conflicts_with = "follow"
+    )]
+    pub(super) exec: Option<String>,
 }
 
 /// The settings of either kind of consumer.
@@ -140,22 +150,29 @@ impl Member {
     }
 }
 
-/// Prints this consumer's share, and commits what was printed however the command ends.
+/// Prints this consumer's share, and commits what was printed however `cat` ends, unless the share is for a `command`.
 pub(super) async fn print(
     client: &Client,
     config: MemberConfig,
+    command: Option<&str>,
     printer: &mut Printer,
     stop: &CancellationToken,
 ) -> Result<(), Failure> {
     let Some(opened) = stop.run_until_cancelled(Member::open(client, config)).await else {
-        return Ok(());
+        return command.map_or(Ok(()), |_| Err(script::stopped()));
     };
     let mut member = opened?;
     // A skipped record would be committed without having been printed.
     printer.skips_undecodable = false;
-    let printed = stop
-        .run_until_cancelled(print_share(&mut member, printer))
-        .await;
+    let printed = match command {
+        Some(command) => Some(feed(&mut member, command, printer, stop).await),
+        None => {
+            stop.run_until_cancelled(print_share(&mut member, printer, |member, batch, end| {
+                member.mark(&batch, end);
+            }))
+            .await
+        }
+    };
     let Some(Err(failure)) = printed else {
         return member.close().await;
     };
@@ -178,7 +195,36 @@ pub(super) async fn print(
     Err(failure)
 }
 
-async fn print_share(member: &mut Member, printer: &mut Printer) -> Result<(), Failure> {
+/// Saves the share, runs the command on it, and only then marks it.
+async fn feed(
+    member: &mut Member,
+    command: &str,
+    printer: &mut Printer,
+    stop: &CancellationToken,
+) -> Result<(), Failure> {
+    let input = script::new_input()?;
+    printer.redirect(input.try_clone()?);
+    let mut ends = BTreeMap::new();
+    let saving = print_share(member, printer, |_, batch, end| {
+        ends.insert((batch.topic.clone(), batch.partition), (batch, end));
+    });
+    stop.run_until_cancelled(saving)
+        .await
+        .ok_or_else(script::stopped)??;
+
+    script::run(command, input, stop).await?;
+    for (batch, end) in ends.values() {
+        member.mark(batch, *end);
+    }
+    Ok(())
+}
+
+/// Calls `on_printed` with each batch, and the offset up to which it was printed.
+async fn print_share(
+    member: &mut Member,
+    printer: &mut Printer,
+    mut on_printed: impl FnMut(&mut Member, Batch, i64),
+) -> Result<(), Failure> {
     while !printer.has_reached_count()
         && let Some(batch) = member.next().await?
     {
@@ -193,10 +239,10 @@ async fn print_share(member: &mut Member, printer: &mut Printer) -> Result<(), F
             break;
         }
         if !is_whole {
-            member.mark(&batch, printer.printed_end);
+            on_printed(member, batch, printer.printed_end);
             break;
         }
-        member.mark(&batch, part.range.end);
+        on_printed(member, batch, part.range.end);
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Writes the selected records of batches to standard output.
 
 use std::borrow::Cow;
+use std::fs::File;
 use std::io::{self, IsTerminal as _};
 
 use broker_client::protocol::record::{Record, RecordBatch, Records};
@@ -55,6 +56,11 @@ impl Printer {
             skips_undecodable: true,
             printed_end: 0,
         }
+    }
+
+    pub(super) fn redirect(&mut self, file: File) {
+        self.out = Out::to(file);
+        self.is_terminal = false;
     }
 
     pub(super) fn has_reached_count(&self) -> bool {

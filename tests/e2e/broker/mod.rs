@@ -1,5 +1,6 @@
 //! Our broker as a process: kills, disks, signals, security and other clients.
 
+mod cat_exec;
 mod foreign_clients;
 mod full_disk;
 pub(crate) mod kills;
