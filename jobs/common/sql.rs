@@ -38,7 +38,14 @@ pub const STACK_BYTES: usize = 64 << 20;
 #[non_exhaustive]
 pub struct Sql {
     /// The statement. Without it, statements are read from a prompt or from standard input.
+    #[arg(group = "text")]
     pub statement: Option<String>,
+    /// Read the statement from this file.
+    #[arg(long, group = "text")]
+    file: Option<PathBuf>,
+    /// The value of `$NAME` in the statement: a plain number, or else text; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parameter)]
+    pub param: Vec<(String, String)>,
     /// Job file whose name becomes a table; may be repeated. Its source is the default for --brokers.
     #[arg(long, short, value_name = "FILE")]
     job: Vec<PathBuf>,
@@ -61,12 +68,7 @@ pub struct Sql {
     #[arg(long)]
     pub tombstones: bool,
     /// The most rows that the prompt shows of one answer.
-    #[arg(
-        long,
-        value_name = "N",
-        default_value = "100",
-        conflicts_with = "statement"
-    )]
+    #[arg(long, value_name = "N", default_value = "100", conflicts_with = "text")]
     pub max_rows: usize,
     /// Memory for sorts, groups, joins and windows.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = size)]
@@ -78,10 +80,10 @@ pub struct Sql {
     #[arg(long, value_name = "N")]
     pub threads: Option<usize>,
     /// Keep a filter, a projection or a join with lookup tables running on new records.
-    #[arg(long, short, group = "endless", requires = "statement")]
+    #[arg(long, short, group = "endless", requires = "text")]
     pub follow: bool,
     /// Keep running the statement, once for each closed window of this length.
-    #[arg(long, short, group = "endless", requires = "statement", value_name = "DURATION", value_parser = duration)]
+    #[arg(long, short, group = "endless", requires = "text", value_name = "DURATION", value_parser = duration)]
     pub window: Option<Duration>,
     /// Distance between the starts of overlapping windows [default: --window].
     #[arg(long, requires = "window", value_name = "DURATION", value_parser = duration)]
@@ -185,6 +187,18 @@ pub enum StartArgument {
 }
 
 impl Sql {
+    fn read_file(&mut self) -> Result<(), Failure> {
+        let Some(file) = &self.file else {
+            return Ok(());
+        };
+        let unreadable = |error| {
+            Failure::usage(format!("cannot read {}: {error}", file.display()))
+                .try_this("give --file one statement, saved as UTF-8")
+        };
+        self.statement = Some(std::fs::read_to_string(file).map_err(unreadable)?);
+        Ok(())
+    }
+
     fn sources(&self, names_brokers: bool) -> Result<Sources, Failure> {
         let jobs = self.job.iter().map(|file| config::read_job_file(file));
         let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
@@ -227,6 +241,13 @@ impl Sql {
                 .try_this(format!("give a time, or add `where _offset >= {offset}`"))),
         }
     }
+}
+
+fn parameter(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("expected a name and a value, such as day=2026-11-30")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn event_time(text: &str) -> Result<EventTimeSource, String> {
@@ -278,7 +299,7 @@ pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
         let names_brokers = matches.value_source("brokers") != Some(ValueSource::DefaultValue);
         Ok((Sql::from_arg_matches(&matches)?, names_brokers))
     });
-    let (arguments, names_brokers) = match parsed {
+    let (mut arguments, names_brokers) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return refuse_arguments(error),
     };
@@ -287,6 +308,7 @@ pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
     let body = move || {
         run_to_exit(Builder::new_current_thread(), async {
             shutdown::outlive_large_files()?;
+            arguments.read_file()?;
             let sources = arguments.sources(names_brokers)?;
             run(arguments, sources).await
         })

@@ -90,3 +90,39 @@ impl Encoder {
         }
     }
 }
+
+/// The start of each message in Arrow's stream, and of its end.
+const CONTINUATION: [u8; 4] = [0xff; 4];
+
+/// Readers take an Arrow stream that stops between two messages for whole. This writes the start of each message with
+/// the one before it, so that they fail however the program ends early.
+pub(crate) struct TruncationGuard {
+    is_enabled: bool,
+    is_ahead: bool,
+}
+
+impl TruncationGuard {
+    pub(crate) const fn new(is_enabled: bool) -> Self {
+        Self {
+            is_enabled,
+            is_ahead: false,
+        }
+    }
+
+    /// Takes whole messages, and returns the bytes to write.
+    pub(crate) fn pass(&mut self, mut messages: Vec<u8>) -> Vec<u8> {
+        if self.is_enabled {
+            messages.extend(CONTINUATION);
+        }
+        let bytes = self.pass_last(messages);
+        self.is_ahead = self.is_enabled;
+        bytes
+    }
+
+    pub(crate) fn pass_last(&self, mut messages: Vec<u8>) -> Vec<u8> {
+        if self.is_ahead && messages.starts_with(&CONTINUATION) {
+            messages.drain(..CONTINUATION.len());
+        }
+        messages
+    }
+}

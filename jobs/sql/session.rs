@@ -17,7 +17,7 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::output::Encoder;
+use crate::output::{Encoder, TruncationGuard};
 use crate::progress::Progress;
 use crate::running::RunningStatement;
 use crate::settings;
@@ -42,7 +42,7 @@ impl Session {
         let is_binary = matches!(format, OutputFormat::Arrow | OutputFormat::Parquet);
         if is_binary && (is_terminal || arguments.statement.is_none()) {
             return Err(Failure::usage(
-                "binary output needs one statement as an argument, and a file or a pipe",
+                "binary output needs one statement as an argument or in --file, and a file or a pipe",
             )
             .try_this("logferry sql --output parquet \"select …\" > FILE"));
         }
@@ -162,22 +162,22 @@ impl Session {
             max_width,
         )
         .map_err(unwritable)?;
+        // A signal is the usual end of an endless stream, which must then stay readable.
+        let has_end = self.follow.as_ref().is_none_or(|follow| follow.once);
+        let mut guard = TruncationGuard::new(self.format == OutputFormat::Arrow && has_end);
         while count <= max_rows
             && let Some(rows) = answer.try_next().await.map_err(failure)?
         {
             let shown = rows.slice(0, rows.num_rows().min(max_rows - count));
             count += rows.num_rows();
-            if !write(
-                encoder
-                    .encode(&shown, self.follow.is_some())
-                    .map_err(unwritable)?,
-            )
-            .await?
-            {
+            let bytes = encoder
+                .encode(&shown, self.follow.is_some())
+                .map_err(unwritable)?;
+            if !write(guard.pass(bytes)).await? {
                 return Ok(());
             }
         }
-        write(encoder.finish().map_err(unwritable)?).await?;
+        write(guard.pass_last(encoder.finish().map_err(unwritable)?)).await?;
         if self.has_prompt() {
             let more = if count > max_rows {
                 "; --max-rows shows more"

@@ -10,6 +10,7 @@ pub(crate) fn engine(arguments: &Sql, sources: Sources) -> Settings {
     (settings.format, settings.jobs) = (sources.format, sources.jobs);
     settings.reads_tails = !arguments.no_tail;
     (settings.memory, settings.threads) = (arguments.memory, arguments.threads);
+    settings.parameters = arguments.param.iter().cloned().collect();
     settings.shows_tombstones = arguments.tombstones;
     settings.time_zone.clone_from(&arguments.time_zone);
     settings.spill_dir.clone_from(&arguments.spill_dir);

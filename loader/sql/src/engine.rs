@@ -167,7 +167,7 @@ impl Engine {
     }
 
     fn parse(&self, text: &str, has_windows: bool) -> Result<Statement, Error> {
-        let statement = statement::parse(text, has_windows)?;
+        let statement = statement::parse(text, &self.settings.parameters, has_windows)?;
         if let Statement::Planned { warnings, .. } = &statement {
             for warning in warnings {
                 self.settings.observer.warn(warning);

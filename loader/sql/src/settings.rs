@@ -1,6 +1,6 @@
 //! The settings of an engine and of the statements that it keeps running.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,8 @@ pub struct Settings {
     pub shows_tombstones: bool,
     /// The IANA name of the zone of times, days and windows. Default `UTC`.
     pub time_zone: String,
+    /// The value of each `$name` in a statement. It is a number if it is written as a plain one, and otherwise text.
+    pub parameters: BTreeMap<String, String>,
     /// The memory for sorts, groups, joins and windows. Default 1 GiB, at least 64 MiB.
     pub memory: ByteSize,
     /// The directory for rows that do not fit into memory. Default: the system's temporary directory.
@@ -56,6 +58,7 @@ impl Settings {
             reads_tails: true,
             shows_tombstones: false,
             time_zone: "UTC".to_owned(),
+            parameters: BTreeMap::new(),
             memory: ByteSize::gib(1),
             spill_dir: None,
             threads: None,

@@ -8,6 +8,7 @@ mod laterals;
 mod limits;
 mod mentions;
 mod names;
+mod parameters;
 mod patterns;
 mod rewriter;
 mod template;
@@ -15,7 +16,7 @@ mod time_functions;
 mod tokens;
 mod unsupported;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -71,13 +72,18 @@ pub fn statement_end(text: &str) -> Option<usize> {
 }
 
 /// Parses one statement. With `has_windows`, the [`WINDOW_BOUNDS`] become calls of functions of the same names.
-pub(crate) fn parse(text: &str, has_windows: bool) -> Result<Statement, Error> {
+pub(crate) fn parse(
+    text: &str,
+    parameters: &BTreeMap<String, String>,
+    has_windows: bool,
+) -> Result<Statement, Error> {
     let text = text.trim_start_matches('\u{feff}');
     let tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
     let mut tokens = tokens.map_err(|error| invalid(error.into()))?;
     tokens::join_digit_groups(&mut tokens);
     unsupported::check_tokens(&tokens)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let tokens = parameters::bind(tokens, parameters)?;
     limits::check_size(&tokens)?;
     unsupported::check_natural_joins(&tokens)?;
     if tokens
@@ -188,7 +194,7 @@ mod tests {
     use super::*;
 
     fn rewritten(text: &str) -> String {
-        match parse(text, true).unwrap() {
+        match parse(text, &BTreeMap::new(), true).unwrap() {
             Statement::Planned { syntax, .. } => syntax.to_string(),
             _ => panic!("not planned"),
         }

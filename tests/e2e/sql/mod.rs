@@ -9,6 +9,7 @@ mod kills;
 mod live;
 mod queries;
 mod questions;
+mod scripts;
 mod sources;
 mod spellings;
 mod streams;

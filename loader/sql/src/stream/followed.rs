@@ -1,5 +1,6 @@
 //! A followed statement: its tables in their roles, and the steps in which it advances.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +64,17 @@ pub(crate) struct FollowedStatement {
     /// The time at which the lookup tables were last read completely.
     refreshed_at: Option<Instant>,
     reported_at: Instant,
+}
+
+/// Returns the text by which a checkpoint knows a statement. Other parameters make it another one.
+fn with_parameters(text: &str, parameters: &BTreeMap<String, String>) -> String {
+    let comments = parameters
+        .iter()
+        .map(|(name, value)| format!("\n-- ${name} = {value}"));
+    [text.trim().to_owned()]
+        .into_iter()
+        .chain(comments)
+        .collect()
 }
 
 impl FollowedStatement {
@@ -134,7 +146,7 @@ impl FollowedStatement {
         let leading = if selects_window { Vec::new() } else { bounds };
         let pool = &context.session.runtime_env().memory_pool;
         Ok(Self {
-            text: text.trim().to_owned(),
+            text: with_parameters(text, &engine.parameters),
             settings: settings.clone(),
             plan: context.prepare(for_output(plan, leading)?)?,
             memory: MemoryConsumer::new("windows and lookup tables").register(pool),
