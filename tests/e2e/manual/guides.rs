@@ -23,8 +23,9 @@ use tempfile::TempDir;
 use crate::harness::{OurBroker, catching, list, logferry};
 
 /// The guides that need no `console` block, and the files that test them.
-const TESTED_ELSEWHERE: [(&str, &str); 7] = [
+const TESTED_ELSEWHERE: [(&str, &str); 8] = [
     ("change-events.md", "formats/envelopes.rs"),
+    ("replicate-a-database.md", "formats/databases.rs"),
     ("install.md", "manual/packages.rs"),
     ("leave-mirrormaker.md", "../cli/cluster/mirror_maker.rs"),
     ("library.md", "tables/library.rs"),
