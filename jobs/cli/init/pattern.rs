@@ -1,4 +1,4 @@
-//! A job for a pattern of topics, such as those of a database.
+//! Drafts one job for all topics that match a pattern, such as a database's topics.
 
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;

@@ -119,7 +119,7 @@ impl SourceSurvey {
             self.row_types.add_example(&example);
         }
         if *self.has_documents.get_or_insert_with(|| is_document(row)) {
-            self.row_types.note_dates(row);
+            self.row_types.note_dates(&fields);
             return Ok(RowFields::Partial);
         }
         let lacks_row = fields.iter().any(|(name, value)| {
@@ -170,7 +170,7 @@ impl SourceSurvey {
 
         // The log also gets the columns that came and went within the samples.
         let mut sources: Vec<SourceColumn> = Vec::new();
-        let mut schemas = Vec::new();
+        let mut newest_schema = None;
         let mut last = None;
         for (event, fields) in self.rows.in_order() {
             if event.precedes(table.columns_since.as_ref()) || last.replace(fields) == Some(fields)
@@ -178,7 +178,7 @@ impl SourceSurvey {
                 continue;
             }
             if let RowFields::Typed(schema) = fields {
-                schemas.push(&**schema);
+                newest_schema = Some(&**schema);
             }
             table.redefine(&self.definition(fields, &table)?, &event);
             sources.retain(|source| table.column(&source.field).is_none());
@@ -189,7 +189,7 @@ impl SourceSurvey {
         }
 
         log.follow(&sources, partition_keys);
-        log.adopt_units(&log.units_in(schemas.pop()));
+        log.adopt_units(&log.units_in(newest_schema));
         log.source_table = Some(table);
         Ok(())
     }

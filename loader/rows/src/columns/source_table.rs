@@ -57,6 +57,7 @@ pub struct SourceColumn {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum SourceKey {
     /// No event has had a key.
     #[default]
@@ -348,7 +349,7 @@ fn likely_renames<'a>(
     renames
 }
 
-/// Returns a column's position among those of `columns` that `others` has too.
+/// Returns a column's position in `columns`, counting only the fields that both lists have.
 fn rank(columns: &[SourceColumn], others: &[SourceColumn], column: &SourceColumn) -> Option<usize> {
     let shared: BTreeSet<_> = others.iter().map(|other| &other.field).collect();
     columns

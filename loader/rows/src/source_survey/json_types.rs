@@ -1,12 +1,12 @@
 //! The types of fields that no schema states.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use crate::columns::source_table::types::common;
 use crate::columns::source_table::{RecordTime, SourceColumn, SourceTable};
 use crate::columns::{Column, ColumnType, KEY_FIELD, Sampler};
 use crate::decode::is_document_date;
-use crate::decode::json::members;
 
 #[derive(Debug, Default)]
 pub(super) struct JsonTypes {
@@ -64,10 +64,11 @@ impl JsonTypes {
         self.all.add(object.as_bytes());
     }
 
-    pub(super) fn note_dates(&mut self, document: &str) {
-        for (field, value) in members(document.as_bytes()).unwrap_or_default() {
-            if value.starts_with('"') && !self.texts.contains(&*field) && !is_document_date(value) {
-                self.texts.insert(field.into_owned());
+    pub(super) fn note_dates(&mut self, document: &[(Cow<'_, str>, &str)]) {
+        for (field, value) in document {
+            if value.starts_with('"') && !self.texts.contains(&**field) && !is_document_date(value)
+            {
+                self.texts.insert(field.to_string());
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What Debezium's connectors and transforms write by default.
+//! Current-state tables take the default output of Debezium's connectors and transforms.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The columns of a change log that follows a table, and those of its current-state table.
+//! Derives the columns of the change log and of the current-state table from a database's table.
 
 use super::types::promotes;
 use super::{SourceColumn, SourceKey, SourceTable};
