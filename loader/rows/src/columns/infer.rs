@@ -4,6 +4,8 @@ mod guesses;
 
 use std::collections::{HashMap, HashSet};
 
+use foldhash::fast::RandomState;
+
 use self::guesses::TextStats;
 use super::{Column, ColumnType, ELEMENT};
 use crate::decode::time_spellings::parse_epoch;
@@ -56,7 +58,7 @@ pub fn infer<'s>(samples: impl IntoIterator<Item = &'s [u8]>) -> Inferred {
 #[derive(Debug, Default)]
 pub struct Sampler {
     /// Keys that have a column already.
-    known: HashSet<String>,
+    known: HashSet<String, RandomState>,
     fields: FieldStats,
     effort: Effort,
     used: u64,

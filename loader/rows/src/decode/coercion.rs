@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::builder::{ColumnBuilder, Values};
 use super::json::{checked, string_of};
 use super::object::Scratch;
-use super::time::parse_time;
+use super::time::{parse_date, parse_time};
 use super::time_spellings::{has_offset, in_iso8601, parse_epoch, zone_of};
 use super::{is_number, parse_decimal};
 use crate::columns::NumberUnit;
@@ -23,7 +23,7 @@ pub(super) fn respelled(json: &str, column: &ColumnBuilder, scratch: &Scratch) -
     let number = || text.map_or_else(|| is_number(json).then_some(json), number_in);
 
     match &column.values {
-        Values::LocalTimestamp(..) if scratch.coerces && text.is_some_and(is_date) => {
+        Values::LocalTimestamp(..) if scratch.coerces && text.and_then(parse_date).is_some() => {
             Some(format!("\"{}T00:00:00\"", text?))
         }
         // The owner of a table has chosen this type, so the job need not ask for the conversion.
@@ -47,7 +47,7 @@ pub(super) fn respelled(json: &str, column: &ColumnBuilder, scratch: &Scratch) -
         Values::Boolean(_) => text
             .filter(|text| matches!(*text, "true" | "false"))
             .map(str::to_owned),
-        Values::String(_) => (!json.starts_with('"')).then(|| format!("\"{json}\"")),
+        Values::String(_) => (!json.starts_with('"')).then(|| ["\"", json, "\""].concat()),
         Values::TimestampUs(_) => Some(format!(
             "\"{}\"",
             time(text.unwrap_or(json), scratch.reads_any_unit)?
@@ -71,11 +71,6 @@ pub(super) fn respelled(json: &str, column: &ColumnBuilder, scratch: &Scratch) -
 /// Returns the text if it is a number. With a leading zero or an exponent it may be a code, such as `010` or `1e3`.
 pub(crate) fn number_in(text: &str) -> Option<&str> {
     (is_number(text) && !text.contains(['e', 'E'])).then_some(text)
-}
-
-fn is_date(text: &str) -> bool {
-    text.parse::<jiff::civil::Date>()
-        .is_ok_and(|date| date.to_string() == text)
 }
 
 fn integer(number: &str) -> Option<String> {

@@ -71,6 +71,8 @@ pub(crate) use self::leniency::NON_FINITE;
 pub use self::lines::{DelimitedCell, DelimitedSplitter, QuoteError, is_number, to_iso};
 pub use self::lines::{LineFormat, LineSyntax, LogFormat};
 pub(crate) use self::lines::{compile_pattern, is_address};
+#[doc(hidden)]
+pub use self::time_spellings::{IsoTime, epoch_unit};
 
 #[expect(deprecated, reason = "the path of earlier releases")]
 pub use crate::released::Format;

@@ -30,6 +30,11 @@ pub(crate) fn parse_time(text: &str, zone: &TimeZone) -> Option<Instant> {
 fn parse_iso8601(text: &str, zone: &TimeZone) -> Option<Instant> {
     static UTC: TimeZone = TimeZone::UTC;
     const LONGEST: usize = 100;
+    if *zone == UTC
+        && let Some((clock, [])) = leading_clock(text)
+    {
+        return Some(clock);
+    }
     // jiff would read a leap second as the second before it.
     if text.len() > LONGEST || text.contains(":60") {
         return None;
@@ -64,35 +69,61 @@ fn parse_iso8601(text: &str, zone: &TimeZone) -> Option<Instant> {
     })
 }
 
-/// RFC 3339 section 5.6: `2026-11-30T13:05:09.25+02:00`; a space may stand for the `T`. The zone
-/// is required; a leap second (`:60`) is refused, since nothing here could hold it.
+/// RFC 3339 section 5.6: `2026-11-30T13:05:09.25+02:00`; a space may stand for the `T`. The offset is required, and may
+/// be `+02` or `+0200`, as Postgres and Java write it. A leap second (`:60`) is refused, since nothing here could hold it.
 fn parse_rfc3339(text: &str) -> Option<Instant> {
-    let (days, rest) = leading_date(text.as_bytes())?;
-    let rest = match rest {
-        [b'T' | b't' | b' ', rest @ ..] => rest,
+    let (clock, rest) = leading_clock(text)?;
+    let offset = match rest {
+        [b'Z' | b'z'] => 0,
+        [sign @ (b'+' | b'-'), h1, h2, minutes @ ..] => {
+            let minutes = match minutes {
+                [] => 0,
+                [b':', m1, m2] | [m1, m2] => two_digits(*m1, *m2, 59)?,
+                _ => return None,
+            };
+            let seconds = two_digits(*h1, *h2, 23)? * 3_600 + minutes * 60;
+            if *sign == b'-' { -seconds } else { seconds }
+        }
         _ => return None,
     };
-    let [h1, h2, b':', m1, m2, b':', s1, s2, rest @ ..] = rest else {
+    Some(Instant {
+        seconds: clock.seconds - offset,
+        ..clock
+    })
+}
+
+/// Reads a date and a time of day as a time in UTC, and returns the text after them.
+#[inline]
+fn leading_clock(text: &str) -> Option<(Instant, &[u8])> {
+    let (days, rest) = leading_date(text.as_bytes())?;
+    let [
+        b'T' | b't' | b' ',
+        h1,
+        h2,
+        b':',
+        m1,
+        m2,
+        b':',
+        s1,
+        s2,
+        rest @ ..,
+    ] = rest
+    else {
         return None;
     };
     let hour = two_digits(*h1, *h2, 23)?;
     let minute = two_digits(*m1, *m2, 59)?;
     let second = two_digits(*s1, *s2, 59)?;
     let (nanos, finer, rest) = fraction(rest)?;
-    let offset = match rest {
-        [b'Z' | b'z'] => 0,
-        [sign @ (b'+' | b'-'), h1, h2, b':', m1, m2] => {
-            let seconds = two_digits(*h1, *h2, 23)? * 3_600 + two_digits(*m1, *m2, 59)? * 60;
-            if *sign == b'-' { -seconds } else { seconds }
-        }
-        _ => return None,
-    };
-    let seconds = i64::from(days) * 86_400 + hour * 3_600 + minute * 60 + second - offset;
-    Some(Instant {
-        seconds,
-        nanos,
-        finer,
-    })
+    let seconds = i64::from(days) * 86_400 + hour * 3_600 + minute * 60 + second;
+    Some((
+        Instant {
+            seconds,
+            nanos,
+            finer,
+        },
+        rest,
+    ))
 }
 
 fn leading_date(text: &[u8]) -> Option<(i32, &[u8])> {
@@ -149,15 +180,18 @@ const fn days_in_month(year: i64, month: i64) -> i64 {
 }
 
 /// Days from 1970-01-01 to the first of the month, for years 0 to 9999.
-fn days_before(year: i64, month: i64) -> i64 {
+const fn days_before(year: i64, month: i64) -> i64 {
     let past = year - 1;
     let leap_days = past.div_euclid(4) - past.div_euclid(100) + past.div_euclid(400);
     // 719,162 days lie between 0001-01-01 and 1970-01-01.
     let year_start = past * 365 + leap_days - 719_162;
-    year_start
-        + (1..month)
-            .map(|earlier| days_in_month(year, earlier))
-            .sum::<i64>()
+    // The formula for the months before this one gives February 30 days.
+    let surplus = if month > 2 {
+        30 - days_in_month(year, 2)
+    } else {
+        0
+    };
+    year_start + (367 * month - 362) / 12 - surplus
 }
 
 #[cfg(test)]
@@ -204,6 +238,12 @@ mod tests {
             (instant.seconds, instant.nanos),
             (1_796_036_709, 250_000_000)
         );
+        for offset in ["+02", "+0200"] {
+            assert_eq!(
+                parse_rfc3339(&format!("2026-11-30T13:05:09.25{offset}")),
+                Some(instant)
+            );
+        }
         let before = parse_rfc3339("1969-12-31 23:59:59.9z").unwrap();
         assert_eq!(
             (before.seconds, before.nanos, before.finer),
@@ -220,7 +260,7 @@ mod tests {
             "2026-11-30T13:05:60Z",
             "2026-11-30T13:05Z",
             "2026-11-30T13:05:09.Z",
-            "2026-11-30T13:05:09+0200",
+            "2026-11-30T13:05:09+020",
             "2026-11-30T13:05:09Z ",
             "abc",
             "",

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use jiff::fmt::{rfc2822, strtime};
 use jiff::tz::TimeZone;
 
-use super::time::parse_time;
+use super::time::{parse_date, parse_time};
 use super::{is_number, parse_decimal};
 use crate::partitioner::TimeUnit;
 
@@ -33,9 +33,44 @@ const FORMATS: [&str; 8] = [
 ];
 const TEXT_BYTES: Range<usize> = 9..100;
 
+/// The meaning of a text that begins with `YYYY-MM-DD`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct IsoTime {
+    /// Nanoseconds since 1970: in UTC if it has a zone, and otherwise on its own clock.
+    pub nanos: i128,
+    /// False for a date alone.
+    pub has_clock: bool,
+    /// True if it has an offset, or the name of a zone.
+    pub has_zone: bool,
+}
+
+impl IsoTime {
+    /// Reads a date or a time as loads do.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (date, clock) = text.split_at_checked("2026-11-30".len())?;
+        let days = parse_date(date)?;
+        if clock.is_empty() {
+            return Some(Self {
+                nanos: i128::from(days) * 86_400_000_000_000,
+                has_clock: false,
+                has_zone: false,
+            });
+        }
+        let time = parse_time(text, &TimeZone::UTC)?;
+        Some(Self {
+            nanos: i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos),
+            has_clock: true,
+            has_zone: zone_of(text).is_some(),
+        })
+    }
+}
+
 /// Returns the unit that the size of a number suggests, and how many of it make a second.
 #[inline]
-pub(crate) fn epoch_unit(number: i64) -> Option<(TimeUnit, i64)> {
+#[must_use]
+pub fn epoch_unit(number: i64) -> Option<(TimeUnit, i64)> {
     UNITS_PER_SECOND.into_iter().find(|(_, per_second)| {
         (EPOCH_SECONDS.start * per_second..EPOCH_SECONDS.end * per_second).contains(&number)
     })
@@ -136,6 +171,8 @@ pub(crate) fn zone_of(time: &str) -> Option<&str> {
 /// Returns true for a time in ISO 8601 whose offset or zone says more than its instant.
 #[inline]
 pub(crate) fn has_offset(time: &str) -> bool {
-    !time.ends_with('Z')
+    !["Z", "+00", "+00:00", "+0000"]
+        .iter()
+        .any(|utc| time.ends_with(utc))
         && zone_of(time).is_some_and(|zone| zone.contains(|c| matches!(c, '1'..='9' | '/')))
 }
