@@ -18,7 +18,7 @@ use crate::columns::source_table::{
 use crate::columns::{
     ColumnType, KEY_FIELD, MAX_INFERRED_COLUMNS, OPERATION, TableSchema, with_key,
 };
-use crate::current::{DELETE, TRUNCATE, position_in};
+use crate::current::{DELETE, EventSource, TRUNCATE};
 use crate::decode::json::{FieldLookup, lookup, members};
 use crate::decode::{
     Decoder, RecordPart, Refusal, SOURCE, SampledRow, change_columns, is_document, is_null_payload,
@@ -28,7 +28,10 @@ use crate::decode::{
 /// The evidence of the records so far.
 #[derive(Debug, Default)]
 pub struct SourceSurvey {
-    rows: Timeline<RowFields>,
+    /// The flag marks the rows of `leader`.
+    rows: Timeline<(RowFields, bool)>,
+    /// A shard whose samples must not be merged with those of others.
+    leader: Option<String>,
     /// The fields of the keys; `None` for a record without one.
     keys: Timeline<Option<Vec<String>>>,
     row_types: JsonTypes,
@@ -44,6 +47,23 @@ enum RowFields {
     Named(Vec<String>),
     /// Those of a document, or of a delete without a schema. It may lack some.
     Partial,
+}
+
+impl RowFields {
+    /// Identifies the part of a definition that each of these rows states.
+    fn checksum(&self, definition: &TableDefinition) -> Option<u32> {
+        let stated = match self {
+            Self::Typed(_) => serde_json::to_vec(&Vec::from_iter(
+                definition
+                    .columns
+                    .iter()
+                    .filter(|column| column.field != SOURCE),
+            )),
+            Self::Named(names) => serde_json::to_vec(names),
+            Self::Partial => return None,
+        };
+        Some(crc32c::crc32c(&stated.ok()?))
+    }
 }
 
 impl PartialEq for RowFields {
@@ -69,6 +89,17 @@ fn is_truncate(row: &str) -> bool {
 }
 
 impl SourceSurvey {
+    /// Prepares for the events that follow those of `table`.
+    #[must_use]
+    pub fn after(table: Option<&SourceTable>) -> Self {
+        Self {
+            leader: table
+                .and_then(|table| table.definitions.contested_leader())
+                .map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
     /// Takes the next record, with decoders that render its value and its key.
     pub fn add(
         &mut self,
@@ -83,14 +114,23 @@ impl SourceSurvey {
         let value = RecordPart::Value
             .of(record)
             .filter(|value| !is_null_payload(value.bytes));
-        let position = |values: &mut Decoder| position_in(&values.render(value?).ok()?);
+        let source = |values: &mut Decoder| {
+            value
+                .and_then(|value| Some(EventSource::of(&values.render(value).ok()?)))
+                .unwrap_or_default()
+        };
 
         if let Some(value) = value {
             let fields = match values.schema_or_json(value)? {
                 SampledRow::Typed(schema) => RowFields::Typed(Arc::clone(schema)),
                 SampledRow::Json(row) => self.add_json(time, row)?,
             };
-            self.rows.add(time, fields, || position(values));
+            let is_of_leader = self
+                .leader
+                .as_ref()
+                .is_some_and(|leader| *leader == source(values).shard);
+            self.rows
+                .add(time, (fields, is_of_leader), || source(values));
         }
 
         let Some(keys) = keys else { return Ok(()) };
@@ -101,11 +141,11 @@ impl SourceSurvey {
             let json = keys.render(key)?;
             self.key_types.add(time, &with_key(&json));
             self.keys
-                .add(time, Some(names_in(&json)), || position(values));
+                .add(time, Some(names_in(&json)), || source(values));
         } else if let Some(value) = value
             && !is_truncate(&values.render(value)?)
         {
-            self.keys.add(time, None, || position(values));
+            self.keys.add(time, None, || source(values));
         }
         Ok(())
     }
@@ -156,7 +196,7 @@ impl SourceSurvey {
         table.has_new_key = false;
         table.has_documents |= self.has_documents == Some(true);
 
-        for (event, fields) in self.keys.in_order() {
+        for (event, _, fields) in self.keys.in_order() {
             if !event.precedes(table.key_since.as_ref()) {
                 table.set_key(
                     fields
@@ -172,15 +212,26 @@ impl SourceSurvey {
         let mut sources: Vec<SourceColumn> = Vec::new();
         let mut newest_schema = None;
         let mut last = None;
-        for (event, fields) in self.rows.in_order() {
-            if event.precedes(table.columns_since.as_ref()) || last.replace(fields) == Some(fields)
-            {
+        for (event, shard, (fields, _)) in self.rows.in_order() {
+            if event.precedes(table.columns_since.as_ref()) || last == Some(fields) {
                 continue;
             }
+            let definition = self.definition(fields, &table)?;
+            let checksum = fields.checksum(&definition);
+            if let Some(version) =
+                checksum.and_then(|checksum| table.definitions.note_lag(shard, checksum))
+            {
+                table.postpone_changes_after(version, event.time);
+                continue;
+            }
+            last = Some(fields);
             if let RowFields::Typed(schema) = fields {
                 newest_schema = Some(&**schema);
             }
-            table.redefine(&self.definition(fields, &table)?, &event);
+            table.redefine(&definition, &event);
+            if let Some(checksum) = checksum {
+                table.definitions.adopt(shard, checksum, table.version);
+            }
             sources.retain(|source| table.column(&source.field).is_none());
             sources.splice(0..0, table.columns.iter().cloned());
         }

@@ -6,6 +6,7 @@
 //! ```
 
 mod log_columns;
+mod shard_definitions;
 pub(crate) mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
+use self::shard_definitions::ShardDefinitions;
 use self::types::{converts_alike, promotes};
 use super::{Column, ColumnType, KEY_FIELD, NumberUnit, OPERATION};
 
@@ -27,6 +29,11 @@ pub struct SourceTable {
     /// In the database's order. The log's columns with the same field are the sources of each.
     pub columns: Vec<SourceColumn>,
     pub dropped: BTreeSet<String>,
+    /// The present fields that the first definition lacked.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) added: BTreeSet<String>,
+    #[serde(skip_serializing_if = "ShardDefinitions::is_empty")]
+    pub(crate) definitions: ShardDefinitions,
     pub key: SourceKey,
     /// True only in the run from which on earlier keys cannot be compared with new ones.
     pub has_new_key: bool,
@@ -216,10 +223,17 @@ impl SourceTable {
             .filter(|column| self.column(&column.field).is_none())
             .collect();
         let renames = likely_renames(&old, &new.columns, &gone);
+        let unexplained = Vec::from_iter(
+            gone.iter()
+                .copied()
+                .filter(|column| !renames.values().any(|former| former == column)),
+        );
         self.version += 1;
 
         for column in new.columns.iter().filter(|_| !old.is_empty()) {
             let kept = find(&old, &column.field);
+            self.added
+                .extend(kept.is_none().then(|| column.field.clone()));
             let former = kept.or_else(|| renames.get(&column.field).copied());
             let kind = if let Some(kept) = kept {
                 self.note_new_type(kept, column);
@@ -228,8 +242,9 @@ impl SourceTable {
                 let resembles_gone = gone
                     .iter()
                     .any(|other| other.column_type == column.column_type);
-                (resembles_gone && (kept != column || has_moved_back()))
-                    .then_some(ChangeKind::Replaced)
+                ((resembles_gone && (kept != column || has_moved_back()))
+                    || self.precedes_its_replacement(kept, &old, &unexplained))
+                .then_some(ChangeKind::Replaced)
             } else if self.dropped.remove(&column.field) {
                 self.rebuild_version = self.version;
                 Some(ChangeKind::Replaced)
@@ -252,6 +267,42 @@ impl SourceTable {
         }
         self.dropped
             .extend(gone.iter().map(|column| column.field.clone()));
+        self.added.retain(|field| !self.dropped.contains(field));
+    }
+
+    /// Returns true if a column of its type was added behind `kept`, and is gone. Events look the same if that column
+    /// was filled, and then took the name and the place of `kept`.
+    fn precedes_its_replacement(
+        &self,
+        kept: &SourceColumn,
+        old: &[SourceColumn],
+        gone: &[&SourceColumn],
+    ) -> bool {
+        let mut following = old
+            .iter()
+            .skip_while(|column| *column != kept)
+            .skip(1)
+            .take(gone.len());
+        following.any(|next| {
+            next.column_type == kept.column_type
+                && self.added.contains(&next.field)
+                && gone.contains(&next)
+        })
+    }
+
+    /// Notes that a shard still had the columns of `version` at this time.
+    pub(crate) fn postpone_changes_after(&mut self, version: u32, time: RecordTime) {
+        let next = RecordTime {
+            offset: time.offset.saturating_add(1),
+            ..time
+        };
+        for change in self
+            .changes
+            .iter_mut()
+            .filter(|change| change.version > version)
+        {
+            change.since = change.since.max(next);
+        }
     }
 
     fn record(&mut self, field: &str, kind: ChangeKind, since: RecordTime) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::shards::{EventPlace, Shards};
 use super::{EventHeaders, EventOrigin, READ};
 use crate::columns::source_table::RecordTime;
 
@@ -16,23 +17,6 @@ const MAX_PAUSE_MS: i64 = 15 * 60_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshots(Vec<Snapshot>);
-
-/// The newest event outside a snapshot, for each shard.
-#[derive(Debug, Default)]
-pub struct LastChanges(Vec<(String, RecordTime)>);
-
-impl LastChanges {
-    fn add(&mut self, events: &EventHeaders, row: usize) {
-        match self
-            .0
-            .iter_mut()
-            .find(|(shard, _)| events.is_of_shard(row, shard))
-        {
-            Some((_, last)) => *last = events.time(row).max(*last),
-            None => self.0.push((events.shard(row), events.time(row))),
-        }
-    }
-}
 
 /// The rows of one table that were read at one position of the database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +60,20 @@ impl Marker {
 }
 
 impl Snapshot {
+    /// Returns the snapshot that a table would have had right after its truncate.
+    fn of_truncate(shard: &str, truncate: EventPlace) -> Self {
+        Self {
+            shard: shard.to_owned(),
+            position: None,
+            start: (truncate.time, truncate.partition),
+            end: truncate.time,
+            first_run: truncate.run,
+            last_run: truncate.run,
+            markers: [Marker::Last].into(),
+            later_change: None,
+        }
+    }
+
     fn has_start(&self) -> bool {
         self.markers
             .first()
@@ -135,10 +133,10 @@ impl Snapshots {
     }
 
     /// Takes an event, in any order.
-    pub fn add(&mut self, events: &EventHeaders, row: usize, run: u64, changes: &mut LastChanges) {
+    pub fn add(&mut self, events: &EventHeaders, row: usize, run: u64, shards: &Shards) {
         let time = events.time(row);
         if events.operation(row) != Some(READ) {
-            return changes.add(events, row);
+            return;
         }
         let Some(marker) = Marker::of(events, row) else {
             return;
@@ -155,14 +153,14 @@ impl Snapshots {
         };
         if !self.0.iter_mut().rev().any(|known| known.absorb(&single)) {
             if self.0.len() >= MAX_SNAPSHOTS {
-                self.finish(changes);
+                self.finish(shards);
             }
             self.0.push(single);
         }
     }
 
     /// Keeps the newest snapshot of each shard, and the newest that may be whole.
-    pub fn finish(&mut self, changes: &LastChanges) {
+    pub fn finish(&mut self, shards: &Shards) {
         self.0.sort_by(|one, other| {
             (&other.shard, other.last_run, other.end).cmp(&(&one.shard, one.last_run, one.end))
         });
@@ -171,11 +169,7 @@ impl Snapshots {
             older.shard == newer.shard && (newer.may_be_whole() || !older.may_be_whole())
         });
         for snapshot in &mut self.0 {
-            let last_change = changes
-                .0
-                .iter()
-                .find(|(shard, _)| *shard == snapshot.shard)
-                .map(|(_, time)| *time);
+            let last_change = shards.last_change(&snapshot.shard);
             snapshot.later_change = snapshot
                 .later_change
                 .or_else(|| last_change.filter(|change| *change > snapshot.end));
@@ -205,6 +199,34 @@ impl Snapshots {
 
     pub fn has_finished(&self) -> bool {
         self.0.iter().any(Snapshot::has_end)
+    }
+
+    /// Lets the snapshots and truncates of a table count for the names that it may have had before.
+    #[must_use]
+    pub fn across_renames(&self, shards: &Shards) -> Self {
+        let (mut all, mut newest) = (self.clone(), None::<Snapshot>);
+        for shard in shards.succession().into_iter().rev() {
+            if let Some(newest) = &newest {
+                all.replace(Self(vec![Snapshot {
+                    shard: shard.name.clone(),
+                    ..newest.clone()
+                }]));
+            } else {
+                let whole = self
+                    .0
+                    .iter()
+                    .filter(|own| own.shard == shard.name && own.may_be_whole())
+                    .cloned();
+                newest = whole
+                    .chain(
+                        shard
+                            .last_truncate
+                            .map(|truncate| Snapshot::of_truncate(&shard.name, truncate)),
+                    )
+                    .max_by_key(|snapshot| snapshot.start);
+            }
+        }
+        all
     }
 
     /// Returns those with rows after a run that may be whole.

@@ -7,7 +7,7 @@ use arrow_array::{Array as _, ArrayRef};
 use super::EventHeaders;
 use crate::columns::source_table::SourcePosition;
 use crate::decode::SOURCE;
-use crate::decode::json::{FieldLookup, lookup};
+use crate::decode::json::{FieldLookup, lookup, string_of};
 
 /// The fields that give a position in a database's log, the most significant first.
 const POSITION_FIELDS: [&str; 6] = ["lsn", "file", "pos", "scn", "commit_lsn", "change_lsn"];
@@ -24,11 +24,33 @@ fn sortable(parts: impl Iterator<Item = Option<String>>) -> Option<String> {
     Some(position).filter(|position| !position.is_empty())
 }
 
-/// Returns the position in the JSON of an event's row.
-pub(crate) fn position_in(row: &str) -> Option<SourcePosition> {
-    let FieldLookup::Found(source) = lookup(row, SOURCE) else {
-        return None;
-    };
+/// The table and the position at which an event has happened.
+#[derive(Debug, Default)]
+pub(crate) struct EventSource {
+    pub(crate) shard: String,
+    pub(crate) position: Option<SourcePosition>,
+}
+
+impl EventSource {
+    /// Reads the JSON of an event's row.
+    pub(crate) fn of(row: &str) -> Self {
+        let FieldLookup::Found(source) = lookup(row, SOURCE) else {
+            return Self::default();
+        };
+        let parts = SHARD_FIELDS
+            .iter()
+            .filter_map(|name| match lookup(source, name) {
+                FieldLookup::Found(part) => string_of(part),
+                _ => None,
+            });
+        Self {
+            shard: Vec::from_iter(parts).join("."),
+            position: position_in(source),
+        }
+    }
+}
+
+fn position_in(source: &str) -> Option<SourcePosition> {
     let FieldLookup::Found(time) = lookup(source, "ts_ms") else {
         return None;
     };

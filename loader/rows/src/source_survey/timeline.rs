@@ -1,6 +1,7 @@
 //! Orders what the samples of several partitions show by the time of their records.
 
-use crate::columns::source_table::{RecordTime, SampledEvent, SourcePosition};
+use crate::columns::source_table::{RecordTime, SampledEvent};
+use crate::current::EventSource;
 
 #[derive(Debug)]
 pub(super) struct Timeline<T>(Vec<Segment<T>>);
@@ -10,8 +11,8 @@ pub(super) struct Timeline<T>(Vec<Segment<T>>);
 struct Segment<T> {
     first: RecordTime,
     last: RecordTime,
-    /// The database's position of the first, which orders the records of one millisecond across partitions.
-    position: Option<SourcePosition>,
+    /// That of the first. Its position orders the records of one millisecond across partitions.
+    source: EventSource,
     value: T,
 }
 
@@ -26,12 +27,7 @@ impl<T: PartialEq> Timeline<T> {
         self.0.is_empty()
     }
 
-    pub(super) fn add(
-        &mut self,
-        time: RecordTime,
-        value: T,
-        position: impl FnOnce() -> Option<SourcePosition>,
-    ) {
+    pub(super) fn add(&mut self, time: RecordTime, value: T, source: impl FnOnce() -> EventSource) {
         match self.0.last_mut() {
             Some(segment) if segment.value == value && segment.last.offset < time.offset => {
                 segment.first = segment.first.min(time);
@@ -40,24 +36,27 @@ impl<T: PartialEq> Timeline<T> {
             _ => self.0.push(Segment {
                 first: time,
                 last: time,
-                position: position(),
+                source: source(),
                 value,
             }),
         }
     }
 
-    /// Returns the value at both ends of each segment.
-    pub(super) fn in_order(&self) -> Vec<(SampledEvent, &T)> {
+    /// Returns the first shard and the value at both ends of each segment.
+    pub(super) fn in_order(&self) -> Vec<(SampledEvent, &str, &T)> {
         let mut ends: Vec<_> = self
             .0
             .iter()
             .flat_map(|segment| [(segment.first, segment), (segment.last, segment)])
             .collect();
-        let has_positions = self.0.iter().all(|segment| segment.position.is_some());
+        let has_positions = self
+            .0
+            .iter()
+            .all(|segment| segment.source.position.is_some());
         ends.sort_by_key(|(time, segment)| {
             (
                 time.timestamp_ms,
-                segment.position.as_ref().filter(|_| has_positions),
+                segment.source.position.as_ref().filter(|_| has_positions),
                 time.offset,
             )
         });
@@ -66,8 +65,9 @@ impl<T: PartialEq> Timeline<T> {
                 (
                     SampledEvent {
                         time,
-                        position: segment.position.clone(),
+                        position: segment.source.position.clone(),
                     },
+                    &*segment.source.shard,
                     &segment.value,
                 )
             })

@@ -246,3 +246,39 @@ fn an_erasure_finds_a_key_under_its_earlier_name() {
         .expect(0);
     table.assert_current(&json!([[2, "a"]]));
 }
+
+#[test]
+fn a_column_whose_name_may_have_passed_to_a_later_one_is_reported() {
+    let table = fixture(FOLLOWING);
+    table.load_keyed(&[insert(&json!({"id": 1, "text": "a", "other": "x"}))]);
+    table.load_finding(&[insert(&json!({"id": 2, "text": "b"}))], &json!({}));
+    table.load_finding(
+        &[insert(&json!({"id": 1, "text": "a", "upper": "A"}))],
+        &json!({}),
+    );
+    table.load_finding(&[with_text(2, "B")], &json!({"outdated_values": 1}));
+    table.load_finding(&[with_text(1, "A")], &json!({}));
+}
+
+#[test]
+fn a_shard_that_is_altered_later_does_not_undo_a_change() {
+    let table = fixture(FOLLOWING);
+    let of = |shard: &str, row: Value| {
+        event("c", &json!({"id": row["id"]}), &row, &json!({"db": shard}))
+    };
+    let (east, west) = (of("east", json!({"id": 1})), of("west", json!({"id": 2})));
+    table.load_keyed(&[east.clone(), west.clone()]);
+    for _ in 0..2 {
+        table.load_finding(
+            &[of("east", json!({"id": 1, "text": "a"})), west.clone()],
+            &json!({}),
+        );
+        table.assert_current(&json!([[1, "a"], [2, null]]));
+    }
+    table.load_finding(&[west, east], &json!({}));
+    assert!(
+        !table
+            .query(&[], "describe job_current")
+            .contains("\"text\"")
+    );
+}

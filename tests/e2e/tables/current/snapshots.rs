@@ -136,3 +136,45 @@ fn an_interrupted_first_snapshot_stays_unfinished_when_changes_follow() {
         &json!({"unfinished_snapshots": 1}),
     );
 }
+
+#[test]
+fn a_truncate_or_a_snapshot_after_a_rename_makes_the_earlier_rows_stale() {
+    let source = json!({"db": "renamed", "snapshot": "last"});
+    let written = |operation| {
+        event(
+            operation,
+            &json!({"id": 4}),
+            &json!({"id": 4, "text": "new"}),
+            &source,
+        )
+    };
+    let truncate = event("t", &json!(null), &json!(null), &source);
+    for events in [vec![truncate, written("c")], vec![written("r")]] {
+        let table = fixture(FOLLOWING);
+        table.load_keyed(&all_three(1));
+        table.load_finding(&events, &json!({"stale_rows": 3}));
+        assert_has(
+            &table.job.prints("status", &[]),
+            "if `shop` is its former name",
+        );
+        table.run("maintain", &["--drop-stale-rows"]).expect(0);
+        table.load_finding(&[], &json!({}));
+        table.assert_current(&json!([[4, "new"]]));
+    }
+}
+
+#[test]
+fn a_change_under_the_earlier_name_shows_that_a_new_name_is_another_shard() {
+    let table = fixture(FOLLOWING);
+    table.load_keyed(&all_three(1));
+    table.load_finding(
+        &[event(
+            "t",
+            &json!(null),
+            &json!(null),
+            &json!({"db": "other"}),
+        )],
+        &json!({"stale_rows": 3}),
+    );
+    table.load_finding(&[update(1)], &json!({}));
+}

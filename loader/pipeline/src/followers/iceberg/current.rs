@@ -270,6 +270,7 @@ impl FollowLog<'_> {
 
         let mut events = Events::read(log, steps, position).await?;
         position.truncates = events.deletes.truncates.clone();
+        position.shards = std::mem::take(&mut events.shards);
         position.snapshots = std::mem::take(&mut events.snapshots);
         let mut doubts = DoubtCounter::new(
             &log.columns,
@@ -297,7 +298,7 @@ impl FollowLog<'_> {
         }
         if has_new_columns
             || !earlier.doubts.is_empty()
-            || position.snapshots.has_rows_after(steps.after.0)
+            || position.whole_snapshots().has_rows_after(steps.after.0)
         {
             update.count_kept_rows(&earlier.doubts, &mut doubts).await?;
         }

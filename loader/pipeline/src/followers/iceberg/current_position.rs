@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use loader_dataset::layout::RunNumber;
 use loader_rows::columns::source_table::FieldAliases;
-use loader_rows::current::{RowDoubt, Snapshots, Truncates};
+use loader_rows::current::{RowDoubt, Shards, Snapshots, Truncates};
 use serde::{Deserialize, Serialize};
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -28,6 +28,8 @@ pub(crate) struct CurrentPosition {
     /// The database's snapshots.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) snapshots: Snapshots,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) shards: Shards,
     /// The number of rows for each reason to doubt them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) doubts: Vec<(RowDoubt, u64)>,
@@ -98,6 +100,7 @@ impl CurrentPosition {
         loss.run <= self.decisions.accepted_run
             || self
                 .snapshots
+                .across_renames(&self.shards)
                 .is_newer_than_loss(loss.run.0, !loss.is_inside)
     }
 
@@ -129,7 +132,9 @@ impl CurrentPosition {
 
     /// Returns the snapshots by which rows may be stale.
     pub(super) fn whole_snapshots(&self) -> Snapshots {
-        self.snapshots.whole_after(self.decisions.accepted_run.0)
+        self.snapshots
+            .across_renames(&self.shards)
+            .whole_after(self.decisions.accepted_run.0)
     }
 
     fn has_findings(&self) -> bool {

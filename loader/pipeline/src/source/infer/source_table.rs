@@ -37,7 +37,10 @@ impl InferenceInput<'_> {
             None => None,
         };
 
-        let mut survey = SourceSurvey::default();
+        let mut survey = SourceSurvey::after(
+            self.pinned
+                .and_then(|pinned| pinned.schema.source_table.as_deref()),
+        );
         let mut obstacle = None;
         // A load that missed a new definition would leave the table with its old columns, so a failure stops it.
         self.sample(&mut |topic, record| {

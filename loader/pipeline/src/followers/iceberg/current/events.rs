@@ -6,8 +6,7 @@ use futures::TryStreamExt;
 use loader_dataset::layout::RunNumber;
 
 use loader_rows::current::{
-    ChangeColumns, Changes, EventOrigin, KeylessDeletes, LastChanges, Projection, Snapshots,
-    has_key,
+    ChangeColumns, Changes, EventOrigin, KeylessDeletes, Projection, Shards, Snapshots, has_key,
 };
 
 use super::findings::MISSING_START;
@@ -26,7 +25,7 @@ pub(super) struct Events<'a> {
     pub(super) deletes: KeylessDeletes,
     projection: Option<Projection>,
     pub(super) snapshots: Snapshots,
-    last_changes: LastChanges,
+    pub(super) shards: Shards,
     /// Those of the steps, and those that the events show.
     pub(super) omissions: Omissions,
     pub(super) unmarked_tombstones: u64,
@@ -65,7 +64,7 @@ impl<'a> Events<'a> {
             },
             projection: log.projection(steps),
             snapshots: position.snapshots.clone(),
-            last_changes: LastChanges::default(),
+            shards: position.shards.clone(),
             omissions: steps.omissions.clone(),
             unmarked_tombstones: 0,
             lacks_insert: false,
@@ -80,7 +79,7 @@ impl<'a> Events<'a> {
                 events.add(&rows, steps)?;
             }
         }
-        events.snapshots.finish(&events.last_changes);
+        events.snapshots.finish(&events.shards);
         // With a snapshot, that event is rather the first of a partition that was added.
         if events.lacks_insert
             && !events.snapshots.has_finished()
@@ -117,8 +116,8 @@ impl<'a> Events<'a> {
             self.unmarked_tombstones +=
                 u64::from(self.columns.is_unmarked_tombstone(rows, &headers, row));
             self.lacks_insert |= steps.first_load == Some(load) && headers.lacks_insert(row);
-            self.snapshots
-                .add(&headers, row, origin.run, &mut self.last_changes);
+            self.shards.add(&headers, row, origin.run);
+            self.snapshots.add(&headers, row, origin.run, &self.shards);
 
             let is_keyed = !headers.is_truncate(row) && has_key(keys.columns(), row);
             origins.push(is_keyed.then_some(origin));

@@ -1,7 +1,7 @@
 //! Describes the ways in which a current-state table may differ from its source, and how to settle each.
 
 use loader_rows::columns::source_table::{ChangeKind, ColumnChange};
-use loader_rows::current::RowDoubt;
+use loader_rows::current::{RowDoubt, Shards};
 use serde_json::Value;
 
 use super::CurrentTable;
@@ -75,15 +75,23 @@ impl CurrentTable<'_> {
             );
         }
         for (doubt, rows) in position.open_doubts() {
-            let (kind, problem, remedy) = self.describe(doubt);
+            let (kind, problem, remedy) = self.describe(doubt, &position.shards);
             add(kind, *rows, format!("{problem}: {rows}; {remedy}"));
         }
         findings
     }
 
     /// Returns the kind of a doubt, its rows and its remedy.
-    fn describe(&self, doubt: &RowDoubt) -> (&'static str, String, String) {
+    fn describe(&self, doubt: &RowDoubt, shards: &Shards) -> (&'static str, String, String) {
         match doubt {
+            RowDoubt::Stale if let Some([earlier, present]) = shards.possible_rename() => (
+                "stale_rows",
+                format!("rows from before the newest snapshot or truncate of `{present}`"),
+                format!(
+                    "if `{earlier}` is its former name and no other shard, and the snapshot had no filter, {} removes them",
+                    self.command("--drop-stale-rows")
+                ),
+            ),
             RowDoubt::Stale => (
                 "stale_rows",
                 "rows that the newest snapshot lacks".to_owned(),
@@ -110,7 +118,7 @@ impl CurrentTable<'_> {
                 let mut remedy = SNAPSHOT.to_owned();
                 let event = match kind {
                     ChangeKind::Filled => "was added with a default".to_owned(),
-                    ChangeKind::Replaced => "was dropped and added again".to_owned(),
+                    ChangeKind::Replaced => "may have been replaced by another column".to_owned(),
                     ChangeKind::Retyped => {
                         "got a type that the database may convert differently".to_owned()
                     }
