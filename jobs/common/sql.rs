@@ -49,6 +49,12 @@ pub struct Sql {
     /// Job file whose name becomes a table; may be repeated. Its source is the default for --brokers.
     #[arg(long, short, value_name = "FILE")]
     job: Vec<PathBuf>,
+    /// Local file of CSV, JSON or Parquet that becomes a table; may be repeated.
+    #[arg(long, value_name = "NAME=FILE", value_parser = named_file)]
+    pub table: Vec<(String, PathBuf)>,
+    /// Return text that holds times or dates with those types.
+    #[arg(long)]
+    pub typed_times: bool,
     /// Read only the datasets of the jobs, without a broker.
     #[arg(long, requires = "job", conflicts_with = "endless")]
     pub no_tail: bool,
@@ -248,6 +254,13 @@ fn parameter(text: &str) -> Result<(String, String), &'static str> {
         .split_once('=')
         .ok_or("expected a name and a value, such as day=2026-11-30")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+fn named_file(text: &str) -> Result<(String, PathBuf), &'static str> {
+    let (name, path) = text
+        .split_once('=')
+        .ok_or("expected a name and a file, such as regions=regions.csv")?;
+    Ok((name.to_owned(), path.into()))
 }
 
 fn event_time(text: &str) -> Result<EventTimeSource, String> {

@@ -54,6 +54,7 @@ impl Session {
         }
         let progress = Arc::new(Progress::new());
         let mut settings = settings::engine(&arguments, sources);
+        settings.settles_types = is_binary;
         settings.observer = Arc::<Progress>::clone(&progress);
         let engine = Engine::new(settings).map_err(failure)?;
         Ok(Self {

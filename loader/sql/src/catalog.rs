@@ -1,6 +1,7 @@
-//! Finds the table that a name stands for: a job, one dataset of a job, or a topic.
+//! Finds the table that a name stands for: a file, a job, one dataset of a job, or a topic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub(crate) struct Catalog {
     topics: Session,
     format: Option<RecordFormat>,
     jobs: Vec<Session>,
+    files: BTreeMap<String, PathBuf>,
+    max_file_bytes: usize,
     reads_tails: bool,
     options: TableOptions,
     pub(crate) omissions: Arc<Omissions>,
@@ -69,6 +72,9 @@ impl Catalog {
             format: settings.format,
             jobs: settings.jobs.iter().map(tail::session).collect(),
             reads_tails: settings.reads_tails,
+            files: settings.files.clone(),
+            max_file_bytes: usize::try_from(settings.memory.as_u64()).unwrap_or(usize::MAX)
+                / settings.files.len().max(1),
             options: TableOptions {
                 mentions,
                 time_zone: settings.time_zone.clone(),
@@ -83,9 +89,9 @@ impl Catalog {
         Ok(self.topics.client().await?)
     }
 
-    /// Returns each table's name and kind, jobs first.
+    /// Returns each table's name and kind, topics last.
     pub(crate) async fn tables(&self) -> Result<Vec<(String, &'static str)>, Error> {
-        let mut tables = Vec::new();
+        let mut tables = Vec::from_iter(self.files.keys().map(|name| (name.clone(), "file")));
         for session in &self.jobs {
             let datasets = self.datasets(session).await?;
             for (name, _) in datasets {
@@ -121,9 +127,9 @@ impl Catalog {
             return self.open_whole(name).await;
         };
         let mut table = self.open_whole(topic).await?;
-        if table.archive.is_some() {
+        if !table.is_topic() {
             return Err(Error::refused(
-                format!("newest() takes a topic, and {topic} is a job"),
+                format!("newest() takes a topic, and {topic} is a job or a file"),
                 "leave out --job, or use `select distinct on (COLUMN) * … order by COLUMN, _timestamp desc, _offset desc`",
             ));
         }
@@ -133,6 +139,14 @@ impl Catalog {
     }
 
     async fn open_whole(&self, name: &str) -> Result<Table, Error> {
+        if let Some(path) = self.files.get(name) {
+            return Table::of_file(
+                name,
+                (path, self.max_file_bytes),
+                &self.options,
+                &self.omissions,
+            );
+        }
         for session in self
             .jobs
             .iter()
@@ -186,7 +200,7 @@ impl Catalog {
         let remedy = match nearest(name, tables.iter().map(|(name, _)| name.as_str())) {
             Some(nearest) => format!("did you mean {}?", quoted(nearest)),
             None if let Some(hint) = self.dataset_hint(name) => hint,
-            None => "a table is a topic, or the name of a job in --job, never a file; `show tables` lists them".to_owned(),
+            None => "a table is a topic, a job in --job, or a file in --table NAME=FILE; `show tables` lists them".to_owned(),
         };
         Err(Error::refused(format!("no such table: {name}"), remedy))
     }

@@ -13,7 +13,8 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::execution::context::SQLOptions;
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::execution::{
-    SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext,
+    FunctionRegistry as _, SendableRecordBatchStream, SessionState, SessionStateBuilder,
+    TaskContext,
 };
 use datafusion::logical_expr::cast;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, Volatility};
@@ -32,8 +33,10 @@ use crate::intervals::{INTERVAL_LENGTHS, frames_by_groups};
 use crate::json::{JSON, JSON_MARK};
 use crate::lossy_casts::PRESERVED_CASTS;
 use crate::overflow::OVERFLOW_CHECKS;
-use crate::planner::{TypedPlanner, json_in_node};
+use crate::planner::TypedPlanner;
 use crate::short_circuits::{self, PRESERVED_CASES};
+use crate::table::Table;
+use crate::times::TIME_OPERATIONS;
 use crate::{expressions, statement};
 
 /// The most names of one statement that are no columns and get another meaning.
@@ -43,7 +46,7 @@ const MAX_RESOLVED_NAMES: u32 = 32;
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) session: SessionContext,
-    knows_all_fields: bool,
+    planner: Arc<TypedPlanner>,
 }
 
 impl Context {
@@ -54,7 +57,7 @@ impl Context {
         saves_memory: bool,
         planner: TypedPlanner,
     ) -> Result<Self, Error> {
-        let knows_all_fields = planner.knows_all_fields;
+        let planner = Arc::new(planner);
         let mut config = SessionConfig::new()
             // Only a plan with several partitions gets a sort-merge join.
             .with_target_partitions(threads.max(1 + usize::from(saves_memory)))
@@ -80,9 +83,10 @@ impl Context {
             .with_physical_optimizer_rules(physical_rules)
             .with_config(config)
             .with_runtime_env(Arc::clone(runtime))
-            .with_expr_planners(vec![Arc::new(planner)])
+            .with_expr_planners(vec![Arc::<TypedPlanner>::clone(&planner)])
             .with_default_features()
             .with_analyzer_rule(Arc::new(OVERFLOW_CHECKS))
+            .with_analyzer_rule(Arc::new(TIME_OPERATIONS))
             .with_analyzer_rule(Arc::new(INTERVAL_LENGTHS))
             .with_analyzer_rule(Arc::new(PRESERVED_CASES))
             .with_analyzer_rule(Arc::new(PRESERVED_CASTS))
@@ -91,9 +95,10 @@ impl Context {
 
         datafusion_functions_json::register_all(&mut state)?;
         crate::zoned_results::register(&mut state)?;
+        state.register_udf(crate::intervals::justify_hours())?;
         Ok(Self {
             session: SessionContext::new_with_state(state),
-            knows_all_fields,
+            planner,
         })
     }
 
@@ -118,7 +123,34 @@ impl Context {
     }
 
     /// Plans a statement whose tables are registered.
-    pub(crate) async fn plan(&self, syntax: &ast::Statement) -> Result<LogicalPlan, Error> {
+    pub(crate) async fn plan(
+        &self,
+        syntax: &ast::Statement,
+        tables: &[Table],
+    ) -> Result<LogicalPlan, Error> {
+        loop {
+            let plan = self.plan_with_known_kinds(syntax).await;
+            if !self.planner.text_kinds.learn(tables).await {
+                return plan;
+            }
+        }
+    }
+
+    /// Lets a plan return its text that holds times or dates as such.
+    pub(crate) async fn with_typed_times(
+        &self,
+        plan: LogicalPlan,
+        tables: &[Table],
+    ) -> Result<LogicalPlan, Error> {
+        loop {
+            let typed = self.planner.with_typed_times(plan.clone());
+            if !self.planner.text_kinds.learn(tables).await {
+                return Ok(typed?);
+            }
+        }
+    }
+
+    async fn plan_with_known_kinds(&self, syntax: &ast::Statement) -> Result<LogicalPlan, Error> {
         let (mut syntax, mut resolutions) = (syntax.clone(), 0..MAX_RESOLVED_NAMES);
         let plan = loop {
             let statement = Statement::Statement(Box::new(syntax.clone()));
@@ -126,7 +158,11 @@ impl Context {
                 Err(error)
                     if let Some(name) = crate::error::unknown_name(&error)
                         && resolutions.next().is_some()
-                        && statement::resolve_name(&mut syntax, name, self.knows_all_fields) => {}
+                        && statement::resolve_name(
+                            &mut syntax,
+                            name,
+                            self.planner.knows_all_fields,
+                        ) => {}
                 plan => break plan?,
             }
         };
@@ -138,7 +174,9 @@ impl Context {
             .verify_plan(&plan)
             .map_err(|_| statement::writes())?;
         let plan = plan.transform_up_with_subqueries(frames_by_groups)?.data;
-        Ok(plan.transform_up_with_subqueries(json_in_node)?.data)
+        Ok(plan
+            .transform_up_with_subqueries(|node| self.planner.convert_keys(node))?
+            .data)
     }
 
     /// Does the work that all executions of a plan share.

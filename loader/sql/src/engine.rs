@@ -28,6 +28,8 @@ use crate::spill::SpillDirectory;
 use crate::statement::{self, Statement};
 use crate::stream::{FollowedStatement, write_into};
 use crate::table::{Batches, Table};
+use crate::text_kinds::TextKinds;
+use crate::times::Zone;
 
 /// The number of times that a query starts again with wider types. One that reads all rows needs one or two.
 const MAX_RESTARTS: u32 = 8;
@@ -44,6 +46,7 @@ const MEMORY_PER_THREAD: usize = 64 << 20;
 #[derive(Debug)]
 pub struct Engine {
     settings: Settings,
+    zone: Zone,
     runtime: Arc<RuntimeEnv>,
 }
 
@@ -57,14 +60,14 @@ impl Engine {
             let problem = format!("{} of memory are too little", settings.memory);
             return Err(Error::refused(problem, "give --memory 64MiB or more"));
         }
-        if time_zone(&settings.time_zone)
-            .is_none_or(|zone| zone.iana_name() != Some(&settings.time_zone))
-        {
+        let Some(zone) = time_zone(&settings.time_zone)
+            .filter(|zone| zone.iana_name() == Some(&settings.time_zone))
+        else {
             return Err(Error::refused(
                 format!("no such time zone: {}", settings.time_zone),
                 "give an IANA name such as Europe/Berlin, with its capitals",
             ));
-        }
+        };
         let mut names: Vec<&String> = settings.jobs.iter().map(|job| &job.name).collect();
         names.sort();
         if let Some([name, ..]) = names.chunk_by(PartialEq::eq).find(|same| same.len() > 1) {
@@ -84,7 +87,11 @@ impl Engine {
             .with_memory_pool(Arc::new(FairSpillPool::new(in_bytes(settings.memory))))
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(spills))
             .build_arc()?;
-        Ok(Self { settings, runtime })
+        Ok(Self {
+            settings,
+            zone: Zone(zone),
+            runtime,
+        })
     }
 
     /// Runs a query, `explain`, `describe` or `show`, and returns when its first rows are ready.
@@ -131,7 +138,7 @@ impl Engine {
             0..MAX_RESTARTS,
         );
         loop {
-            let started = start(&context, syntax, &tables).await;
+            let started = start(&context, syntax, &tables, &self.settings).await;
             let surveys = !has_surveyed
                 && matches!(&started, Err(error) if error.retry == Some(Retry::Survey));
             let mut has_changed = surveys;
@@ -161,6 +168,8 @@ impl Engine {
     fn planner(&self, catalog: &Catalog, knows_all_fields: bool) -> TypedPlanner {
         TypedPlanner {
             zone: self.settings.time_zone.as_str().into(),
+            zone_rules: self.zone.clone(),
+            text_kinds: TextKinds::default(),
             knows_all_fields,
             omissions: Arc::clone(&catalog.omissions),
         }
@@ -241,11 +250,15 @@ async fn start(
     context: &Context,
     syntax: &ast::Statement,
     tables: &[Table],
+    settings: &Settings,
 ) -> Result<(LogicalPlan, SchemaRef, Batches), Error> {
     for table in tables {
         context.register(&table.name, Arc::new(table.clone()))?;
     }
-    let plan = context.plan(syntax).await?;
+    let mut plan = context.plan(syntax, tables).await?;
+    if settings.types_times {
+        plan = context.with_typed_times(plan, tables).await?;
+    }
     let batches = context
         .prepare(for_output(plan.clone(), Vec::new())?)?
         .execute()
@@ -263,6 +276,11 @@ async fn start(
         if batch.num_rows() > 0 {
             deadline.get_or_insert_with(|| Instant::now() + HOLDING_TIME);
             first.push(Ok(batch));
+        }
+    }
+    if settings.settles_types && !batches.is_done() {
+        for table in tables {
+            table.read_ahead_for_types().await?;
         }
     }
     Ok((

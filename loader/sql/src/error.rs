@@ -282,6 +282,14 @@ fn one_line(error: &DataFusionError) -> String {
     }
 }
 
+pub(crate) fn no_time(value: &str) -> Error {
+    Error::new(
+        Exit::Data,
+        format!("the statement failed on a value: '{value:.40}' is no time, or is out of range"),
+        "write a time as '2026-11-30 13:00:00'; other text needs its pattern, as in to_date(x::text, '%b %d %Y'), and a number its unit, as in to_timestamp_millis(x); `try_cast` gives null instead",
+    )
+}
+
 fn failed_on_values(message: &str) -> Error {
     let remedy = if message.contains("Error parsing timestamp") {
         "write a time with its seconds, as '2026-11-30 13:00:00'; `try_cast` gives null for other text"
@@ -314,7 +322,8 @@ fn of_schema(error: &SchemaError, message: String) -> Error {
     let is_misqualified = names.contains(&field.name());
     let remedy = match nearest(field.name(), names.iter().copied()) {
         _ if field.name() == "_value" => {
-            "only a topic has its raw values; query that instead of the job".to_owned()
+            "only a topic has its raw values; `_record` has all that a job stores of a record"
+                .to_owned()
         }
         _ if let Some(name) = names.iter().find(|name| {
             name.split_once('-')

@@ -11,6 +11,20 @@ use datafusion::optimizer::AnalyzerRule;
 
 use crate::error::Error;
 
+pub(crate) fn text_of(literal: &Expr) -> Option<&str> {
+    literal.as_literal()?.try_as_str()?
+}
+
+/// Returns the name and the arguments of a call of any kind of function.
+pub(crate) fn call_parts(call: &mut Expr) -> Option<(&str, &mut [Expr])> {
+    Some(match call {
+        Expr::ScalarFunction(call) => (call.func.name(), &mut call.args),
+        Expr::AggregateFunction(call) => (call.func.name(), &mut call.params.args),
+        Expr::WindowFunction(call) => (call.fun.name(), &mut call.params.args),
+        _ => return None,
+    })
+}
+
 /// Calls `visit` with every part of every expression, also in subqueries.
 pub(crate) fn for_each(plan: &LogicalPlan, mut visit: impl FnMut(&Expr)) -> Result<(), Error> {
     plan.apply_with_subqueries(|node| {

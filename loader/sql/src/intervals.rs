@@ -258,6 +258,10 @@ fn extract(part: &Expr, interval: Expr) -> Expr {
     }
 }
 
+pub(crate) fn justify_hours() -> Arc<ScalarUDF> {
+    Arc::new(IntervalForm::Justified.function())
+}
+
 /// A form into which an interval is brought.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum IntervalForm {
@@ -270,12 +274,16 @@ enum IntervalForm {
 }
 
 impl IntervalForm {
-    fn call(self, value: Expr) -> Expr {
-        let function = IntervalFunction {
+    fn function(self) -> ScalarUDF {
+        IntervalFunction {
             form: self,
             signature: Signature::any(1, Volatility::Immutable),
-        };
-        ScalarUDF::from(function).call(vec![value])
+        }
+        .into()
+    }
+
+    fn call(self, value: Expr) -> Expr {
+        self.function().call(vec![value])
     }
 
     fn apply(self, interval: IntervalMonthDayNano) -> Result<IntervalMonthDayNano, ArrowError> {

@@ -7,9 +7,9 @@
 //! An [`Engine`] answers a statement once with [`Engine::query`], or keeps it running with [`Engine::follow`] and
 //! [`Engine::follow_into`]. `examples/top_values.rs` is a complete program.
 //!
-//! Each module imports only those before it: `error`, `expressions`, `rows`, `observer`, `settings`, `json`, `spill`,
-//! `statement`, `table`, `catalog`, `pitfalls`, `planner`, `overflow`, `in_subqueries`, `short_circuits`,
-//! `intervals`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
+//! Each module imports only those before it: `error`, `expressions`, `array_function`, `rows`, `observer`, `settings`,
+//! `json`, `spill`, `statement`, `table`, `catalog`, `pitfalls`, `text_kinds`, `intervals`, `times`, `planner`, `overflow`,
+//! `in_subqueries`, `lossy_casts`, `short_circuits`, `zoned_results`, `context`, `answer`, `stream`, `engine`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -17,6 +17,7 @@
 )]
 
 mod answer;
+mod array_function;
 mod catalog;
 mod context;
 mod engine;
@@ -37,6 +38,8 @@ mod spill;
 mod statement;
 mod stream;
 mod table;
+mod text_kinds;
+mod times;
 mod zoned_results;
 
 pub use answer::Answer;

@@ -47,6 +47,11 @@ impl Omissions {
         })
     }
 
+    /// Returns counts that reach no observer.
+    pub(crate) fn unreported() -> Arc<Self> {
+        Self::new(&(Arc::new(LoggingObserver) as _))
+    }
+
     /// Counts omissions of one `kind`. The first `detail` is kept: an example, or a remedy.
     pub(crate) fn add(&self, table: &str, kind: &str, count: u64, detail: impl FnOnce() -> String) {
         self.pending.lock().is_incomplete |= count > 0;

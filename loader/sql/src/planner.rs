@@ -3,7 +3,11 @@
 
 mod comparisons;
 mod conversions;
+mod keys;
 mod paths;
+mod time_operands;
+mod time_text;
+mod typed_times;
 mod value_functions;
 
 use std::sync::Arc;
@@ -17,14 +21,17 @@ use datafusion::logical_expr::planner::{
 use datafusion::logical_expr::{Expr, GetFieldAccess, lit};
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
-pub(crate) use self::comparisons::json_in_node;
 use self::value_functions::ValueFunction;
 use crate::observer::Omissions;
 use crate::statement::Conversion;
+use crate::text_kinds::TextKinds;
+use crate::times::Zone;
 
 #[derive(Debug)]
 pub(crate) struct TypedPlanner {
     pub(crate) zone: Arc<str>,
+    pub(crate) zone_rules: Zone,
+    pub(crate) text_kinds: TextKinds,
     /// True if the tables have all fields that the statement names and some record has.
     pub(crate) knows_all_fields: bool,
     pub(crate) omissions: Arc<Omissions>,

@@ -26,6 +26,12 @@ pub struct Settings {
     pub records: RecordsConfig,
     /// The jobs whose names are tables. A job hides a topic of the same name.
     pub jobs: Vec<JobConfig>,
+    /// Local files of CSV, JSON or Parquet, by the names of their tables. A file hides a job or a topic of the same name.
+    pub files: BTreeMap<String, PathBuf>,
+    /// Returns text that holds times or dates with those types, to the microsecond. Default false.
+    pub types_times: bool,
+    /// Reads the rows that may widen a type before a query returns any, so that the types hold all values. Default false.
+    pub settles_types: bool,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
     pub reads_tails: bool,
     /// Gives each tombstone of a topic a row of nulls with its coordinates. Default false.
@@ -55,6 +61,9 @@ impl Settings {
             format: None,
             records: RecordsConfig::default(),
             jobs: Vec::new(),
+            files: BTreeMap::new(),
+            types_times: false,
+            settles_types: false,
             reads_tails: true,
             shows_tombstones: false,
             time_zone: "UTC".to_owned(),

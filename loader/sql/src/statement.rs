@@ -33,6 +33,7 @@ pub(crate) use self::mentions::{Mentions, Selection};
 pub(crate) use self::names::resolve_name;
 use self::rewriter::Rewriter;
 pub(crate) use self::rewriter::{WINDOW_BOUNDS, argument_of_newest};
+pub(crate) use self::template::is_among;
 use self::tokens::keyword;
 use crate::error::Error;
 
@@ -92,7 +93,7 @@ pub(crate) fn parse(
     {
         return Err(writes());
     }
-    let mentions = Arc::new(Mentions::of(&tokens));
+    let mut mentions = Mentions::of(&tokens);
     let mut parser = Parser::new(&GenericDialect)
         .with_recursion_limit(MAX_NESTING)
         .with_tokens_with_locations(tokens::for_parser(tokens));
@@ -133,6 +134,15 @@ pub(crate) fn parse(
     if let ControlFlow::Break(error) = syntax.visit(&mut rewriter) {
         return Err(error);
     }
+    mentions.has_all_columns = result_items(&syntax)
+        .unwrap_or_default()
+        .iter()
+        .any(|item| {
+            matches!(
+                item,
+                SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
+            )
+        });
     laterals::flatten(&mut syntax)?;
     unsupported::check_clauses(&syntax)?;
     let warnings = functions::translate(&mut syntax)?;
@@ -140,7 +150,7 @@ pub(crate) fn parse(
     Ok(Statement::Planned {
         syntax: Box::new(syntax),
         selects_window,
-        mentions,
+        mentions: Arc::new(mentions),
         warnings,
     })
 }

@@ -12,16 +12,20 @@ mod columns;
 mod data_file;
 mod fields;
 mod keys;
+mod local_file;
 mod log;
 mod merge;
 mod newest;
 mod pruning;
 mod scan;
 mod types;
+mod whole_record;
 
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use broker_common::sync::Mutex;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -52,6 +56,8 @@ use crate::statement::Mentions;
 /// The batches of a part of a table.
 pub(crate) type Batches = BoxStream<'static, Result<RecordBatch, Error>>;
 
+type ScanRequest = (SchemaRef, Pruner, Option<usize>);
+
 /// A table as one statement sees it. Clones are cheap.
 #[derive(Debug, Clone)]
 pub(crate) struct Table {
@@ -60,6 +66,10 @@ pub(crate) struct Table {
     /// Set for a job.
     pub(crate) archive: Option<Arc<Archive>>,
     pub(crate) log: Option<Arc<Log>>,
+    /// Set for a local file.
+    pub(crate) file_rows: Option<Arc<[RecordBatch]>>,
+    /// The columns, the filters and the limit of each scan whose rows may still widen a type.
+    unsettled_scans: Arc<Mutex<Vec<ScanRequest>>>,
     /// True for `newest(TOPIC)`.
     pub(crate) is_newest_only: bool,
     keys: Arc<DirectoryKeys>,
@@ -122,7 +132,7 @@ impl Table {
         );
         let fields = Arc::new(RecordFields::new(
             name,
-            Arc::clone(&schema),
+            schema,
             &runs,
             &options.mentions,
             omissions,
@@ -131,7 +141,7 @@ impl Table {
         let keys = Arc::new(keys);
         Ok(Self {
             name: name.to_owned(),
-            schema,
+            schema: fields.schema(),
             archive: archive.map(Arc::new),
             log: tail.map(|tail| {
                 Arc::new(Log::new(
@@ -143,14 +153,88 @@ impl Table {
                 ))
             }),
             is_newest_only: false,
+            file_rows: None,
+            unsettled_scans: Arc::default(),
             fields,
             keys,
             omissions: Arc::clone(omissions),
         })
     }
 
+    /// Reads a local file whose rows must fit into `max_bytes`.
+    pub(crate) fn of_file(
+        name: &str,
+        (path, max_bytes): (&Path, usize),
+        options: &TableOptions,
+        omissions: &Arc<Omissions>,
+    ) -> Result<Self, Error> {
+        let (schema, rows) = local_file::read(path, max_bytes, &options.time_zone)?;
+        Ok(Self {
+            fields: Arc::new(RecordFields::new(
+                name,
+                Arc::clone(&schema),
+                &[],
+                &options.mentions,
+                omissions,
+            )),
+            schema,
+            file_rows: Some(rows.into()),
+            ..Self::new(name, None, None, options, omissions)?
+        })
+    }
+
+    pub(crate) const fn is_topic(&self) -> bool {
+        self.archive.is_none() && self.log.is_some()
+    }
+
+    pub(crate) fn columns_where(&self, is_wanted: impl Fn(&Field) -> bool) -> SchemaRef {
+        Arc::new(Schema::new(Vec::from_iter(
+            self.schema
+                .fields()
+                .iter()
+                .filter(|field| is_wanted(field))
+                .cloned(),
+        )))
+    }
+
+    /// Learns the types of all values that the statement's scans will read.
+    pub(crate) async fn read_ahead_for_types(&self) -> Result<(), Error> {
+        let requests = std::mem::take(&mut *self.unsettled_scans.lock());
+        let quiet = self.without_reports();
+        for (columns, pruner, limit) in requests.into_iter().filter(|_| self.fields.rest.is_some())
+        {
+            let mut batches = TableScan::plan(&quiet, columns, pruner, 1, None)
+                .await?
+                .with_widening_rows_only()
+                .batches(0);
+            let mut count = 0;
+            while limit.is_none_or(|limit| count < limit)
+                && let Some(rows) = batches.try_next().await?
+            {
+                count += rows.num_rows();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the same table for a read whose progress and omissions are not the statement's.
+    fn without_reports(&self) -> Self {
+        let omissions = Omissions::unreported();
+        let fields = Arc::new(self.fields.reporting_to(&omissions));
+        Self {
+            log: self
+                .log
+                .as_ref()
+                .map(|log| Arc::new(log.reporting_to(&fields, &omissions))),
+            fields,
+            omissions,
+            ..self.clone()
+        }
+    }
+
     /// Adopts the types that the scans so far have learnt. Returns true if that changes the columns.
     pub(crate) fn widen(&mut self) -> bool {
+        self.unsettled_scans.lock().clear();
         std::mem::replace(&mut self.schema, self.fields.schema()) != self.schema
     }
 
@@ -276,6 +360,11 @@ impl TableProvider for Table {
         }
         self.count_stored_misfits(&columns);
         let pruner = Pruner::new(state, &self.schema, filters);
+        self.unsettled_scans.lock().push((
+            Arc::clone(&columns),
+            Pruner::new(state, &self.schema, filters),
+            limit,
+        ));
         let threads = state.config().target_partitions();
         let scan = TableScan::plan(self, columns, pruner, threads, limit).await?;
         self.omissions.observer.planned(scan.records());

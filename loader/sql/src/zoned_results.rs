@@ -1,9 +1,11 @@
-//! Corrects `DataFusion`'s `to_timestamp` functions, which promise a time in the session's zone but drop the zone from a column.
+//! Corrects `DataFusion`'s `to_timestamp` functions, which promise a time in the session's zone but drop the zone from a column,
+//! or take a number for a local time.
 
 use std::sync::Arc;
 
 use datafusion::arrow::array::make_array;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::config::ConfigOptions;
 use datafusion::error::Result as EngineResult;
 use datafusion::execution::{FunctionRegistry as _, SessionState};
 use datafusion::logical_expr::{
@@ -36,7 +38,20 @@ impl ScalarUDFImpl for Zoned {
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
         let (promised, rows) = (call.return_type().clone(), call.number_rows);
-        let times = self.0.inner().invoke_with_args(call)?.into_array(rows)?;
+        let is_number = call.args.iter().all(|value| value.data_type().is_numeric());
+        let without_zone = is_number
+            .then(|| {
+                self.0
+                    .inner()
+                    .with_updated_config(&ConfigOptions::default())
+            })
+            .flatten();
+        let times = without_zone
+            .as_ref()
+            .unwrap_or(&self.0)
+            .inner()
+            .invoke_with_args(call)?
+            .into_array(rows)?;
         Ok(make_array(times.to_data().into_builder().data_type(promised).build()?).into())
     }
 }

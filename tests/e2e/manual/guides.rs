@@ -23,7 +23,8 @@ use tempfile::TempDir;
 use crate::harness::{OurBroker, catching, list, logferry};
 
 /// The guides that need no `console` block, and the files that test them.
-const TESTED_ELSEWHERE: [(&str, &str); 8] = [
+const TESTED_ELSEWHERE: [(&str, &str); 9] = [
+    ("data-frames.md", "sql/exports.rs"),
     ("change-events.md", "formats/envelopes.rs"),
     ("replicate-a-database.md", "formats/databases.rs"),
     ("install.md", "manual/packages.rs"),

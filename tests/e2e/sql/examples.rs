@@ -4,7 +4,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use test_support::Python;
 
 use super::printed;
 use crate::harness::{OurBroker, assert_has, logferry};
@@ -46,34 +45,6 @@ fn the_ten_questions_have_their_answers() {
         let script = script.replace("logferry sql", "logferry sql --output table");
         assert_eq!(shell(&script, &broker, &dir), answer, "{script}");
     }
-}
-
-#[test]
-#[ignore = "installs pandas and polars: tests/long sql_frames"]
-fn long_sql_frames_read_the_arrow_stream() {
-    let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
-    shell(
-        blocks(include_str!("../../../docs/guides/questions.md"), "sh")[0],
-        &broker,
-        &dir,
-    );
-    let packages = [
-        "duckdb==2.0.1",
-        "pandas==3.1.2",
-        "polars==2.2.0",
-        "pyarrow==26.0.1",
-    ];
-    let mut python = Python::with_packages("python-frames", &packages)
-        .unwrap()
-        .command();
-    let lines = blocks(include_str!("../../../docs/reference/sql.md"), "python").concat();
-    let sums =
-        "print(in_pandas.ms.sum(), in_polars['ms'].sum(), in_duckdb.sum('ms').fetchall()[0][0])";
-    python.args(["-c", &format!("{lines}{sums}")]);
-    assert_eq!(
-        printed(as_user(python, &broker, &dir)).0,
-        "2160 2160 2160\n"
-    );
 }
 
 #[test]

@@ -1,18 +1,22 @@
 //! `logferry sql`
 
 mod examples;
+mod exports;
 mod fields;
 mod flights;
 mod generated;
 mod intervals;
 mod kills;
 mod live;
+mod local_files;
 mod queries;
 mod questions;
 mod scripts;
 mod sources;
 mod spellings;
 mod streams;
+mod time_expressions;
+mod times;
 
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

@@ -13,10 +13,13 @@ use datafusion::logical_expr::{Expr, ExprSchemable as _, cast, lit, try_cast};
 use datafusion_functions_json::functions::json_union_to_text;
 
 use super::TypedPlanner;
-use super::paths::text_of;
+use super::time_operands::{LOCAL_TIME, statistic};
 use super::value_functions::ValueFunction;
+use crate::expressions::text_of;
 use crate::json::JSON;
 use crate::statement::Conversion;
+use crate::times::arithmetic::age;
+use crate::times::reading::{DefaultUnit, NonTimes};
 
 impl TypedPlanner {
     pub(super) fn instant(&self, unit: TimeUnit) -> DataType {
@@ -30,41 +33,52 @@ impl TypedPlanner {
         second: &Expr,
         schema: &DFSchema,
     ) -> EngineResult<Expr> {
-        use {Conversion as C, DataType as T, ValueFunction as F};
-        // An alias of the select list has no type yet, and the planner itself reports an unknown column.
-        let own = match value.get_type(schema) {
-            Ok(own) => own,
-            Err(_)
-                if matches!(
-                    conversion,
-                    C::Text
-                        | C::Number
-                        | C::Truth
-                        | C::Like
-                        | C::Ordered
-                        | C::Time
-                        | C::Local
-                        | C::TimeOfDay
-                        | C::List
-                        | C::Document
-                        | C::Joined
-                ) =>
-            {
-                return Ok(value);
+        use Conversion as C;
+        Ok(match (conversion, value.get_type(schema)) {
+            (C::Alike, _) => self.with_alike_operands(value, schema)?,
+            (C::Statistic, _) => statistic(value, schema),
+            (C::Negated, Ok(own @ DataType::Duration(_))) => {
+                cast(-cast(value, DataType::Int64), own)
             }
-            Err(error) => return Err(error),
-        };
+            (C::Negated, _) => -value,
+            (C::Alias, own) => {
+                self.text_kinds.define_alias(
+                    text_of(second).unwrap_or_default(),
+                    &value,
+                    own.is_ok_and(|own| own.is_string()),
+                );
+                value
+            }
+            // An alias of the select list has no type yet, and the planner itself reports an unknown column.
+            (_, Err(_)) if conversion.is_optional() => value,
+            (_, own) => self.convert_typed(conversion, (value, own?), second, schema)?,
+        })
+    }
+
+    fn convert_typed(
+        &self,
+        conversion: Conversion,
+        (value, own): (Expr, DataType),
+        second: &Expr,
+        schema: &DFSchema,
+    ) -> EngineResult<Expr> {
+        use {Conversion as C, DataType as T, ValueFunction as F};
         let call = |function: F| function.call(vec![value.clone()]);
         let again = |value| self.convert(conversion, value, second, schema);
         let omissions = Arc::clone(&self.omissions);
         Ok(match (conversion, own) {
-            (C::Text | C::Local | C::Like | C::Document, T::Union(..)) => value,
+            (C::Text | C::Local | C::Date | C::Instant | C::Like | C::Document, T::Union(..)) => {
+                value
+            }
             (_, T::Union(..)) => again(cast(json_union_to_text(value), JSON))?,
             (C::Like, JSON) => match second.get_type(schema)? {
                 T::Boolean => call(F::Truth(omissions)),
                 other if other.is_numeric() => call(F::Number(omissions)),
                 _ => call(F::Text),
             },
+            (C::Number, T::Utf8) if self.text_kinds.of([&value]).common_time().is_some() => {
+                self.parsed(value, self.instant(TimeUnit::Microsecond))
+            }
             (C::Number, JSON | T::Utf8) => call(F::Number(omissions)),
             (C::Truth, JSON) => call(F::Truth(omissions)),
             (C::Ordered, JSON) => call(F::Ordered(omissions)),
@@ -100,6 +114,20 @@ impl TypedPlanner {
                     "`div` and `//` take integers; for other numbers, write trunc(a / b)"
                 );
             }
+            (C::Age, _) => {
+                let local = |time| {
+                    self.convert(
+                        C::Local,
+                        self.convert(C::Time, time, second, schema)?,
+                        second,
+                        schema,
+                    )
+                };
+                age(
+                    cast(local(value)?, LOCAL_TIME),
+                    cast(local(second.clone())?, LOCAL_TIME),
+                )
+            }
             (C::Signed, _) => cast(value, T::Int64),
             (_, own) => self.convert_time(conversion, value, own, second)?,
         })
@@ -115,13 +143,42 @@ impl TypedPlanner {
         use {Conversion as C, DataType as T};
         let instant = self.instant(TimeUnit::Microsecond);
         Ok(match (conversion, own) {
-            (C::Time, T::Utf8) => cast(value, instant),
+            (C::Time, T::Utf8) => self.parsed(value, instant),
+            (C::Time, own) if own.is_numeric() => self.epoch_instant(value, DefaultUnit::None),
+            (C::Date | C::Local | C::Instant, own) if own.is_numeric() => {
+                let reader = self.reader(if *second == lit(true) {
+                    NonTimes::Null
+                } else {
+                    NonTimes::Fail
+                });
+                match conversion {
+                    C::Date => reader.of_number(
+                        value,
+                        if own.is_integer() {
+                            DefaultUnit::Days
+                        } else {
+                            DefaultUnit::Seconds
+                        },
+                        T::Date32,
+                    ),
+                    C::Local => reader.of_number(value, DefaultUnit::Seconds, LOCAL_TIME),
+                    _ => reader.of_number(value, DefaultUnit::Seconds, instant),
+                }
+            }
+            (C::Date, own) => self.convert_time(C::Local, value, own, second)?,
+            (C::InZone, own) if own.is_numeric() => self.convert_time(
+                conversion,
+                self.epoch_instant(value, DefaultUnit::None),
+                instant,
+                second,
+            )?,
+            (C::InZone, T::Timestamp(_, None)) if self.text_kinds.is_from_unixtime(&value) => {
+                self.convert_time(conversion, cast(value, instant.clone()), instant, second)?
+            }
             (C::Local, T::Timestamp(_, Some(zone))) if &*zone != "UTC" => {
                 to_local_time(vec![value])
             }
-            (C::Local, T::Float64) => {
-                to_local_time(vec![cast(cast(value * lit(1e6), T::Int64), instant)])
-            }
+
             (C::Local, T::Utf8) if &*self.zone != "UTC" => {
                 ValueFunction::LocalText(Arc::clone(&self.zone)).call(vec![value])
             }
@@ -141,7 +198,7 @@ impl TypedPlanner {
                 cast(cast(value, T::Int64), self.instant(TimeUnit::Millisecond))
             }
             (C::EpochMs, _) => cast(cast(value, self.instant(TimeUnit::Millisecond)), T::Int64),
-            (C::TimeOfDay, own) => {
+            (C::TimeOfDay, own) if !own.is_integer() => {
                 let local = self.convert_time(C::Local, value, own.clone(), second)?;
                 if own == T::Utf8 {
                     regexp_replace(

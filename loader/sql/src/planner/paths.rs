@@ -11,11 +11,8 @@ use loader_rows::columns::HEADERS;
 use super::TypedPlanner;
 use super::value_functions::ValueFunction;
 use crate::error::{Error, Retry, nearest, quoted};
+use crate::expressions::text_of;
 use crate::json::JSON;
-
-pub(super) fn text_of(literal: &Expr) -> Option<&str> {
-    literal.as_literal()?.try_as_str()?
-}
 
 /// Plans `value.name` and `value['name']`.
 pub(super) fn field(value: Expr, key: Expr, schema: &DFSchema) -> EngineResult<Expr> {

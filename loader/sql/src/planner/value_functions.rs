@@ -54,7 +54,11 @@ impl ValueFunction {
         ScalarUDF::new_from_impl(self).call(arguments)
     }
 
-    fn evaluate(&self, values: &ArrayRef, keys: Option<&StringArray>) -> EngineResult<ArrayRef> {
+    pub(super) fn evaluate(
+        &self,
+        values: &ArrayRef,
+        keys: Option<&StringArray>,
+    ) -> EngineResult<ArrayRef> {
         let (element, lists) = match (self, values.as_list_opt::<i32>()) {
             (Self::Json, _) => {
                 return Ok(Arc::new(LargeStringArray::from(json::as_in_records(

@@ -183,6 +183,16 @@ pub(super) fn respell(expression: &mut Expr) {
         Expr::Interval(ast::Interval { value, .. }) if value.to_string().parse::<u32>().is_ok() => {
             **value = text(value.to_string());
         }
+        Expr::Interval(interval)
+            if interval.leading_field.is_some() && !matches!(*interval.value, Expr::Value(_)) =>
+        {
+            let count = std::mem::replace(&mut interval.value, Box::new(text("1")));
+            *expression = Expr::BinaryOp {
+                left: count,
+                op: ast::BinaryOperator::Multiply,
+                right: Box::new(expression.clone()),
+            };
+        }
         // The planner finds a column of the outer query only without its fields.
         Expr::Subquery(subquery)
         | Expr::InSubquery { subquery, .. }

@@ -4,10 +4,11 @@
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    self, BinaryOperator, DataType, Expr, Function, TimezoneInfo, UnaryOperator, Value,
+    self, BinaryOperator, CastKind, DataType, Expr, Function, SelectItem, TimezoneInfo,
+    UnaryOperator, Value,
 };
 
-use super::template::{arguments, fill, is_among, text_of};
+use super::template::{arguments, fill, is_among, text};
 
 /// A conversion that depends on its operand's type. In the syntax it is an operator, because `DataFusion` lets others plan those.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,9 +23,9 @@ pub(crate) enum Conversion {
     Like,
     /// JSON becomes text for `min` and `max`, and its numbers are counted.
     Ordered,
-    /// Text and JSON become an instant.
+    /// Text, JSON and numbers become an instant.
     Time,
-    /// An instant becomes the time on its zone's clock.
+    /// An instant or a number becomes the time on its zone's clock. The second operand is true within `try_cast`.
     Local,
     /// `at time zone`, with the zone as the second operand.
     InZone,
@@ -54,9 +55,30 @@ pub(crate) enum Conversion {
     Quotient,
     /// Like `Local`, and text loses its date.
     TimeOfDay,
+    /// Like `Local`, before a cast to a date.
+    Date,
+    /// A number becomes an instant.
+    Instant,
+    /// `age`, with the earlier time as the second operand.
+    Age,
+    /// The operands of this expression, which must have one type, count as times if they hold such.
+    Alike,
+    /// The unary minus, which also takes a difference of times.
+    Negated,
+    /// A call on numbers also takes times and intervals.
+    Statistic,
+    /// The value stays, and the second operand is its name in outer queries.
+    Alias,
 }
 
-const NAMES: [(&str, Conversion); 21] = [
+const NAMES: [(&str, Conversion); 28] = [
+    ("as_date", Conversion::Date),
+    ("as_instant", Conversion::Instant),
+    ("age", Conversion::Age),
+    ("as_alike", Conversion::Alike),
+    ("as_negated", Conversion::Negated),
+    ("as_statistic", Conversion::Statistic),
+    ("as_alias", Conversion::Alias),
     ("as_quotient", Conversion::Quotient),
     ("as_time_of_day", Conversion::TimeOfDay),
     ("as_text", Conversion::Text),
@@ -80,8 +102,6 @@ const NAMES: [(&str, Conversion); 21] = [
     ("as_signed", Conversion::Signed),
 ];
 
-/// A longer list after `in` is compared as text.
-const MAX_LISTED_TIMES: usize = 100;
 /// The functions that pass JSON on as it is.
 const OF_ANY_VALUE: &str = "count any_value first_value last_value nth_value lag lead array_agg approx_distinct grouping arrow_typeof struct named_struct";
 const OF_NUMBERS: &str = "sum avg mean median stddev stddev_pop stddev_samp var var_pop var_samp corr covar_pop covar_samp percentile_cont quantile_cont \
@@ -96,6 +116,26 @@ impl Conversion {
             .iter()
             .find(|(own, _)| *own == name)
             .map(|(_, conversion)| *conversion)
+    }
+
+    /// Returns true if it leaves an operand of the usual type as it is.
+    pub(crate) const fn is_optional(self) -> bool {
+        matches!(
+            self,
+            Self::Text
+                | Self::Number
+                | Self::Truth
+                | Self::Like
+                | Self::Ordered
+                | Self::Time
+                | Self::Local
+                | Self::Date
+                | Self::Instant
+                | Self::TimeOfDay
+                | Self::List
+                | Self::Document
+                | Self::Joined
+        )
     }
 
     fn mark_with(self, operand: &mut Expr, second: Expr) {
@@ -132,9 +172,31 @@ impl ast::VisitorMut for Marker {
         ControlFlow::Continue(())
     }
 
+    /// Marks the columns that get their names from `with name(a, b) as …`.
+    fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
+        for table in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            let ast::SetExpr::Select(select) = &mut *table.query.body else {
+                continue;
+            };
+            for (item, column) in select.projection.iter_mut().zip(&table.alias.columns) {
+                let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item
+                else {
+                    break;
+                };
+                Conversion::Alias.mark_with(expr, text(&*column.name.value));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
         if let Some(condition) = &mut select.selection {
             Conversion::Truth.mark(condition);
+        }
+        for item in &mut select.projection {
+            if let SelectItem::ExprWithAlias { expr, alias } = item {
+                Conversion::Alias.mark_with(expr, text(&*alias.value));
+            }
         }
         ControlFlow::Continue(())
     }
@@ -164,7 +226,7 @@ fn mark_alike(operands: Vec<&mut Expr>) {
 }
 
 fn mark_operands(expression: &mut Expr) {
-    use Conversion::{Local, Number, Text, Time, Truth};
+    use Conversion::{Number, Text, Time, Truth};
     match expression {
         Expr::Function(call) => {
             let name = call.name.to_string().to_lowercase();
@@ -183,22 +245,19 @@ fn mark_operands(expression: &mut Expr) {
             } else if name == "string_agg" {
                 // Its result has the type that marks JSON.
                 Conversion::Document.mark(expression);
+            } else if is_among("min max least greatest coalesce ifnull nvl nullif", &name) {
+                Conversion::Alike.mark(expression);
+            } else if is_among("avg mean median percentile_cont quantile_cont abs", &name) {
+                Conversion::Statistic.mark(expression);
             }
         }
         Expr::Cast {
             expr,
-            data_type:
-                DataType::Date
-                | DataType::Timestamp(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone),
+            data_type,
+            kind,
             ..
-        } => Local.mark(expr),
-        Expr::Cast {
-            expr,
-            data_type: DataType::Time(..),
-            ..
-        } => Conversion::TimeOfDay.mark(expr),
-        Expr::Cast { expr, .. }
-        | Expr::Like { expr, .. }
+        } => mark_cast(expr, data_type, kind),
+        Expr::Like { expr, .. }
         | Expr::ILike { expr, .. }
         | Expr::SimilarTo { expr, .. }
         | Expr::Substring { expr, .. }
@@ -211,12 +270,17 @@ fn mark_operands(expression: &mut Expr) {
             Text.mark(right);
         }
         Expr::Extract { expr, .. } => Time.mark(expr),
-        Expr::Ceil { expr, .. }
-        | Expr::Floor { expr, .. }
-        | Expr::UnaryOp {
+        Expr::Ceil { expr, .. } | Expr::Floor { expr, .. } if !is_constant(expr) => {
+            Number.mark(expr)
+        }
+        Expr::UnaryOp {
             op: UnaryOperator::Minus,
             expr,
-        } if !is_constant(expr) => Number.mark(expr),
+        } if !is_constant(expr) && !matches!(**expr, Expr::Interval(_)) => {
+            *expression = *expr.clone();
+            Number.mark(expression);
+            Conversion::Negated.mark(expression);
+        }
         Expr::IsTrue(expr)
         | Expr::IsFalse(expr)
         | Expr::IsNotTrue(expr)
@@ -237,6 +301,25 @@ fn mark_operands(expression: &mut Expr) {
     }
 }
 
+fn mark_cast(operand: &mut Expr, to: &DataType, kind: &CastKind) {
+    let conversion = match to {
+        DataType::Date => Conversion::Date,
+        DataType::Timestamp(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
+            Conversion::Local
+        }
+        DataType::Timestamp(..) => Conversion::Instant,
+        DataType::Time(..) => Conversion::TimeOfDay,
+        _ => return Conversion::Text.mark(operand),
+    };
+    conversion.mark_with(
+        operand,
+        Expr::value(Value::Boolean(matches!(
+            kind,
+            CastKind::TryCast | CastKind::SafeCast
+        ))),
+    );
+}
+
 /// Marks the operands of the comparisons that are no binary operators.
 fn mark_compared(expression: &mut Expr) {
     match expression {
@@ -246,44 +329,21 @@ fn mark_compared(expression: &mut Expr) {
             negated,
             low,
             high,
-        } if text_of(low).or_else(|| text_of(high)).is_some()
-            && let Ok(both) = fill(
-                if *negated {
-                    "$1 < $2 or $1 > $3"
-                } else {
-                    "$1 >= $2 and $1 <= $3"
-                },
-                &[*expr.clone(), *low.clone(), *high.clone()],
-            ) =>
+        } if let Ok(both) = fill(
+            if *negated {
+                "$1 < $2 or $1 > $3"
+            } else {
+                "$1 >= $2 and $1 <= $3"
+            },
+            &[*expr.clone(), *low.clone(), *high.clone()],
+        ) =>
         {
             *expression = both;
         }
         Expr::Between {
             expr, low, high, ..
         } => mark_alike(vec![expr, low, high]),
-        Expr::InList {
-            expr,
-            list,
-            negated,
-        } if list.len() <= MAX_LISTED_TIMES
-            && list.iter().all(|item| {
-                text_of(item).is_some_and(|text| {
-                    text.contains(':') && text.parse::<jiff::civil::DateTime>().is_ok()
-                })
-            })
-            && let tests =
-                Vec::from_iter((0..list.len()).map(|at| format!("$1 = ${}", at + 2)))
-            && let Ok(any) = fill(
-                &format!(
-                    "{} ({})",
-                    if *negated { "not" } else { "" },
-                    tests.join(" or ")
-                ),
-                &[&[*expr.clone()], &list[..]].concat(),
-            ) =>
-        {
-            *expression = any;
-        }
+
         Expr::InList { expr, list, .. } => {
             mark_alike([&mut **expr].into_iter().chain(list).collect());
         }
@@ -316,6 +376,15 @@ fn mark_compared(expression: &mut Expr) {
             }
         }
         _ => {}
+    }
+    if matches!(
+        expression,
+        Expr::InList { .. }
+            | Expr::IsDistinctFrom(..)
+            | Expr::IsNotDistinctFrom(..)
+            | Expr::Case { .. }
+    ) {
+        Conversion::Alike.mark(expression);
     }
 }
 

@@ -108,6 +108,7 @@ pub(super) const TEMPLATES: &[(&str, usize, &str)] = &[
         2,
         "approx_percentile_cont($1, $2)",
     ),
+    ("age", 1, "age(current_date, $1)"),
     ("date", 1, "$1::date"),
     ("year", 1, "date_part('year', $1)"),
     ("quarter", 1, "date_part('quarter', $1)"),

@@ -10,6 +10,8 @@ const KEY_DISTANCE: usize = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Mentions {
     pub(crate) words: HashSet<String>,
+    /// True if the result has a `*`.
+    pub(crate) has_all_columns: bool,
     /// The texts, and their parts as paths.
     keys: HashSet<String>,
     /// The names that no dot or arrow follows, so that all their fields count.
@@ -30,6 +32,13 @@ fn keys_in(text: &str) -> impl Iterator<Item = String> {
 }
 
 impl Mentions {
+    pub(crate) fn of_all_columns() -> Self {
+        Self {
+            has_all_columns: true,
+            ..Self::default()
+        }
+    }
+
     /// `tokens` has no white space.
     pub(super) fn of(tokens: &[TokenWithSpan]) -> Self {
         let (mut found, mut tokens) = (Self::default(), tokens.iter().map(|token| &token.token));
@@ -77,7 +86,7 @@ impl Mentions {
     pub(crate) const fn selection(&self) -> Selection<'_> {
         Selection {
             mentions: self,
-            is_whole: false,
+            is_whole: self.has_all_columns,
         }
     }
 }

@@ -70,6 +70,6 @@ pub(super) fn text(content: impl Into<String>) -> Expr {
 }
 
 /// Returns true if a list of names, separated by spaces, has this one.
-pub(super) fn is_among(names: &str, name: &str) -> bool {
+pub(crate) fn is_among(names: &str, name: &str) -> bool {
     names.split(' ').any(|one| one == name)
 }

@@ -30,6 +30,11 @@ pub(super) fn translation(name: &str, given: &[Expr]) -> Option<Result<Expr, Err
                 }
             )
         }
+        ("to_date", [_, pattern])
+            if text_of(pattern)?.matches('%').count() == 2 && text_of(pattern)?.contains("%m") =>
+        {
+            "to_date($1 || ' 1', $2 || ' %d')".to_owned()
+        }
         // Weeks begin on a Monday, and months in January.
         ("time_bucket", [width, _]) => {
             let width = width.to_string().to_lowercase();

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use broker_common::quantity::millis;
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::Schema;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
@@ -108,25 +107,18 @@ impl FollowedStatement {
             context.register(&name, Arc::<InputTable>::clone(&input))?;
             tables.push((table, input));
         }
-        let plan = context.plan(&syntax).await?;
-        pitfalls::warn_of_columns(&plan, tables.iter().map(|(table, _)| table))?;
+        let all = Vec::from_iter(tables.iter().map(|(table, _)| table.clone()));
+        let plan = context.plan(&syntax, &all).await?;
+        pitfalls::warn_of_columns(&plan, all.iter())?;
         let first = shape::first_table(&plan).ok_or_else(shape::no_stream)?;
         tables.sort_by_key(|(table, _)| table.name != first);
         let used = shape::used_columns(&plan)?;
         let (mut sources, mut lookups) = (Vec::new(), Vec::new());
         for (table, input) in tables {
-            let fields = table
-                .schema
-                .fields()
-                .iter()
-                .filter(|field| used.contains(field.name()));
-            let columns = Arc::new(Schema::new(fields.cloned().collect::<Vec<_>>()));
-            if table.name == first && !table.is_newest_only {
+            let columns = table.columns_where(|field| used.contains(field.name()));
+            if table.name == first && !table.is_newest_only && table.file_rows.is_none() {
                 sources.push(Source::open(&table, columns, input, (engine, settings), 0).await?);
-            } else if table.is_newest_only
-                || table.archive.is_some()
-                || table.is_compacted().await?
-            {
+            } else if table.is_newest_only || !table.is_topic() || table.is_compacted().await? {
                 lookups.push(Lookup::new(table, columns, input));
             } else {
                 let margin_ms = schedule.as_ref().map_or(0, Schedule::within_ms);
@@ -142,7 +134,10 @@ impl FollowedStatement {
         if !settings.partitions.is_empty() {
             source::check_partitioned_alike(&sources)?;
         }
-        let (plan, limit) = shape::check(plan, &streams, settings.window.as_ref())?;
+        let (mut plan, limit) = shape::check(plan, &streams, settings.window.as_ref())?;
+        if engine.types_times {
+            plan = context.with_typed_times(plan, &all).await?;
+        }
         let leading = if selects_window { Vec::new() } else { bounds };
         let pool = &context.session.runtime_env().memory_pool;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! A table that a followed statement holds whole: a job's rows, or the newest value of each key of a topic.
+//! A table that a followed statement holds whole: the rows of a job or a file, or the newest value of each key of a topic.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ impl Lookup {
     ) -> Result<(), Error> {
         self.input.set(Vec::new());
         (self.reserved, self.newest) = Default::default();
-        if self.table.archive.is_none() {
+        if self.table.is_topic() {
             return self.catch_up(memory).await;
         }
         let (rows, reserved) = with_reopening(|| async {

@@ -21,12 +21,13 @@ use loader_rows::merge::{member, merged_json};
 
 use super::merge::ColumnMerge;
 use super::types;
+use super::whole_record::{RecordLayout, WHOLE_RECORD};
 use crate::json;
 use crate::observer::Omissions;
 use crate::statement::Mentions;
 
 /// The fields of one table that a statement names.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct RecordFields {
     table: String,
     /// The columns of the runs and of the tail.
@@ -40,7 +41,9 @@ pub(crate) struct RecordFields {
     renamed: BTreeSet<(String, String)>,
     mentions: Arc<Mentions>,
     /// The types that hold all values so far, where they differ from the stored ones.
-    learnt: Mutex<BTreeMap<String, DataType>>,
+    learnt: Arc<Mutex<BTreeMap<String, DataType>>>,
+    /// Set if the statement names [`WHOLE_RECORD`].
+    whole_record: Option<RecordLayout>,
     omissions: Arc<Omissions>,
 }
 
@@ -65,7 +68,7 @@ impl RecordFields {
                 mentions.words.contains(root(path)) && stored.fields().find(root(path)).is_none()
             });
             renamed.extend(named.map(|path| (column.name.clone(), path.to_owned())));
-            if mentions.words.contains(&column.name) {
+            if mentions.has_all_columns || mentions.words.contains(&column.name) {
                 keys.insert(
                     column.name.clone(),
                     column.fields().map(str::to_owned).collect(),
@@ -79,14 +82,26 @@ impl RecordFields {
         }
         Self {
             table: table.to_owned(),
+            whole_record: (mentions.words.contains(WHOLE_RECORD)
+                && stored.fields().find(WHOLE_RECORD).is_none()
+                && !runs.is_empty())
+            .then(|| RecordLayout::of(runs)),
             stored,
             rest,
             keys,
             sought_in_rest,
             renamed,
             mentions: Arc::clone(mentions),
-            learnt: Mutex::default(),
+            learnt: Arc::default(),
             omissions: Arc::clone(omissions),
+        }
+    }
+
+    /// Returns the same fields, which share what they learn.
+    pub(super) fn reporting_to(&self, omissions: &Arc<Omissions>) -> Self {
+        Self {
+            omissions: Arc::clone(omissions),
+            ..self.clone()
         }
     }
 
@@ -95,6 +110,9 @@ impl RecordFields {
         let mut fields = self.stored.fields().clone();
         for (name, learnt) in &*self.learnt.lock() {
             fields = types::with_field(&fields, name, types::settled(learnt));
+        }
+        if self.whole_record.is_some() {
+            fields = types::with_field(&fields, WHOLE_RECORD, json::JSON);
         }
         Arc::new(Schema::new(fields))
     }
@@ -159,8 +177,13 @@ impl RecordFields {
             .iter()
             .any(|column| self.is_rest(column) || self.is_renamed(column));
         let copied = self.copied_to_rest();
+        let whole_record = self
+            .whole_record
+            .as_ref()
+            .filter(|_| wanted.fields().find(WHOLE_RECORD).is_some());
         let is_needed = |column: &&Arc<Field>| {
             wanted.fields().find(column.name()).is_some()
+                || whole_record.is_some_and(|layout| layout.needs(column.name()))
                 || ((has_leftovers || shows_rest) && self.is_rest(column))
                 || (shows_rest && copied.iter().any(|(name, _)| *name == column.name()))
         };
@@ -182,6 +205,11 @@ impl RecordFields {
             .fields()
             .iter()
             .map(|column| match self.rest_of(inputs) {
+                _ if column.name() == WHOLE_RECORD
+                    && let Some(layout) = &self.whole_record =>
+                {
+                    layout.render(inputs)
+                }
                 Some(rest) if self.is_rest(column) => self.with_sought_fields(rest.clone(), inputs),
                 Some(rest) if self.is_renamed(column) => self.column(
                     column,

@@ -79,6 +79,18 @@ impl Log {
         }
     }
 
+    pub(super) fn reporting_to(
+        &self,
+        fields: &Arc<RecordFields>,
+        omissions: &Arc<Omissions>,
+    ) -> Self {
+        Self {
+            fields: Arc::clone(fields),
+            omissions: Arc::clone(omissions),
+            ..self.clone()
+        }
+    }
+
     /// Returns the same log, whose reads of these ranges share fetches if they come in this order.
     pub(super) fn reading_ahead(&self, ranges: &[TaskRange], buffer_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -233,7 +245,8 @@ impl Log {
         } else if policy.tombstones == TombstonePolicy::Fail {
             policy.tombstones = TombstonePolicy::Reject;
         }
-        let is_wanted = |name| wanted.index_of(name).is_ok();
+        let inputs = self.fields.inputs(wanted, false);
+        let is_wanted = |name| wanted.index_of(name).is_ok() || inputs.index_of(name).is_ok();
         schema.key &= is_wanted(KEY) || policy.tombstones == TombstonePolicy::Write;
         schema.coordinates &= schema.key || COORDINATES.into_iter().any(is_wanted);
         schema.headers &= is_wanted(HEADERS);

@@ -55,6 +55,18 @@ impl TableScan {
         Self::plan(table, columns, Pruner::default(), 1, None).await
     }
 
+    /// Plans to read the first rows, apart from the statement.
+    pub(crate) async fn sample(table: &Table, columns: SchemaRef) -> Result<Self, Error> {
+        Self::plan(
+            &table.without_reports(),
+            columns,
+            Pruner::default(),
+            1,
+            Some(FEW_ROWS),
+        )
+        .await
+    }
+
     pub(super) async fn plan(
         table: &Table,
         columns: SchemaRef,
@@ -134,6 +146,22 @@ impl TableScan {
         }
     }
 
+    /// Keeps the tail, and the files whose rest column may have values of these columns.
+    pub(super) fn with_widening_rows_only(self) -> Self {
+        match self
+            .columns
+            .fields()
+            .iter()
+            .any(|column| self.table.differs_from_stored(column))
+        {
+            true => self.with_leftovers_only(),
+            false => Self {
+                files: Arc::default(),
+                ..self
+            },
+        }
+    }
+
     /// The rows of the files and the offsets of the ranges.
     pub(super) fn records(&self) -> u64 {
         self.files
@@ -141,6 +169,13 @@ impl TableScan {
             .map(|file| file.source.listed_rows())
             .sum::<u64>()
             + self.offsets()
+            + self
+                .table
+                .file_rows
+                .iter()
+                .flat_map(|rows| rows.iter())
+                .map(|rows| rows.num_rows() as u64)
+                .sum::<u64>()
     }
 
     fn offsets(&self) -> u64 {
@@ -160,6 +195,14 @@ impl TableScan {
             all.iter().skip(thread).step_by(threads).cloned().collect()
         }
         let mut parts: Vec<Batches> = Vec::new();
+        if let Some(rows) = &self.table.file_rows {
+            let scan = self.clone();
+            parts.push(
+                stream::iter(rows.to_vec())
+                    .map(move |rows| Ok(scan.table.fields.assemble(&rows, &scan.columns)?))
+                    .boxed(),
+            );
+        }
         if let Some(archive) = self.table.archive.clone() {
             let scan = self.clone();
             let ahead = if self.needs_few_rows { 1 } else { OPEN_FILES };

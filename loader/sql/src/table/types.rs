@@ -30,7 +30,7 @@ fn marked_fields(fields: &Fields, columns: &[Column], zone: &str) -> Fields {
         .collect()
 }
 
-fn marked(field: &Field, column: Option<&Column>, zone: &str) -> Field {
+pub(super) fn marked(field: &Field, column: Option<&Column>, zone: &str) -> Field {
     field.clone().with_data_type(
         match (field.data_type(), column.map(|column| &column.column_type)) {
             (_, Some(ColumnType::Json)) => JSON,

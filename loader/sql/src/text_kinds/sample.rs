@@ -1,0 +1,149 @@
+//! Finds the kind of a field's text in the first rows of a table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use datafusion::arrow::datatypes::{DataType, Field, SchemaRef};
+use futures::TryStreamExt as _;
+use loader_rows::decode::json::{elements, members, string_of};
+use loader_rows::decode::{IsoTime, is_number};
+
+use crate::error::Error;
+use crate::json;
+use crate::table::{Table, TableScan};
+
+/// The values of each field that a sample takes, and the rows in which it looks for them.
+const VALUES: usize = 200;
+const MAX_ROWS: usize = 50_000;
+const MAX_DEPTH: usize = 16;
+
+/// Each kind of time holds those before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TextKind {
+    Unknown,
+    Other,
+    Number,
+    Date,
+    LocalTime,
+    Instant,
+}
+
+impl TextKind {
+    pub(crate) fn of(text: &str) -> Self {
+        match IsoTime::parse(text) {
+            Some(time) if time.has_zone => Self::Instant,
+            Some(time) if time.has_clock => Self::LocalTime,
+            Some(_) => Self::Date,
+            None if is_number(text) => Self::Number,
+            None => Self::Other,
+        }
+    }
+
+    pub(crate) fn is_time(self) -> bool {
+        self >= Self::Date
+    }
+
+    fn of_most(values: &[Self]) -> Self {
+        let is_most = |test: fn(Self) -> bool| {
+            2 * values.iter().filter(|kind| test(**kind)).count() > values.len()
+        };
+        match values.iter().max() {
+            Some(widest) if is_most(Self::is_time) => *widest,
+            Some(widest) if widest.is_time() => Self::Unknown,
+            _ if is_most(|kind| kind == Self::Number) => Self::Number,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// Returns the kind of each of these fields, at any depth. `containers` are columns whose JSON may have some.
+pub(super) async fn kinds_in(
+    table: &Table,
+    fields: &BTreeSet<String>,
+    containers: &BTreeSet<String>,
+) -> Vec<(String, TextKind)> {
+    let mut sample = Sample {
+        fields,
+        values: BTreeMap::new(),
+    };
+    let columns = table.columns_where(|column| {
+        containers.contains(column.name()) || sample.wants(column, column.name())
+    });
+    // A statement that needs the same rows reports their failure itself.
+    if !columns.fields().is_empty()
+        && let Err(error) = sample.read(table, &columns).await
+    {
+        tracing::debug!(%error, "cannot sample text");
+    }
+    sample
+        .values
+        .into_iter()
+        .filter_map(|(mut path, values)| Some((path.pop()?, TextKind::of_most(&values))))
+        .collect()
+}
+
+struct Sample<'a> {
+    fields: &'a BTreeSet<String>,
+    /// The kinds of the values at each path.
+    values: BTreeMap<Vec<String>, Vec<TextKind>>,
+}
+
+impl Sample<'_> {
+    fn wants(&self, field: &Field, name: &str) -> bool {
+        match field.data_type() {
+            DataType::Struct(inner) => inner.iter().any(|inner| self.wants(inner, inner.name())),
+            DataType::List(element) => self.wants(element, name),
+            other => other.is_string() && self.fields.contains(name),
+        }
+    }
+
+    fn has_enough(&self, column: &String) -> bool {
+        self.values
+            .iter()
+            .any(|(path, values)| path.first() == Some(column) && values.len() >= VALUES)
+    }
+
+    async fn read(&mut self, table: &Table, columns: &SchemaRef) -> Result<(), Error> {
+        let mut batches = TableScan::sample(table, Arc::clone(columns))
+            .await?
+            .batches(0);
+        let (columns, mut count) = (columns.fields(), 0);
+        while count < MAX_ROWS
+            && !columns.iter().all(|column| self.has_enough(column.name()))
+            && let Some(rows) = batches.try_next().await?
+        {
+            count += rows.num_rows();
+            for (column, values) in columns.iter().zip(rows.columns()) {
+                if !self.has_enough(column.name()) {
+                    for json in json::as_in_records(values)?.iter().flatten() {
+                        self.add(&mut vec![column.name().clone()], json, 0);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, path: &mut Vec<String>, json: &str, depth: usize) {
+        let text = string_of(json).unwrap_or_else(|| json.into());
+        if depth > MAX_DEPTH || text.is_empty() || json == "null" {
+            return;
+        }
+        if let Some(members) = members(text.as_bytes()) {
+            for (key, value) in members {
+                path.push(key.into_owned());
+                self.add(path, value, depth + 1);
+                path.pop();
+            }
+        } else if let Some(elements) = elements(json) {
+            for element in elements {
+                self.add(path, element, depth + 1);
+            }
+        } else if path.last().is_some_and(|name| self.fields.contains(name)) {
+            self.values
+                .entry(path.clone())
+                .or_default()
+                .push(TextKind::of(&text));
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Files in `--table`.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::json;
+use tempfile::NamedTempFile;
+
+use super::{fails, rows, sql};
+use crate::harness::OurBroker;
+
+const JOIN: &str = "select city, rate, active from t join f using (zip)";
+
+struct Fixture {
+    broker: OurBroker,
+    file: NamedTempFile,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self {
+            broker: OurBroker::holding(&[json!({"zip": "01067"})]),
+            file: NamedTempFile::new().unwrap(),
+        }
+    }
+
+    fn query(&self, content: impl AsRef<[u8]>, options: &[&str], statement: &str) -> Command {
+        fs::write(&self.file, content).unwrap();
+        let mut command = sql(&self.broker.address, options, statement);
+        command.arg(format!("--table=f={}", self.file.path().display()));
+        command
+    }
+}
+
+#[test]
+fn a_file_gives_the_same_rows_however_it_was_saved() {
+    let (fixture, expected) = (Fixture::new(), json!([["Köln, \"Süd\"", 1.5, true]]));
+    let spreadsheet = "zip;city;rate;active;\r\n01067;\"Köln, \"\"Süd\"\"\";1,5;TRUE;\r\n50667;\"two\r\nlines\";;FALSE;\r\n;;;;\r\n";
+    let object = json!({"zip": "01067", "city": expected[0][0], "rate": 1.5, "active": true});
+    let with_tabs = format!(
+        "\u{feff}{}",
+        spreadsheet.replace("1,5", "1.5").replace(';', "\t")
+    );
+    let files: [Vec<u8>; 8] = [
+        spreadsheet
+            .replace("1,5", "1.5")
+            .replace(';', ",")
+            .replace('\r', "")
+            .into(),
+        format!("\u{feff}{spreadsheet}").into(),
+        format!("sep=;\r\n{spreadsheet}").into(),
+        spreadsheet
+            .chars()
+            .map(|c| u8::try_from(c).unwrap())
+            .collect(),
+        with_tabs
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect(),
+        format!("{{\"rate\": 1}}\n{object}\n").into(),
+        format!("{:#}", json!([object])).into(),
+        fixture
+            .query(spreadsheet, &["-oparquet"], "from f")
+            .output()
+            .unwrap()
+            .stdout,
+    ];
+    for file in files {
+        assert_eq!(
+            rows(fixture.query(&file, &[], JOIN)),
+            expected,
+            "{}",
+            file.escape_ascii()
+        );
+    }
+    assert_eq!(
+        rows(fixture.query(
+            spreadsheet,
+            &["--follow", "--once", "--from=earliest"],
+            JOIN
+        )),
+        expected
+    );
+}
+
+#[test]
+fn a_broken_file_is_refused_and_a_statement_opens_none() {
+    let fixture = Fixture::new();
+    for (content, cause) in [
+        ("", "no columns"),
+        ("a,b\n1,2,3\n", "row 2 has more cells"),
+        ("a,b\n1,\"x\n2,y\n", "quote is not closed"),
+        ("{}\n{\"a\":", "line 2"),
+        ("PK\u{3}\u{4}\0", "workbook"),
+        ("PAR1 cut", "Parquet"),
+        (&"a\n".repeat(12 << 20), "--memory"),
+    ] {
+        fails(
+            fixture.query(content, &["--memory=64MiB"], "from f"),
+            2,
+            &[cause],
+        );
+    }
+    fails(
+        fixture.query(
+            "a\n1",
+            &[],
+            &format!("from '{}'", fixture.file.path().display()),
+        ),
+        2,
+        &["no such table", "--table"],
+    );
+}
