@@ -23,9 +23,15 @@ pub(crate) struct ArrayFunction {
 }
 
 impl ArrayFunction {
-    pub(crate) fn new(name: impl Into<String>, result: DataType) -> Self {
+    pub(crate) fn new(name: &str, result: DataType) -> Self {
+        // The optimiser takes calls with the same name and arguments for equal.
+        let name = if result.is_string() {
+            name.to_owned()
+        } else {
+            format!("{name}<{result}>")
+        };
         Self {
-            name: name.into(),
+            name,
             result,
             may_add_nulls: false,
         }
@@ -103,7 +109,7 @@ impl fmt::Debug for Definition {
 
 impl PartialEq for Definition {
     fn eq(&self, other: &Self) -> bool {
-        self.name() == other.name() && self.function.result == other.function.result
+        self.name() == other.name()
     }
 }
 

@@ -256,7 +256,7 @@ async fn start(
         context.register(&table.name, Arc::new(table.clone()))?;
     }
     let mut plan = context.plan(syntax, tables).await?;
-    if settings.types_times {
+    if settings.returns_typed_times {
         plan = context.with_typed_times(plan, tables).await?;
     }
     let batches = context

@@ -179,7 +179,7 @@ impl From<DataFusionError> for Error {
             {
                 Self::refused(
                     message,
-                    "text goes in single quotes; otherwise cast one side, as in `x::text`",
+                    "text goes in single quotes; otherwise cast one side, as in `x::text` or `x::timestamptz`",
                 )
                 .with_retry(Retry::Survey)
             }

@@ -6,7 +6,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan};
 
 use crate::error::{Error, quoted};
 use crate::expressions;
-use crate::table::Table;
+use crate::table::{Table, WHOLE_RECORD};
 
 const HASH_DIGITS: usize = 64;
 
@@ -46,6 +46,11 @@ pub(crate) fn warn_of_columns<'a>(
         let Some(schema) = table.present_schema() else {
             continue;
         };
+        if used.contains(WHOLE_RECORD) && schema.privacy.is_some() {
+            warn(format!(
+                "`{WHOLE_RECORD}` lacks the values that `[privacy]` hides"
+            ));
+        }
         for path in schema.privacy.iter().flat_map(|rules| &rules.mask) {
             let renamed = schema
                 .columns
@@ -77,7 +82,7 @@ pub(crate) fn warn_of_columns<'a>(
 pub(crate) async fn warn_of_compacted_topics(tables: &[Table]) {
     for table in tables
         .iter()
-        .filter(|table| tables.len() > 1 && table.archive.is_none() && !table.is_newest_only)
+        .filter(|table| tables.len() > 1 && table.is_topic() && !table.is_newest_only)
     {
         // A query needs no right to read the settings.
         if table.is_compacted().await.unwrap_or(false) {

@@ -29,7 +29,7 @@ pub struct Settings {
     /// Local files of CSV, JSON or Parquet, by the names of their tables. A file hides a job or a topic of the same name.
     pub files: BTreeMap<String, PathBuf>,
     /// Returns text that holds times or dates with those types, to the microsecond. Default false.
-    pub types_times: bool,
+    pub returns_typed_times: bool,
     /// Reads the rows that may widen a type before a query returns any, so that the types hold all values. Default false.
     pub settles_types: bool,
     /// If false, a job's table is its dataset alone, and needs no broker. Default true.
@@ -62,7 +62,7 @@ impl Settings {
             records: RecordsConfig::default(),
             jobs: Vec::new(),
             files: BTreeMap::new(),
-            types_times: false,
+            returns_typed_times: false,
             settles_types: false,
             reads_tails: true,
             shows_tombstones: false,

@@ -84,7 +84,7 @@ pub(crate) fn parse(
     tokens::join_digit_groups(&mut tokens);
     unsupported::check_tokens(&tokens)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let tokens = parameters::bind(tokens, parameters)?;
+    let tokens = parameters::bind(&tokens, parameters)?;
     limits::check_size(&tokens)?;
     unsupported::check_natural_joins(&tokens)?;
     if tokens

@@ -49,6 +49,7 @@ use self::newest::NewestScan;
 pub(crate) use self::newest::NewestValues;
 use self::pruning::Pruner;
 pub(crate) use self::scan::TableScan;
+pub(crate) use self::whole_record::WHOLE_RECORD;
 use crate::error::Error;
 use crate::observer::Omissions;
 use crate::statement::Mentions;

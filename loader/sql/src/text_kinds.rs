@@ -127,6 +127,9 @@ impl Knowledge {
             {
                 vec![Origin::FromUnixtime]
             }
+            [first, _, default] if is_among("lag lead", name) => {
+                [self.origins_of(first), self.origins_of(default)].concat()
+            }
             [first, ..] if is_among(PASS_FIRST, name) => self.origins_of(first),
             all if is_among(PASS_ANY, name) => all
                 .iter()

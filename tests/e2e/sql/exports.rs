@@ -1,5 +1,7 @@
 //! Results for other tools, and the search in whole records.
 
+use std::process::Command;
+
 use serde_json::json;
 use test_support::Python;
 
@@ -77,15 +79,12 @@ fn a_search_sees_key_headers_and_value_alike_in_tail_and_archive_but_no_masked_v
         "[schema]\ncolumns = [{ name = 'town', field = 'user.city', type = 'string' }]\nrest_column = '_rest'\nheaders = true\n[privacy]\nmask = ['email']\nkeep_key = true\nsecret_env = 'SECRET'\n",
     );
     job.set("SECRET", &"s".repeat(32));
-    let value = r#"{"user": {"name": "J\u00fcrgen", "city": "Bonn"}, "email": "private@example.com", "orders": [4711]}"#;
-    let record =
-        json!({"key": "k-17", "headers": [{"key": "trace", "value": "h-23"}], "value": value});
-    assert_success(&produce(
-        &broker.address,
-        "t",
-        &["--input=json"],
-        &[record.to_string()],
-    ));
+    let record = r#"k-17|{"user": {"name": "J\u00fcrgen", "city": "Bonn"}, "email": "private@example.com", "orders": [4711]}"#;
+    let script = format!(
+        "printf %s '{record}' | kcat -P -K '|' -H trace=h-23 -b {} -t t",
+        broker.address
+    );
+    assert_success(&Command::new("sh").args(["-c", &script]).output().unwrap());
     let search = || {
         rows(job.sql(&["--strict"], "select _record from job where _record like '%k-17%h-23%4711%Jürgen%' and _record not like '%private%'"))
     };

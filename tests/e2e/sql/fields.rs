@@ -265,10 +265,18 @@ fn stray_values_in_the_archive_change_no_answer() {
             "{statement}"
         );
     }
-    fails(
-        job.sql(&["--strict"], "select * from job"),
-        76,
-        &["values of `v`", "name the column"],
+    let first_column = |statement| {
+        Vec::from_iter(
+            rows(job.sql(&["--strict"], statement))
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|row| row[0].clone()),
+        )
+    };
+    assert_eq!(
+        first_column("select * from job"),
+        first_column("select v from job")
     );
 }
 

@@ -84,6 +84,23 @@ fn a_file_gives_the_same_rows_however_it_was_saved() {
 }
 
 #[test]
+fn separators_of_thousands_follow_the_decimal_mark() {
+    let fixture = Fixture::new();
+    for file in [
+        "a;b\n1.234;0,5",
+        "a,b\n\"1,234\",0.5",
+        "a;b\n1234;0.5",
+        "a\tb\n1.234\t0,5",
+    ] {
+        assert_eq!(
+            rows(fixture.query(file, &[], "from f")),
+            json!([[1234, 0.5]]),
+            "{file}"
+        );
+    }
+}
+
+#[test]
 fn a_broken_file_is_refused_and_a_statement_opens_none() {
     let fixture = Fixture::new();
     for (content, cause) in [

@@ -122,7 +122,7 @@ fn bad_statements_name_their_cause() {
             "did you mean \"logs.page-views\"?",
         ),
         ("select * from logs.page-views", "double quotes"),
-        ("select * from '/etc/passwd'", "never a file"),
+        ("select * from '/etc/passwd'", "a file in --table"),
         ("copy t to 'out.csv'", "changes nothing"),
         ("select * into u from t", "changes nothing"),
         ("insert into t values (1)", "changes nothing"),
@@ -218,8 +218,8 @@ fn numbers_and_times_that_do_not_fit_fail_the_statement() {
             &format!("select n from t where _timestamp < '{time}'"),
         )
     };
-    fails(before("2001-01-01 10:00"), 65, &["with its seconds"]);
-    assert_eq!(rows(before("2001-01-01 10:00:00")), json!([]));
+    fails(before("2001-01-01 25:00"), 65, &["is no time"]);
+    assert_eq!(rows(before("2001-01-01 10:00")), json!([]));
 }
 
 #[test]

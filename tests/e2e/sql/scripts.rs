@@ -42,6 +42,12 @@ fn a_saved_query_takes_its_parameters_as_values() {
             .stdout
             .ends_with(b"PAR1")
     );
+    let with_version = |statement| sql(&broker.address, &["--param=v=1.10"], statement);
+    assert_eq!(
+        rows(with_version("select $v::text a, $v b")),
+        json!([["1.10", 1.1]])
+    );
+    fails(with_version("select '%$v%'"), 2, &["'%' || $v || '%'"]);
     fails(query("--param=cod=7"), 2, &["--param code=VALUE"]);
 }
 

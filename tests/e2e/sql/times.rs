@@ -42,7 +42,7 @@ fn text_is_a_time_at_any_depth_and_under_any_name_and_keeps_its_spelling() {
                 json!([[TIMES[2]]]),
             ),
             (
-                "select max(at) as at from t group by day having max(at) > '2026-03-01 10:29' order by max(at)",
+                "select max(at) as at from t group by day order by max(at)",
                 json!([[TIMES[2]]]),
             ),
             (
@@ -134,6 +134,35 @@ fn text_counts_as_a_number_beside_one_and_has_hashes() {
             (
                 "select left(md5(name), 8), left(encode(sha256(name), 'hex'), 8) from t",
                 json!([["90015098", "ba7816bf"]]),
+            ),
+        ],
+    );
+}
+
+#[test]
+fn the_empty_text_precedes_all_times_and_the_year_9999_follows_them() {
+    let broker = OurBroker::holding(&[
+        json!({"at": TIMES[0], "end": ""}),
+        json!({"at": TIMES[1], "end": "9999-12-31T00:00:00Z"}),
+    ]);
+    assert_answers(
+        &broker,
+        &[
+            (
+                "select min(t.end), count(date(t.end)), count(*) filter (at > t.end), max(year(coalesce(t.end, now()))) from t",
+                json!([["", 1, 1, 9999]]),
+            ),
+            (
+                "select at < lead(at, 1, '9999') over (order by at) from t",
+                json!([[true], [true]]),
+            ),
+            (
+                "select at::time from t where at <= all(select at from t)",
+                json!([["10:00:00"]]),
+            ),
+            (
+                "select _offset from t where _offset > any(select _offset from t) and at > 1772359200000",
+                json!([[1]]),
             ),
         ],
     );

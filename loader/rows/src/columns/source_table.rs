@@ -232,8 +232,9 @@ impl SourceTable {
 
         for column in new.columns.iter().filter(|_| !old.is_empty()) {
             let kept = find(&old, &column.field);
-            self.added
-                .extend(kept.is_none().then(|| column.field.clone()));
+            if kept.is_none() {
+                self.added.insert(column.field.clone());
+            }
             let former = kept.or_else(|| renames.get(&column.field).copied());
             let kind = if let Some(kept) = kept {
                 self.note_new_type(kept, column);

@@ -171,6 +171,7 @@ pub(crate) fn zone_of(time: &str) -> Option<&str> {
 /// Returns true for a time in ISO 8601 whose offset or zone says more than its instant.
 #[inline]
 pub(crate) fn has_offset(time: &str) -> bool {
+    // The usual spellings of UTC need no search.
     !["Z", "+00", "+00:00", "+0000"]
         .iter()
         .any(|utc| time.ends_with(utc))

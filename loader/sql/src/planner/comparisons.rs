@@ -71,6 +71,9 @@ impl TypedPlanner {
                 Conversion::Local
             }
             &JSON if is_arithmetic => Conversion::Number,
+            DataType::Utf8 if operator == Operator::Modulo && others.is_integer() => {
+                return Ok(cast(value.clone(), DataType::Int64));
+            }
             DataType::Utf8 if is_arithmetic && is_computed => Conversion::Number,
             // This type holds every integer exactly, and also a fraction.
             DataType::Utf8 if others.is_integer() && is_computed => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::{DFSchema, plan_err};
 use datafusion::error::Result as EngineResult;
-use datafusion::functions::expr_fn::{character_length, regexp_replace, to_local_time};
+use datafusion::functions::expr_fn::{character_length, nullif, regexp_replace, to_local_time};
 use datafusion::functions_nested::expr_fn::{
     array_element, array_length, array_to_string, cardinality, map_extract,
 };
@@ -165,6 +165,14 @@ impl TypedPlanner {
                     _ => reader.of_number(value, DefaultUnit::Seconds, instant),
                 }
             }
+            (C::Date | C::Instant, T::Utf8) if value.as_literal().is_none() => {
+                let filled = nullif(value, lit(""));
+                if conversion == C::Date {
+                    self.convert_time(C::Local, filled, T::Utf8, second)?
+                } else {
+                    filled
+                }
+            }
             (C::Date, own) => self.convert_time(C::Local, value, own, second)?,
             (C::InZone, own) if own.is_numeric() => self.convert_time(
                 conversion,
@@ -198,18 +206,14 @@ impl TypedPlanner {
                 cast(cast(value, T::Int64), self.instant(TimeUnit::Millisecond))
             }
             (C::EpochMs, _) => cast(cast(value, self.instant(TimeUnit::Millisecond)), T::Int64),
+            (C::TimeOfDay, T::Utf8) => regexp_replace(
+                ValueFunction::LocalText(Arc::clone(&self.zone)).call(vec![value]),
+                lit(r"^\d{4}-..-..[T ]([\d:.]+).*"),
+                lit("${1}"),
+                None,
+            ),
             (C::TimeOfDay, own) if !own.is_integer() => {
-                let local = self.convert_time(C::Local, value, own.clone(), second)?;
-                if own == T::Utf8 {
-                    regexp_replace(
-                        local,
-                        lit(r"^\d{4}-..-..[T ]([\d:.]+).*"),
-                        lit("${1}"),
-                        None,
-                    )
-                } else {
-                    local
-                }
+                self.convert_time(C::Local, value, own, second)?
             }
             _ => value,
         })

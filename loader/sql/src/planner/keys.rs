@@ -7,9 +7,9 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
 use datafusion::error::Result as EngineResult;
-use datafusion::logical_expr::expr::{InSubquery, WindowFunctionParams};
+use datafusion::logical_expr::expr::WindowFunctionParams;
 use datafusion::logical_expr::{
-    Distinct, Expr, ExprSchemable as _, Join, LogicalPlan, LogicalPlanBuilder, SortExpr,
+    Distinct, Expr, ExprSchemable as _, Join, LogicalPlan, LogicalPlanBuilder, SortExpr, Subquery,
     WindowFrameBound, WindowFrameUnits, cast,
 };
 
@@ -87,7 +87,15 @@ impl TypedPlanner {
                 Expr::AggregateFunction(call) if !call.params.distinct => {
                     call.params.order_by = self.sort_keys(&call.params.order_by, schema);
                 }
-                Expr::InSubquery(test) => self.convert_members(test, schema)?,
+                Expr::InSubquery(test) => {
+                    self.convert_members(&mut test.expr, &mut test.subquery, schema)?;
+                }
+                Expr::SetComparison(test) => {
+                    self.convert_members(&mut test.expr, &mut test.subquery, schema)?;
+                    // `DataFusion` would confuse a column with the one of the same name outside.
+                    let values = LogicalPlanBuilder::from(Arc::clone(&test.subquery.subquery));
+                    test.subquery.subquery = Arc::new(values.alias("compared values")?.build()?);
+                }
                 _ => return Ok(Transformed::no(part)),
             }
             Ok(Transformed::yes(part))
@@ -172,8 +180,13 @@ impl TypedPlanner {
         Ok(())
     }
 
-    fn convert_members(&self, test: &mut InSubquery, schema: &DFSchema) -> EngineResult<()> {
-        let values = Arc::clone(&test.subquery.subquery);
+    fn convert_members(
+        &self,
+        value: &mut Expr,
+        list: &mut Subquery,
+        schema: &DFSchema,
+    ) -> EngineResult<()> {
+        let values = Arc::clone(&list.subquery);
         let Some(column) = values.schema().iter().next().map(Expr::from) else {
             return Ok(());
         };
@@ -181,7 +194,7 @@ impl TypedPlanner {
             self.convert(Conversion::Text, value.clone(), &Expr::default(), schema)
         };
         let (mut sought, mut member) = (
-            unquoted(&test.expr, schema)?,
+            unquoted(value, schema)?,
             unquoted(&column, values.schema())?,
         );
         if is_text(&sought, schema)
@@ -190,9 +203,9 @@ impl TypedPlanner {
         {
             (sought, member) = (self.sort_key(sought), self.sort_key(member));
         }
-        *test.expr = sought;
+        *value = sought;
         if member != column {
-            test.subquery.subquery = Arc::new(
+            list.subquery = Arc::new(
                 LogicalPlanBuilder::from(values)
                     .project([member])?
                     .build()?,

@@ -5,7 +5,7 @@ use datafusion::common::{DFSchema, ScalarValue};
 use datafusion::error::Result as EngineResult;
 use datafusion::functions::expr_fn::{date_part, round};
 use datafusion::logical_expr::{Expr, ExprSchemable as _, Operator, cast, lit};
-use loader_rows::decode::IsoTime;
+use loader_rows::decode::{IsoTime, epoch_unit};
 
 use super::TypedPlanner;
 use crate::expressions::{call_parts, text_of};
@@ -28,6 +28,14 @@ const fn is_length(own: &DataType) -> bool {
 
 const fn is_point(own: &DataType) -> bool {
     matches!(own, DataType::Date32 | DataType::Timestamp(..))
+}
+
+fn has_size_of_epoch(number: &ScalarValue) -> bool {
+    matches!(number, ScalarValue::Int64(Some(number)) if epoch_unit(*number).is_some())
+}
+
+fn is_now(value: &Expr) -> bool {
+    matches!(value, Expr::ScalarFunction(call) if call.name() == "now")
 }
 
 /// Returns true if adding an interval or a difference to a time of this type cannot lose digits.
@@ -91,9 +99,10 @@ impl TypedPlanner {
                     to,
                 )));
             }
-            _ if own.is_numeric() && value.as_literal().is_none() => {
+            _ if own.is_numeric() && value.as_literal().is_none_or(has_size_of_epoch) => {
                 let is_epoch = if is_sum {
                     is_length(others)
+                        || (operator == Operator::Minus && matches!(others, Timestamp(..)))
                 } else {
                     is_point(others) || text_of(other).and_then(IsoTime::parse).is_some()
                 };
@@ -105,7 +114,13 @@ impl TypedPlanner {
                 return Ok(is_epoch.then(|| self.epoch_instant(value.clone(), default)));
             }
             // `DataFusion` would take the date's midnight in UTC.
-            (Date32, Timestamp(..)) if is_zoned(others) => others.clone(),
+            (Date32, Timestamp(..)) if is_sum || is_zoned(others) => others.clone(),
+            // Nanoseconds end in 2262, and people write 9999-12-31 for "never".
+            (Timestamp(TimeUnit::Nanosecond, zone), Timestamp(TimeUnit::Microsecond, _))
+                if is_now(value) =>
+            {
+                Timestamp(TimeUnit::Microsecond, zone.clone())
+            }
             (Date32, _) if is_length(others) && !is_in_whole_ticks((other, others), own) => {
                 LOCAL_TIME
             }
@@ -128,6 +143,11 @@ impl TypedPlanner {
         values: &mut [&mut Expr],
         schema: &DFSchema,
     ) -> EngineResult<()> {
+        if values.iter().any(|value| !is_now(value)) {
+            for now in values.iter_mut().filter(|value| is_now(value)) {
+                **now = cast(now.clone(), self.instant(TimeUnit::Microsecond));
+            }
+        }
         let types = Vec::from_iter(
             values
                 .iter()
@@ -156,15 +176,13 @@ impl TypedPlanner {
         (value, own): Typed<'_>,
         (other, others): Typed<'_>,
     ) -> Option<DataType> {
-        let (kinds, is_sum) = (
-            || self.text_kinds.of([value]),
-            operator.is_numerical_operators(),
-        );
+        let kinds = || self.text_kinds.of([value]);
+        let is_sum = operator.is_numerical_operators();
         let is_date = || kinds().has(TextKind::Date) && !kinds().has_clock();
         let is_instant = match others {
             _ if !is_sum => {
                 matches!(others, DataType::Timestamp(..))
-                    || (*others == DataType::Date32 && kinds().has_clock())
+                    || ((*others == DataType::Date32 || others.is_numeric()) && kinds().has_clock())
             }
             _ if is_length(others) => true,
             _ if is_date() => return Some(DataType::Date32),

@@ -78,6 +78,15 @@ impl TypedPlanner {
         }
     }
 
+    fn note_text_order(&self, operands: &str, remedy: &str) {
+        self.omissions.note(
+            "the statement",
+            &format!("comparisons by spelling, of {operands}"),
+            1,
+            || remedy.to_owned(),
+        );
+    }
+
     /// Compares two texts as times, unless they cannot be such.
     pub(super) fn compared_as_times(
         &self,
@@ -99,6 +108,16 @@ impl TypedPlanner {
         let kinds = self.text_kinds.of([left, right]);
         if kinds.common_time().is_some() {
             return Some(by(&|text| self.counting_reader().key(text)));
+        }
+        if literal_kinds(&[left, right]).next().is_some()
+            && [left, right]
+                .iter()
+                .any(|text| !self.text_kinds.of([*text]).may_have_times())
+        {
+            self.note_text_order(
+                "text that is not ISO 8601 with a time",
+                "convert it, as in to_date(x, '%d.%m.%Y') or x::bigint",
+            );
         }
         kinds.may_have_times().then(|| {
             coalesce(vec![
@@ -168,6 +187,13 @@ impl TypedPlanner {
                     *text = reader.clone().with_key(text.clone());
                 }
                 Ok(without_key(call))
+            }
+            ("min" | "max", texts) if self.text_kinds.of(&*texts).has(TextKind::Number) => {
+                self.note_text_order(
+                    "numbers in text",
+                    "for their order as numbers, write try_cast(x as double)",
+                );
+                Ok(call)
             }
             _ => Ok(call),
         }

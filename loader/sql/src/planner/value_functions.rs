@@ -129,11 +129,15 @@ impl ValueFunction {
                 }));
                 Arc::new(lists.finish())
             }
-            Self::Number(omissions) => counted(
-                omissions,
-                "values that are no numbers, taken as null",
-                Arc::new(Float64Array::from_iter(texts().map(|text| number(&text?)))),
-            ),
+            Self::Number(omissions) => {
+                let numbers = Float64Array::from_iter(texts().map(|text| number(&text?)));
+                count_rounded(&numbers, omissions);
+                counted(
+                    omissions,
+                    "values that are no numbers, taken as null",
+                    Arc::new(numbers),
+                )
+            }
             Self::Truth(omissions) => counted(
                 omissions,
                 "values that are no booleans, taken as null",
@@ -170,6 +174,20 @@ impl ValueFunction {
             _ => Arc::new(StringArray::from_iter(texts())),
         }
     }
+}
+
+/// Warns of the numbers that have the size of an id of 64 bits.
+fn count_rounded(numbers: &Float64Array, omissions: &Omissions) {
+    let rounded = numbers
+        .iter()
+        .flatten()
+        .filter(|number| (9.007_199_254_740_992e15..2e19).contains(&number.abs()));
+    omissions.note(
+        "the statement",
+        "numbers that may be rounded to fit a float",
+        rounded.count() as u64,
+        || "write `x::bigint`".to_owned(),
+    );
 }
 
 fn type_name(json: &str) -> &'static str {

@@ -23,6 +23,7 @@ impl VisitorMut for Normalizer {
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
         fetch_as_limit(query);
         order_by_all(query);
+        order_by_aliases(query);
         ControlFlow::Continue(())
     }
 
@@ -121,6 +122,31 @@ fn order_by_all(query: &mut Query) {
                 ..all.clone()
             })
             .collect();
+    }
+}
+
+/// Sorts by the position of an aggregate that the result has, because its alias may hide its column, as in `max(at) as at`.
+fn order_by_aliases(query: &mut Query) {
+    if let (SetExpr::Select(select), Some(order)) = (&*query.body, &mut query.order_by)
+        && let OrderByKind::Expressions(keys) = &mut order.kind
+    {
+        for (item, position) in select.projection.iter().zip(1..) {
+            match item {
+                SelectItem::ExprWithAlias {
+                    expr: Expr::Function(call),
+                    alias,
+                } if call.args.to_string() == format!("({alias})") => {
+                    for key in keys
+                        .iter_mut()
+                        .filter(|key| matches!(&key.expr, Expr::Function(own) if own == call))
+                    {
+                        key.expr = number(position);
+                    }
+                }
+                SelectItem::UnnamedExpr(_) | SelectItem::ExprWithAlias { .. } => {}
+                _ => return,
+            }
+        }
     }
 }
 

@@ -271,7 +271,7 @@ fn mark_operands(expression: &mut Expr) {
         }
         Expr::Extract { expr, .. } => Time.mark(expr),
         Expr::Ceil { expr, .. } | Expr::Floor { expr, .. } if !is_constant(expr) => {
-            Number.mark(expr)
+            Number.mark(expr);
         }
         Expr::UnaryOp {
             op: UnaryOperator::Minus,

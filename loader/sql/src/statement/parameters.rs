@@ -2,17 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use loader_rows::decode::is_number;
 
+use super::tokens::keyword;
 use crate::error::Error;
 
 pub(super) fn bind(
-    tokens: Vec<TokenWithSpan>,
+    tokens: &[TokenWithSpan],
     parameters: &BTreeMap<String, String>,
 ) -> Result<Vec<TokenWithSpan>, Error> {
     let mut bound = Vec::with_capacity(tokens.len());
-    for token in tokens {
+    refuse_quoted(tokens, parameters)?;
+    for (position, token) in tokens.iter().enumerate() {
         if let Token::Placeholder(placeholder) = &token.token
             && let Some(name) = placeholder
                 .strip_prefix('$')
@@ -26,22 +29,58 @@ pub(super) fn bind(
             };
             let value = parameters.get(name).ok_or_else(unbound)?;
             bound.extend(
-                literal(value)
-                    .into_iter()
-                    .map(|part| TokenWithSpan::new(part, token.span)),
+                literal(
+                    value,
+                    casts_to_text(tokens.get(position + 1..).unwrap_or_default()),
+                )
+                .into_iter()
+                .map(|part| TokenWithSpan::new(part, token.span)),
             );
         } else {
-            bound.push(token);
+            bound.push(token.clone());
         }
     }
     Ok(bound)
 }
 
-/// A code such as `007` or `1e3` stays text.
-fn literal(value: &str) -> Vec<Token> {
+/// Refuses a parameter that occurs only within quotes, where it is not replaced.
+fn refuse_quoted(
+    tokens: &[TokenWithSpan],
+    parameters: &BTreeMap<String, String>,
+) -> Result<(), Error> {
+    for name in parameters.keys().map(|name| format!("${name}")) {
+        let is_quoted = |token: &TokenWithSpan| matches!(&token.token, Token::SingleQuotedString(text) if text.contains(&name));
+        if tokens.iter().any(is_quoted)
+            && tokens
+                .iter()
+                .all(|token| token.token != Token::Placeholder(name.clone()))
+        {
+            return Err(Error::refused(
+                format!("`{name}` is within quotes, where it is only text"),
+                format!("write {name} alone, '%' || {name} || '%', or {name} * interval '1 day'"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn casts_to_text(following: &[TokenWithSpan]) -> bool {
+    let [cast, to, ..] = following else {
+        return false;
+    };
+    (cast.token == Token::DoubleColon || keyword(cast) == Keyword::AS)
+        && matches!(
+            keyword(to),
+            Keyword::TEXT | Keyword::VARCHAR | Keyword::STRING
+        )
+}
+
+/// A code such as `007` or `1e3` stays text, and so does an id beyond 64 bits.
+fn literal(value: &str, is_text: bool) -> Vec<Token> {
     let number = |digits: &str| Token::Number(digits.to_owned(), false);
+    let is_long = !value.contains('.') && value.parse::<i64>().is_err();
     match value.strip_prefix('-') {
-        _ if !is_number(value) || value.contains(['e', 'E']) => {
+        _ if is_text || is_long || !is_number(value) || value.contains(['e', 'E']) => {
             vec![Token::SingleQuotedString(value.to_owned())]
         }
         Some(digits) => vec![Token::LParen, Token::Minus, number(digits), Token::RParen],

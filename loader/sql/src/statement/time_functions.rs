@@ -30,8 +30,11 @@ pub(super) fn translation(name: &str, given: &[Expr]) -> Option<Result<Expr, Err
                 }
             )
         }
+        // A year and a month stand for its first day.
         ("to_date", [_, pattern])
-            if text_of(pattern)?.matches('%').count() == 2 && text_of(pattern)?.contains("%m") =>
+            if text_of(pattern)?.contains("%Y")
+                && text_of(pattern)?.matches('%').count() == 2
+                && text_of(pattern)?.contains("%m") =>
         {
             "to_date($1 || ' 1', $2 || ' %d')".to_owned()
         }

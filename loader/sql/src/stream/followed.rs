@@ -135,7 +135,7 @@ impl FollowedStatement {
             source::check_partitioned_alike(&sources)?;
         }
         let (mut plan, limit) = shape::check(plan, &streams, settings.window.as_ref())?;
-        if engine.types_times {
+        if engine.returns_typed_times {
             plan = context.with_typed_times(plan, &all).await?;
         }
         let leading = if selects_window { Vec::new() } else { bounds };

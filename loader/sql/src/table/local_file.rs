@@ -27,19 +27,25 @@ use crate::statement::Mentions;
 const BATCH_ROWS: usize = 4_096;
 /// The memory that a value takes while a file of text is converted, apart from its text.
 const BYTES_PER_VALUE: usize = 32;
-const TOO_LARGE: &str = "its rows do not fit into memory";
+
+const FORMATS: &str =
+    "--table takes Parquet, one JSON object for each row, or CSV whose first line has the names";
 
 type Cause = Box<dyn std::error::Error>;
+#[derive(Debug, thiserror::Error)]
+#[error("its rows do not fit into memory")]
+struct TooLarge;
+
 type Rows = (SchemaRef, Vec<RecordBatch>);
 
 pub(super) fn read(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Error> {
     rows_of(path, max_bytes, zone).map_err(|cause| {
-let remedy = match cause.to_string() == TOO_LARGE {
-true => "raise --memory",
-false => "--table takes a file of Parquet, of JSON objects, or of CSV whose first line has the names",
-};
-Error::refused(format!("cannot read {}: {cause}", path.display()), remedy)
-})
+        let remedy = match cause.is::<TooLarge>() {
+            true => "raise --memory",
+            false => FORMATS,
+        };
+        Error::refused(format!("cannot read {}: {cause}", path.display()), remedy)
+    })
 }
 
 fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Cause> {
@@ -51,7 +57,7 @@ fn rows_of(path: &Path, max_bytes: usize, zone: &str) -> Result<Rows, Cause> {
         return of_parquet(bytes.into(), max_bytes, zone);
     }
     // The text is held as the file, as cells and as columns.
-    let max_values = max_bytes.checked_sub(3 * bytes.len()).ok_or(TOO_LARGE)? / BYTES_PER_VALUE;
+    let max_values = max_bytes.checked_sub(3 * bytes.len()).ok_or(TooLarge)? / BYTES_PER_VALUE;
     let text = decoded(&bytes)?;
     let columns = match text.trim_start().starts_with(['{', '[']) {
         true => json_columns(&text, max_values)?,
@@ -91,12 +97,20 @@ fn of_parquet(bytes: Bytes, max_bytes: usize, zone: &str) -> Result<Rows, Cause>
             .iter()
             .map(|field| types::marked(field, None, zone)),
     )));
+    // The library would drop their months.
+    if let Some(field) = schema
+        .flattened_fields()
+        .iter()
+        .find(|field| matches!(field.data_type(), DataType::Interval(_)))
+    {
+        return Err(format!("`{}` has intervals; save it as seconds", field.name()).into());
+    }
     let mut batches = Vec::new();
     for rows in file.with_batch_size(BATCH_ROWS).build()? {
         let rows = rows?;
         size += rows.get_array_memory_size();
         if size > max_bytes {
-            return Err(TOO_LARGE.into());
+            return Err(TooLarge.into());
         }
         let columns = rows
             .columns()
@@ -116,7 +130,9 @@ type JsonColumn<'a> = (String, Vec<Option<Cow<'a, str>>>);
 
 /// Reads objects that follow each other, or that are in an array.
 fn json_columns(text: &str, max_values: usize) -> Result<Vec<JsonColumn<'_>>, Cause> {
-    let (mut columns, mut positions, mut rows) = (Vec::<JsonColumn<'_>>::new(), HashMap::new(), 0);
+    let mut columns = Vec::<JsonColumn<'_>>::new();
+    let mut positions = HashMap::new();
+    let mut rows = 0;
     for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
         let value = value?.get();
         for object in elements(value).unwrap_or_else(|| vec![value]) {
@@ -128,7 +144,7 @@ fn json_columns(text: &str, max_values: usize) -> Result<Vec<JsonColumn<'_>>, Ca
                     columns.len() - 1
                 });
                 if rows * columns.len() > max_values {
-                    return Err(TOO_LARGE.into());
+                    return Err(TooLarge.into());
                 }
                 if let Some((_, values)) = columns.get_mut(position) {
                     values.resize(rows, None);

@@ -12,7 +12,7 @@ use loader_rows::merge::{member, merged_json};
 use crate::json;
 
 /// A table has this column if the statement names it.
-pub(super) const WHOLE_RECORD: &str = "_record";
+pub(crate) const WHOLE_RECORD: &str = "_record";
 const MAX_DEPTH: usize = 32;
 
 /// The places of a table's columns in its records.

@@ -67,7 +67,7 @@ pub(super) async fn kinds_in(
         values: BTreeMap::new(),
     };
     let columns = table.columns_where(|column| {
-        containers.contains(column.name()) || sample.wants(column, column.name())
+        containers.contains(column.name()) || sample.wanted_in(column, column.name()) > 0
     });
     // A statement that needs the same rows reports their failure itself.
     if !columns.fields().is_empty()
@@ -89,18 +89,25 @@ struct Sample<'a> {
 }
 
 impl Sample<'_> {
-    fn wants(&self, field: &Field, name: &str) -> bool {
+    /// Counts the wanted fields of text in a column, or in a part of one.
+    fn wanted_in(&self, field: &Field, name: &str) -> usize {
         match field.data_type() {
-            DataType::Struct(inner) => inner.iter().any(|inner| self.wants(inner, inner.name())),
-            DataType::List(element) => self.wants(element, name),
-            other => other.is_string() && self.fields.contains(name),
+            DataType::Struct(inner) => inner
+                .iter()
+                .map(|inner| self.wanted_in(inner, inner.name()))
+                .sum(),
+            DataType::List(element) => self.wanted_in(element, name),
+            other => (other.is_string() && self.fields.contains(name)).into(),
         }
     }
 
-    fn has_enough(&self, column: &String) -> bool {
-        self.values
+    fn has_enough(&self, column: &Field) -> bool {
+        let mut found = self
+            .values
             .iter()
-            .any(|(path, values)| path.first() == Some(column) && values.len() >= VALUES)
+            .filter(|(path, _)| path.first() == Some(column.name()));
+        found.clone().count() >= self.wanted_in(column, column.name())
+            && found.any(|(_, values)| values.len() >= VALUES)
     }
 
     async fn read(&mut self, table: &Table, columns: &SchemaRef) -> Result<(), Error> {
@@ -109,12 +116,12 @@ impl Sample<'_> {
             .batches(0);
         let (columns, mut count) = (columns.fields(), 0);
         while count < MAX_ROWS
-            && !columns.iter().all(|column| self.has_enough(column.name()))
+            && !columns.iter().all(|column| self.has_enough(column))
             && let Some(rows) = batches.try_next().await?
         {
             count += rows.num_rows();
             for (column, values) in columns.iter().zip(rows.columns()) {
-                if !self.has_enough(column.name()) {
+                if !self.has_enough(column) {
                     for json in json::as_in_records(values)?.iter().flatten() {
                         self.add(&mut vec![column.name().clone()], json, 0);
                     }

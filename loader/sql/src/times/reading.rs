@@ -26,7 +26,10 @@ const KEY_DIGITS: usize = 22;
 /// The days from 1970 to the year 10000.
 const MAX_DAYS: u64 = 2_932_897;
 
-/// The fate of a value that is no time.
+/// The range of a cast to a timestamp, which counts nanoseconds.
+const MAX_SECONDS: u64 = 9_223_372_036;
+
+/// The treatment of a value that is no time.
 #[derive(Debug, Clone)]
 pub(crate) enum NonTimes {
     Fail,
@@ -57,7 +60,7 @@ impl TimeReader {
             NonTimes::Null => "try_",
             NonTimes::Count(_) => "checked_",
         };
-        ArrayFunction::new(format!("{prefix}{name}"), result)
+        ArrayFunction::new(&format!("{prefix}{name}"), result)
             .adding_nulls(!matches!(self.non_times, NonTimes::Fail))
     }
 
@@ -79,22 +82,22 @@ impl TimeReader {
         let lost = (0..values.len()).filter(|row| values.is_valid(*row) && times.is_null(*row));
         let mut lost = lost.map(|row| array_value_to_string(values, row).unwrap_or_default());
         match &self.non_times {
-NonTimes::Fail => return Err(no_time(&lost.next().unwrap_or_default()).into()),
-NonTimes::Count(omissions) if let Some(first) = lost.find(|text| !text.is_empty()) => omissions.add(
-"the statement", "values that are no times, taken as null", 1 + lost.filter(|text| !text.is_empty()).count() as u64,
-|| format!("for example '{first:.40}'; `try_cast(x as timestamptz)` leaves them out without a warning")),
-_ => {}
-}
+            NonTimes::Fail => return Err(no_time(&lost.next().unwrap_or_default()).into()),
+            NonTimes::Null => {}
+            NonTimes::Count(omissions) => {
+                let lost = Vec::from_iter(lost.filter(|text| !text.is_empty()));
+                let first = lost.first().map_or("", String::as_str);
+                let kind = "values that are no times, taken as null";
+                omissions.add("the statement", kind, lost.len() as u64, || {
+                    format!("for example '{first:.40}'; `try_cast` leaves them out silently")
+                });
+            }
+        }
         Ok(times)
     }
 
     pub(crate) fn of_text(self, text: Expr, to: DataType) -> Expr {
-        let name = if to == DataType::Date32 {
-            "parse_date"
-        } else {
-            "parse_time"
-        };
-        self.function(name, to)
+        self.function("parse_time", to)
             .call([text], move |[texts], to| self.parse(&texts, to))
     }
 
@@ -103,13 +106,16 @@ _ => {}
         let texts = cast(texts, &DataType::Utf8)?;
         let is_cast = !matches!(self.non_times, NonTimes::Count(_));
         let ticks = texts.as_string::<i32>().iter().map(|text| {
+            if let Some(instant) = epoch_in(text?) {
+                return self.ticks(instant, true, to);
+            }
             let time = IsoTime::parse(text?)
                 .filter(|time| is_cast || !time.has_clock || *to != DataType::Date32)?;
             self.ticks(time.nanos, time.has_zone, to)
         });
         let mut times = cast(&Int64Array::from_iter(ticks), to)?;
         // Arrow reads a few spellings that are not ISO 8601.
-        if times.null_count() > texts.null_count() && (is_cast || *to != DataType::Date32) {
+        if times.null_count() > texts.null_count() && is_cast {
             let is_read = is_not_null(&times)?;
             times = zip(&is_read, &times, &cast(&nullif(&texts, &is_read)?, to)?)?;
         }
@@ -139,7 +145,11 @@ _ => {}
                         let unit = match (epoch_unit(integer), default) {
                             (Some((_, per_second)), _) => SECOND / i128::from(per_second),
                             (None, DefaultUnit::Days) if integer.unsigned_abs() < MAX_DAYS => DAY,
-                            (None, DefaultUnit::Seconds) => SECOND,
+                            (None, DefaultUnit::Seconds)
+                                if integer.unsigned_abs() < MAX_SECONDS =>
+                            {
+                                SECOND
+                            }
                             (None, _) => (integer == 0).then_some(SECOND)?,
                         };
                         self.ticks(
@@ -167,8 +177,12 @@ _ => {}
                     self.zone.instant(time.nanos)
                 }
             });
-            let written = text
-                .and_then(|text| write(&mut keys, text, instant.map(|instant| instant + KEY_BIAS)));
+            let key = match instant {
+                None if matches!(self.non_times, NonTimes::Count(_)) => text.and_then(epoch_in),
+                known => known,
+            };
+            let written =
+                text.and_then(|text| write(&mut keys, text, key.map(|key| key + KEY_BIAS)));
             keys.append_option(written.map(|()| ""));
         }
         self.checked(texts, Arc::new(keys.finish()))
@@ -178,7 +192,9 @@ _ => {}
     pub(crate) fn key(self, text: Expr) -> Expr {
         self.function("time_key", DataType::Utf8)
             .call([text], move |[texts], _| {
-                self.map_keys(&texts, |out, _, key| write!(out, "{}", key?).ok())
+                self.map_keys(&texts, |out, text, key| {
+                    write!(out, "{}", key.or_else(|| key_of_empty(text))?).ok()
+                })
             })
     }
 
@@ -206,10 +222,27 @@ _ => {}
         self.function("with_time_key", DataType::Utf8)
             .call([text], move |[texts], _| {
                 self.map_keys(&texts, |out, text, key| {
-                    write!(out, "{}{text}", key.or(of_others)?).ok()
+                    write!(
+                        out,
+                        "{}{text}",
+                        key.or_else(|| key_of_empty(text)).or(of_others)?
+                    )
+                    .ok()
                 })
             })
     }
+}
+
+/// The empty text often stands for "never", and precedes all times.
+fn key_of_empty(text: &str) -> Option<i128> {
+    text.is_empty().then_some(KEY_BIAS / 2)
+}
+
+/// Returns the instant of an integer in text.
+fn epoch_in(text: &str) -> Option<i128> {
+    let number = text.parse().ok()?;
+    let (_, per_second) = epoch_unit(number)?;
+    Some(i128::from(number) * SECOND / i128::from(per_second))
 }
 
 pub(crate) fn without_key(text: Expr) -> Expr {

@@ -97,11 +97,13 @@ impl CurrentPosition {
 
     /// Returns true if a snapshot has replaced what was lost, or the user has accepted it.
     pub(super) fn has_settled(&self, loss: EventLoss) -> bool {
+        let replaces =
+            |snapshots: &Snapshots| snapshots.is_newer_than_loss(loss.run.0, !loss.is_inside);
+        // Only the user can confirm that a shard is the former name of another.
+        let may_be_renamed = !self.decisions.confirmed_snapshots.is_empty();
         loss.run <= self.decisions.accepted_run
-            || self
-                .snapshots
-                .across_renames(&self.shards)
-                .is_newer_than_loss(loss.run.0, !loss.is_inside)
+            || replaces(&self.snapshots)
+            || (may_be_renamed && replaces(&self.snapshots.across_renames(&self.shards)))
     }
 
     /// Forgets the settled omissions, and the accepted rows that are gone.

@@ -9,7 +9,7 @@ const MAX_DEFINITIONS: usize = 20;
 pub(crate) struct ShardDefinitions {
     /// The checksum and the version of the newest definitions. The present one is last.
     history: Vec<(u32, u32)>,
-    /// The first shard with the present definition. Only its events can bring an earlier one back.
+    /// A shard that has had the present definition. Only its events can bring an earlier one back.
     leader: String,
     has_lagging_shard: bool,
 }
@@ -33,13 +33,7 @@ impl ShardDefinitions {
     }
 
     pub(crate) fn adopt(&mut self, shard: &str, checksum: u32, version: u32) {
-        if self
-            .history
-            .last()
-            .is_none_or(|(present, _)| *present != checksum)
-        {
-            shard.clone_into(&mut self.leader);
-        }
+        shard.clone_into(&mut self.leader);
         self.history.retain(|(known, _)| *known != checksum);
         self.history.push((checksum, version));
         self.history
