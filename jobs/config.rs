@@ -109,6 +109,7 @@ pub fn read_broker_process(
             .iter()
             .any(|of| key.starts_with(of))
     });
+    layers.expand_client_files()?;
     layers.add_flag("--data-dir", "broker.data_dir", flags.data_dir)?;
     layers.add_flag("--listen", "broker.listen", flags.listen)?;
     let config = extract("broker", &layers, |config: &BrokerProcess| {
@@ -213,6 +214,7 @@ pub fn read_mirror_process(file: &Path) -> Result<MirrorProcess, Failure> {
     layers.add_variables("LOGFERRY__", |key| {
         key == "mirror" || ["target.", "admin."].iter().any(|of| key.starts_with(of))
     });
+    layers.expand_client_files()?;
     extract("mirror", &layers, |file: &MirrorProcess| {
         let of_target = file
             .target

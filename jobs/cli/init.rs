@@ -88,7 +88,18 @@ impl Init {
     /// Gives the job the format and the registry that the arguments name.
     fn describe_records(&self, job: &mut JobConfig) -> Result<(), Failure> {
         let stated = self.records.format();
-        let url = self.records.source.registry.as_deref();
+        // Properties that name a registry stand for --registry, unless the format is stated.
+        let of_file = self
+            .brokers
+            .properties()
+            .and_then(|(_, file)| file.registry?.url)
+            .filter(|_| stated.is_none());
+        let url = self
+            .records
+            .source
+            .registry
+            .as_deref()
+            .or(of_file.as_deref());
         job.records = self.records.records()?;
         let needs_registry =
             |format| matches!(format, Some(RecordFormat::Avro | RecordFormat::Protobuf));
@@ -195,6 +206,7 @@ impl Init {
         }
         Ok(Draft {
             text: job_text(
+                &self.brokers,
                 config,
                 &own.job,
                 &schema_text(&own.job, &own.schema),
@@ -213,12 +225,27 @@ struct Draft {
     preview: Vec<String>,
 }
 
-fn job_text(config: &ClientConfig, job: &JobConfig, schema: &str, policies: &Policies) -> String {
-    let brokers: Vec<_> = config
-        .bootstrap
-        .iter()
-        .map(|broker| quoted(broker))
-        .collect();
+/// Returns the first keys of `[source]`, and the tables that follow it.
+fn cluster_keys(arguments: &Brokers, config: &ClientConfig, job: &JobConfig) -> (String, String) {
+    let brokers = format!(
+        "brokers = [{}]",
+        joined(config.bootstrap.iter().map(|broker| quoted(broker)), ", ")
+    );
+    if let Some((path, file)) = arguments.properties() {
+        let reference = format!("client_config = {}", quoted(&path.to_string_lossy()));
+        let registry = match file.registry.is_some() && job.source.registry == file.registry {
+            true => "\n[source.registry]\n# Its keys come from `client_config`.\n".to_owned(),
+            false => registry_tables(job),
+        };
+        return (
+            if file.brokers == config.bootstrap {
+                reference
+            } else {
+                format!("{brokers}\n{reference}")
+            },
+            registry,
+        );
+    }
     let mut sasl = config.sasl.clone();
     if let Some(sasl) = sasl.as_mut().filter(|sasl| sasl.password.is_some()) {
         // A password is never copied into another file.
@@ -233,14 +260,28 @@ fn job_text(config: &ClientConfig, job: &JobConfig, schema: &str, policies: &Pol
         }
         false => "",
     };
-    format!(
-        include_str!("init.toml.in"),
-        brokers = brokers.join(", "),
-        topic = quoted(&job.source.topics.concat()),
-        security = table("source.tls", &json!(config.tls))
+    (
+        brokers,
+        table("source.tls", &json!(config.tls))
             + &table("source.sasl", &json!(sasl))
             + command
             + &registry_tables(job),
+    )
+}
+
+fn job_text(
+    arguments: &Brokers,
+    config: &ClientConfig,
+    job: &JobConfig,
+    schema: &str,
+    policies: &Policies,
+) -> String {
+    let (cluster, security) = cluster_keys(arguments, config, job);
+    format!(
+        include_str!("init.toml.in"),
+        cluster = cluster,
+        topic = quoted(&job.source.topics.concat()),
+        security = security,
         dataset = quoted(&job.output.dataset),
         iceberg = if job.table().is_some() { ICEBERG } else { "" },
         schema = schema,

@@ -37,9 +37,9 @@ pub(super) struct Restore {
     /// Job file of the dataset.
     job: PathBuf,
     /// Bootstrap brokers of the cluster to fill [default: the job's source].
-    #[arg(long, short)]
+    #[arg(long, short, alias = "bootstrap-server")]
     brokers: Option<String>,
-    /// File with `[tls]` and `[sasl]` tables for those brokers.
+    /// Client file for those brokers.
     #[arg(long, value_name = "FILE", requires = "brokers")]
     client_config: Option<PathBuf>,
     /// Restore only this topic of the job.
@@ -110,7 +110,7 @@ impl Restore {
         let datasets = job.datasets(of_topic.map(TopicName::as_str)).await?;
         self.require_one_name(datasets.len())?;
         let config = match self.brokers.clone() {
-            Some(brokers) => Brokers {
+            brokers @ Some(_) => Brokers {
                 brokers,
                 client_config: self
                     .client_config

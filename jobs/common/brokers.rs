@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use broker_client::{Client, ClientConfig, SaslConfig, TlsConfig};
+use broker_credentials::Properties;
 use broker_registry::client::RegistrySettings;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
@@ -16,18 +17,17 @@ pub const DEFAULT_BROKERS: &str = "127.0.0.1:9092";
 /// The arguments that name a cluster.
 #[derive(Debug, Args)]
 pub struct Brokers {
-    /// Bootstrap brokers, `host:port`, separated by commas.
+    /// Bootstrap brokers, `host:port`, separated by commas [default: those of --client-config, or 127.0.0.1:9092].
     #[arg(
         long,
         short,
         env = "LOGFERRY_BROKERS",
-        default_value = DEFAULT_BROKERS,
+        alias = "bootstrap-server",
         global = true
     )]
-    pub brokers: String,
-    /// File with `[tls]` and `[sasl]` tables for secured brokers, and `[registry]` for schemas.
-    #[arg(
-        long,
+    pub brokers: Option<String>,
+    /// File for secured brokers and a schema registry: TOML, or the properties of Kafka's clients.
+    #[arg(long, alias = "command-config",
         env = "LOGFERRY_CLIENT_CONFIG",
         value_parser = OsStringValueParser::new().map(PathBuf::from),
         value_name = "FILE",
@@ -56,15 +56,25 @@ impl Brokers {
         read_client_file(file.filter(|file| !file.as_os_str().is_empty()))
     }
 
+    /// Returns the absolute path and the content of `--client-config`, if it has Kafka's properties.
+    pub fn properties(&self) -> Option<(PathBuf, ClientFile)> {
+        let path = self
+            .client_config
+            .as_deref()
+            .filter(|path| matches!(Properties::detect(path), Ok(Some(_))))?;
+        std::path::absolute(path).ok().zip(self.security().ok())
+    }
+
     pub fn config(&self) -> Result<ClientConfig, Failure> {
-        // An empty variable counts as unset.
-        let empty = self.brokers.is_empty() && is_set_empty("LOGFERRY_BROKERS");
-        let brokers = if empty {
-            DEFAULT_BROKERS
-        } else {
-            &self.brokers
+        let ClientFile {
+            brokers, tls, sasl, ..
+        } = self.security()?;
+        let brokers = match &self.brokers {
+            // An empty variable counts as unset.
+            Some(named) if !(named.is_empty() && is_set_empty("LOGFERRY_BROKERS")) => named,
+            _ if brokers.is_empty() => DEFAULT_BROKERS,
+            _ => &brokers.join(","),
         };
-        let ClientFile { tls, sasl, .. } = self.security()?;
         Ok(ClientConfig {
             tls,
             sasl,
@@ -84,6 +94,9 @@ pub fn is_set_empty(variable: &str) -> bool {
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ClientFile {
+    /// The default of `--brokers`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub brokers: Vec<String>,
     /// TLS to the brokers. Without the table: plaintext.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsConfig>,
@@ -104,7 +117,9 @@ pub struct ClientFile {
 /// Names the key and the file or variable, never a secret.
 pub fn read_client_file(file: Option<&Path>) -> Result<ClientFile, Failure> {
     let mut layers = Layers::default();
-    layers.add_file(file)?;
+    if let Some(file) = file {
+        layers.add_client_file(file)?;
+    }
     layers.add_variables("LOGFERRY__CLIENT__", |_| true);
     extract("client", &layers, |_| Vec::new())
 }

@@ -10,7 +10,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_common::quantity::{duration, size};
 use broker_registry::client::RegistrySettings;
 use bytesize::ByteSize;
-use clap::parser::ValueSource;
+
 use clap::{ArgGroup, Args, FromArgMatches as _, ValueEnum};
 use loader_job::config;
 use loader_job::failure::{Failure, Outcome};
@@ -205,12 +205,12 @@ impl Sql {
         Ok(())
     }
 
-    fn sources(&self, names_brokers: bool) -> Result<Sources, Failure> {
+    fn sources(&self) -> Result<Sources, Failure> {
         let jobs = self.job.iter().map(|file| config::read_job_file(file));
         let jobs = jobs.collect::<Result<Vec<_>, _>>()?;
         let mut client = self.brokers.config()?;
         let mut registry = registry_config(&self.brokers, self.records.source.registry.as_deref())?;
-        if let Some(job) = jobs.first().filter(|_| !names_brokers) {
+        if let Some(job) = jobs.first().filter(|_| self.brokers.brokers.is_none()) {
             client = loader_pipeline::job::clients::client_config(job);
             registry = registry.or_else(|| job.source.registry.clone());
         }
@@ -308,11 +308,8 @@ pub fn start_program() -> Failure {
 pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
     let command = clap::Command::new("logferry sql").bin_name("logferry sql");
     let parsed = Sql::augment_args(command.version(env!("CARGO_PKG_VERSION"))).try_get_matches();
-    let parsed = parsed.and_then(|matches| {
-        let names_brokers = matches.value_source("brokers") != Some(ValueSource::DefaultValue);
-        Ok((Sql::from_arg_matches(&matches)?, names_brokers))
-    });
-    let (mut arguments, names_brokers) = match parsed {
+    let parsed = parsed.and_then(|matches| Sql::from_arg_matches(&matches));
+    let mut arguments = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return refuse_arguments(error),
     };
@@ -322,7 +319,7 @@ pub fn main(run: impl AsyncFnOnce(Sql, Sources) -> Outcome + Send) -> ExitCode {
         run_to_exit(Builder::new_current_thread(), async {
             shutdown::outlive_large_files()?;
             arguments.read_file()?;
-            let sources = arguments.sources(names_brokers)?;
+            let sources = arguments.sources()?;
             run(arguments, sources).await
         })
     };

@@ -150,8 +150,17 @@ fn invalid(field: &'static str, problem: &str) -> Error {
     }
 }
 
-/// Splits `host:port` or `[v6]:port`.
+/// Splits `host:port` or `[v6]:port`. Like Kafka's Java client, it ignores a protocol before them.
 pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
+    let is_protocol = |name: &str| {
+        ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
+            .iter()
+            .any(|own| name.eq_ignore_ascii_case(own))
+    };
+    let address = address
+        .split_once("://")
+        .filter(|(name, _)| is_protocol(name))
+        .map_or(address, |(_, rest)| rest);
     let (host, port) = address.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,

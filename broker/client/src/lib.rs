@@ -119,4 +119,6 @@ pub use retention::Retention;
 pub use sasl::{SaslConfig, SaslMechanism};
 pub use secret::SecretSource;
 pub use stream::{Message, Stream};
+#[doc(hidden)]
+pub use tls::http_client_builder;
 pub use tls::{TlsConfig, TlsFault};

@@ -24,6 +24,9 @@ use crate::versions::ANY;
 /// The version of `Fetch` that came with Kafka 2.0.
 const FETCH_OF_KAFKA_2: i16 = 8;
 
+/// The first version of `Fetch` with record batches.
+const FETCH_WITH_BATCHES: i16 = 4;
+
 /// The version of `Produce` that came with zstd, in Kafka 2.1.
 pub(crate) const PRODUCE_WITH_ZSTD: i16 = 7;
 
@@ -31,25 +34,38 @@ pub(crate) const PRODUCE_WITH_ZSTD: i16 = 7;
 const BROKER_RESOURCE: i8 = 4;
 
 impl Client {
-    /// Checks that a broker of the cluster is at least as new as Apache Kafka 2.0. Cancel safe.
+    /// Checks that a broker of the cluster is at least as new as Apache Kafka 2.0, or is another product. Cancel safe.
     ///
     /// # Errors
     /// [`Error::BrokerTooOld`]; [`Error::Timeout`] if no broker responds before the deadline.
     pub async fn require_supported_version(&self) -> Result<()> {
+        self.has_protocol_of_kafka_2().await.map(drop)
+    }
+
+    /// Like [`Self::require_supported_version`]. Returns false for another product with an older protocol.
+    #[doc(hidden)]
+    pub async fn has_protocol_of_kafka_2(&self) -> Result<bool> {
         let versions = |address: Arc<str>| async move {
             let connection = self
                 .inner
                 .pool
                 .shared(&address, ConnectionPurpose::Control)
                 .await?;
-            let wanted = FETCH_OF_KAFKA_2..=i16::MAX;
             Ok(
-                match connection.versions().choose::<FetchRequest>(&wanted) {
+                match connection
+                    .versions()
+                    .choose::<FetchRequest>(&(FETCH_OF_KAFKA_2..=i16::MAX))
+                {
+                    // Apache Kafka of that age also serves version 0. Azure's Event Hubs serves only 4 to 6.
+                    Err(Error::UnsupportedApi {
+                        offered: Some((FETCH_WITH_BATCHES.., ..FETCH_OF_KAFKA_2)),
+                        ..
+                    }) => Ok(false),
                     Err(Error::UnsupportedApi {
                         offered: Some((_, ..FETCH_OF_KAFKA_2)),
                         ..
                     }) => Err(Error::BrokerTooOld { address }),
-                    _ => Ok(()),
+                    _ => Ok(true),
                 },
             )
         };

@@ -2,6 +2,7 @@
 
 mod bearer;
 mod config;
+mod token_endpoint;
 
 use std::sync::Arc;
 
@@ -168,7 +169,7 @@ impl Login {
         if objection.is_empty() {
             return Ok(());
         }
-        let objection = String::from_utf8_lossy(&objection).replace(token.expose(), "…");
+        let objection = String::from_utf8_lossy(&objection).replace(token.value.expose(), "…");
         Err(self.refused(connection, objection.into()))
     }
 

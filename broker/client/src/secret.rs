@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use broker_common::saved_text::without_bom;
+use broker_credentials::{referenced_secret, split_reference};
 use broker_protocol::sasl::Secret;
 
 use crate::error::{Error, Result};
@@ -61,16 +62,17 @@ impl SecretSource<'_> {
 }
 
 pub(crate) async fn read_file(path: &Path) -> std::result::Result<Secret, String> {
+    let (file, _) = split_reference(path);
     // Open permissions are not an error, because they may be intentional.
-    if let Ok(found) = tokio::fs::metadata(path).await
+    if let Ok(found) = tokio::fs::metadata(file).await
         && found.permissions().mode() & 0o077 != 0
     {
-        tracing::warn!(path = %path.display(), "file is accessible to other users; run chmod 600 on it");
+        tracing::warn!(path = %file.display(), "file is accessible to other users; run chmod 600 on it");
     }
-    let bytes = tokio::fs::read(path)
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || secret_in(&path))
         .await
-        .map_err(|error| error.to_string())?;
-    secret_of(bytes)
+        .map_err(|error| error.to_string())?
 }
 
 /// A password that follows its file, if it has one.
@@ -83,18 +85,19 @@ pub(crate) struct Password {
 impl Password {
     pub(crate) fn new(first: Secret, file: Option<PathBuf>) -> Self {
         Self {
-            watched: Watched::new(Vec::from_iter(file.clone()), first),
+            watched: Watched::new(file.as_slice(), first),
             file,
         }
     }
 
     pub(crate) fn current(&self) -> Secret {
-        self.watched.current(|| {
+        let file = self
+            .file
+            .as_deref()
+            .map(|path| split_reference(path).0.to_owned());
+        self.watched.current(file.as_slice(), || {
             let path = self.file.clone().unwrap_or_default();
-            let why = match std::fs::read(&path)
-                .map_err(|error| error.to_string())
-                .and_then(secret_of)
-            {
+            let why = match secret_in(&path) {
                 Ok(secret) if secret.expose().is_empty() => "it is empty".to_owned(),
                 Ok(secret) => return Ok(secret),
                 Err(why) => why,
@@ -107,7 +110,11 @@ impl Password {
     }
 }
 
-fn secret_of(bytes: Vec<u8>) -> std::result::Result<Secret, String> {
+fn secret_in(path: &Path) -> std::result::Result<Secret, String> {
+    if let Some(secret) = referenced_secret(path)? {
+        return Ok(Secret::new(secret));
+    }
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     let text = String::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
     Ok(Secret::new(
         without_bom(&text).trim_end_matches(['\r', '\n']),

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_common::saved_text::normalised_pem;
+use broker_credentials::{KeyFile, KeyUse};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -25,20 +25,22 @@ use self::current::{Certificates, CurrentCertificates};
 use crate::error::{Error, Result};
 use crate::watched::Watched;
 
-/// Settings for TLS 1.2 and 1.3. The broker's certificate must be valid and match the host name; verification
-/// cannot be disabled.
+/// Settings for TLS 1.2 and 1.3. The broker's certificate must be valid and match the host name.
+///
+/// Each file is PEM, a store of JKS or PKCS#12, or a file of Kafka's properties that names one with its password. Only
+/// such properties can turn the comparison of the host name off.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsConfig {
-    /// The CA certificates for verifying brokers, in PEM. Defaults to the system's
+    /// The CA certificates for verifying brokers. Defaults to the system's
     /// (`ssl.truststore.location`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// The client certificate and its intermediates, in PEM, for brokers that request one
+    /// The client certificate and its intermediates, for brokers that request one
     /// (`ssl.keystore.certificate.chain`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_file: Option<PathBuf>,
-    /// Its private key, PEM, not encrypted (`ssl.keystore.key`).
+    /// Its private key (`ssl.keystore.key`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
 }
@@ -178,12 +180,8 @@ impl TlsConfig {
 }
 
 fn build(config: &TlsConfig) -> Result<ClientConfig> {
-    let files = [&config.ca_file, &config.certificate_file, &config.key_file]
-        .into_iter()
-        .flatten()
-        .cloned();
     let current = Arc::new(CurrentCertificates {
-        watched: Watched::new(files.collect(), read(config)?),
+        watched: Watched::new(&files(config), read(config)?),
         config: config.clone(),
     });
     let mut built = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
@@ -197,11 +195,24 @@ fn build(config: &TlsConfig) -> Result<ClientConfig> {
     Ok(built)
 }
 
+fn files(config: &TlsConfig) -> Vec<PathBuf> {
+    [&config.ca_file, &config.certificate_file, &config.key_file]
+        .into_iter()
+        .flatten()
+        .flat_map(|file| KeyFile::inputs(file))
+        .collect()
+}
+
 fn read(config: &TlsConfig) -> Result<Certificates> {
     let mut roots = RootCertStore::empty();
-    match &config.ca_file {
-        Some(path) => {
-            for certificate in certificates("tls.ca_file", path)? {
+    let checks_host_name = config
+        .ca_file
+        .as_deref()
+        .and_then(|file| KeyFile::open(file).ok())
+        .is_none_or(|file| file.checks_host_name());
+    match config.ca_file.as_deref().zip(authorities(config)?) {
+        Some((path, certificates)) => {
+            for certificate in certificates {
                 roots
                     .add(certificate)
                     .map_err(|error| unusable("tls.ca_file", path, &error))?;
@@ -225,10 +236,16 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
         (None, None) => Ok(Certificates {
             verifier,
             own: None,
+            checks_host_name,
         }),
         (Some(certificate_file), Some(key_file)) => {
-            let chain = certificates("tls.certificate_file", certificate_file)?;
-            let key = pem_text("tls.key_file", key_file)?;
+            let chain = certificates(
+                "tls.certificate_file",
+                certificate_file,
+                &pem_text("tls.certificate_file", certificate_file, KeyUse::Chain)?
+                    .unwrap_or_default(),
+            )?;
+            let key = pem_text("tls.key_file", key_file, KeyUse::Key)?.unwrap_or_default();
             let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| {
                 unusable("tls.key_file", key_file, &pem_fault(&error, "private key"))
             })?;
@@ -236,6 +253,7 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
                 .map(|own| Certificates {
                     verifier,
                     own: Some(Arc::new(own)),
+                    checks_host_name,
                 })
                 .map_err(|error| unusable("tls.certificate_file", certificate_file, &error))
         }
@@ -250,17 +268,29 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
     }
 }
 
-pub(crate) fn pem_text(field: &'static str, path: &Path) -> Result<Vec<u8>> {
-    let saved = std::fs::read(path).map_err(|error| unusable(field, path, &error))?;
-    Ok(normalised_pem(&saved))
+pub(crate) fn pem_text(field: &'static str, path: &Path, used: KeyUse) -> Result<Option<Vec<u8>>> {
+    let pem = KeyFile::open(path)
+        .and_then(|file| file.pem(used))
+        .map_err(|why| unusable(field, path, &why))?;
+    Ok(pem.map(|pem| pem.to_vec()))
 }
 
-pub(crate) fn certificates(
+/// Returns `None` if the system's are meant.
+pub(crate) fn authorities(config: &TlsConfig) -> Result<Option<Vec<CertificateDer<'static>>>> {
+    let Some(path) = &config.ca_file else {
+        return Ok(None);
+    };
+    pem_text("tls.ca_file", path, KeyUse::Authorities)?
+        .map(|pem| certificates("tls.ca_file", path, &pem))
+        .transpose()
+}
+
+fn certificates(
     field: &'static str,
     path: &Path,
+    pem: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>> {
-    let text = pem_text(field, path)?;
-    let found: std::result::Result<_, _> = CertificateDer::pem_slice_iter(&text).collect();
+    let found: std::result::Result<_, _> = CertificateDer::pem_slice_iter(pem).collect();
     let found: Vec<_> =
         found.map_err(|error| unusable(field, path, &pem_fault(&error, "certificate")))?;
     if found.is_empty() {
@@ -286,6 +316,23 @@ fn unusable(field: &'static str, path: &Path, why: &dyn fmt::Display) -> Error {
 
 fn invalid(field: &'static str, problem: String) -> Error {
     Error::InvalidConfig { field, problem }
+}
+
+/// Prepares an HTTP client that follows no redirect, so that credentials go only to the configured address.
+#[doc(hidden)]
+pub fn http_client_builder(tls: Option<&TlsConnector>) -> Result<reqwest::ClientBuilder> {
+    let tls = match tls {
+        Some(connector) => ClientConfig::clone(connector.config()),
+        None => ClientConfig::builder_with_provider(ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| invalid("tls", error.to_string()))?
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth(),
+    };
+    Ok(reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(reqwest::redirect::Policy::none())
+        .user_agent(concat!("logferry/", env!("CARGO_PKG_VERSION"))))
 }
 
 /// Performs the TLS handshake on an open connection and verifies that the broker is `host`.

@@ -14,7 +14,7 @@ type FileStamp = Option<(u64, u64, i64, i64)>;
 /// The last usable value that some small files have had.
 #[derive(Debug)]
 pub(crate) struct Watched<T> {
-    files: Vec<PathBuf>,
+    has_pipe: bool,
     last: Mutex<(Vec<FileStamp>, T)>,
     /// The state of the files at the last failure.
     logged: Mutex<Vec<FileStamp>>,
@@ -22,27 +22,26 @@ pub(crate) struct Watched<T> {
 
 impl<T: Clone> Watched<T> {
     /// The first use reads the files again, because they may have changed since `value` was read. Pipes are read only once.
-    pub(crate) fn new(mut files: Vec<PathBuf>, value: T) -> Self {
-        if !files.iter().all(|file| file.is_file()) {
-            files.clear();
-        }
+    pub(crate) fn new(files: &[PathBuf], value: T) -> Self {
         Self {
-            files,
+            has_pipe: files
+                .iter()
+                .any(|file| file.exists() && !file.is_file() && !file.is_dir()),
             last: Mutex::new((Vec::new(), value)),
             logged: Mutex::default(),
         }
     }
 
     /// Calls `read` if a file has changed. After a failure, which is logged once, the earlier value stays until a call succeeds.
-    pub(crate) fn current(&self, read: impl FnOnce() -> Result<T>) -> T {
+    pub(crate) fn current(&self, files: &[PathBuf], read: impl FnOnce() -> Result<T>) -> T {
         let stamp = |file: &PathBuf| {
             file.metadata()
                 .ok()
                 .map(|found| (found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
         };
         let mut last = self.last.lock();
-        let stamps: Vec<_> = self.files.iter().map(stamp).collect();
-        if last.0 != stamps {
+        let stamps: Vec<_> = files.iter().map(stamp).collect();
+        if !self.has_pipe && last.0 != stamps {
             match read() {
                 Ok(value) => *last = (stamps, value),
                 Err(_) if std::mem::replace(&mut *self.logged.lock(), stamps.clone()) == stamps => {

@@ -358,7 +358,7 @@ pub enum FileFault {
     #[error("it contains no certificate")]
     NoCertificate,
     /// It has no private key.
-    #[error("it contains no private key (PKCS#8, PKCS#1 or SEC1, not encrypted)")]
+    #[error("it contains no private key (PKCS#8, PKCS#1 or SEC1)")]
     NoKey,
     /// The private key does not match the certificate.
     #[error("key_file does not match certificate_file")]

@@ -78,6 +78,7 @@ impl Init {
         }
         let policies = Policies::of(&infer::JobProposal::default(), &job, 0);
         let text = job_text(
+            &self.brokers,
             config,
             &job,
             "# Loads infer the columns of each topic, also of a new one. `[overrides]` has the settings of single topics.",

@@ -48,14 +48,17 @@ impl CopyArgs {
 
     /// Returns the `--brokers …` arguments for a suggested command.
     pub(super) fn brokers(&self) -> String {
-        let Brokers {
-            brokers,
-            client_config,
-        } = &self.brokers;
-        let config = client_config.as_ref();
+        let config = self.brokers.client_config.as_ref();
         let config = config
             .map(|file| format!(" --client-config {}", shell_quoted(&file.to_string_lossy())));
-        let brokers = shell_quoted(brokers);
+        let brokers = shell_quoted(
+            &self
+                .brokers
+                .config()
+                .unwrap_or_default()
+                .bootstrap
+                .join(","),
+        );
         format!("--brokers {brokers}{}", config.unwrap_or_default())
     }
 }

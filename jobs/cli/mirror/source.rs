@@ -16,7 +16,7 @@ pub(super) struct SourceArgs {
     /// Bootstrap brokers of the source, `host:port`, separated by commas.
     #[arg(long, value_name = "BROKERS")]
     source: String,
-    /// File with `[tls]` and `[sasl]` tables for the source.
+    /// Client file for the source.
     #[arg(long, value_parser = OsStringValueParser::new().map(PathBuf::from), value_name = "FILE")]
     source_client_config: Option<PathBuf>,
 }
@@ -25,7 +25,7 @@ impl SourceArgs {
     /// Connects a client that can read the largest mirrored batch.
     pub(super) async fn connect(&self) -> Result<Client, Failure> {
         let brokers = Brokers {
-            brokers: self.source.clone(),
+            brokers: Some(self.source.clone()),
             client_config: self.source_client_config.clone(),
         };
         brokers.connect_for(LARGEST_BATCH).await

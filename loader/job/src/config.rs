@@ -1,5 +1,6 @@
 //! Reads configuration: defaults < file < environment < flags. The only module that knows figment.
 
+mod client_file;
 mod diagnostics;
 pub mod file;
 mod layers;
@@ -37,6 +38,7 @@ pub fn read_job_file(file: &Path) -> Result<JobConfig, Failure> {
     let mut layers = Layers::default();
     layers.add_file(Some(file))?;
     layers.add_variables("LOGFERRY__JOB__", |_| true);
+    layers.expand_client_files()?;
     let mut job = extract_job(file, &layers.with_override(None))?;
     for (topics, keys) in layers.overrides()? {
         let table = format!("`overrides.{topics:?}`");

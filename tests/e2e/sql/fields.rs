@@ -275,8 +275,8 @@ fn stray_values_in_the_archive_change_no_answer() {
         )
     };
     assert_eq!(
-        first_column("select * from job"),
-        first_column("select v from job")
+        first_column("select * from job order by _offset"),
+        first_column("select v from job order by _offset")
     );
 }
 

@@ -138,7 +138,7 @@ fn bad_statements_name_their_cause() {
         ("show tables like 'x%'", "no filter"),
         ("select top 1 * from t", "limit"),
         ("select 10k", "without units"),
-        ("select md5('')", "show functions"),
+        ("select md6('')", "show functions"),
         (&nested, "too complex"),
         (&chained, "too complex"),
     ] {

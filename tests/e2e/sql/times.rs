@@ -58,7 +58,7 @@ fn text_is_a_time_at_any_depth_and_under_any_name_and_keeps_its_spelling() {
                 json!([[0]]),
             ),
             (
-                "select count(*) from t join (select '2026-03-01 10:00:00Z' as at) using (at)",
+                "select count(*) from t join (select '2026-03-01 10:00:00Z' as at) u using (at)",
                 json!([[1]]),
             ),
         ],

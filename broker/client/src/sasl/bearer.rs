@@ -1,14 +1,16 @@
-//! The tokens of OAUTHBEARER (RFC 7628), from a file or a command. No message shows a token or the command.
+//! The tokens of OAUTHBEARER (RFC 7628), from a file, a command or a token endpoint. No message shows a token or the command.
 
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
+use broker_credentials::OAuthClient;
 use broker_protocol::sasl::Secret;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::token_endpoint;
 use crate::secret::read_file;
 
 /// The time for which new connections share one token.
@@ -23,11 +25,18 @@ pub(super) enum TokenSource {
     Command(Vec<Secret>),
 }
 
+#[derive(Debug, Clone)]
+pub(super) struct Token {
+    pub(super) value: Secret,
+    extensions: Vec<String>,
+}
+
 /// A source and its last token.
 #[derive(Debug)]
 pub(super) struct TokenCache {
     source: TokenSource,
-    last: Mutex<Option<(Instant, Secret)>>,
+    /// With the time until which it is used.
+    last: Mutex<Option<(Instant, Token)>>,
 }
 
 impl TokenCache {
@@ -47,12 +56,23 @@ impl TokenCache {
     }
 
     /// Returns a fresh token, or the problem with [`Self::key`]. Cancel safe.
-    pub(super) async fn current(&self) -> Result<Secret, String> {
+    pub(super) async fn current(&self) -> Result<Token, String> {
         let mut last = self.last.lock().await;
-        if let Some((_, token)) = last.as_ref().filter(|(read, _)| read.elapsed() < REUSE) {
+        if let Some((_, token)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return Ok(token.clone());
         }
+        let (mut reuse, mut extensions) = (REUSE, Vec::new());
         let text = match &self.source {
+            TokenSource::File(path) if let Some(client) = OAuthClient::referenced(path)? => {
+                let issued = token_endpoint::fetch(&client).await.map_err(|why| {
+                    format!("refers to {}, whose token endpoint {why}", path.display())
+                })?;
+                (reuse, extensions) = (
+                    issued.lifetime().map_or(REUSE, |lifetime| lifetime / 2),
+                    client.extensions,
+                );
+                issued.access_token
+            }
             TokenSource::File(path) => read_file(path).await.map_err(|why| {
                 format!("refers to {}, which cannot be read: {why}", path.display())
             })?,
@@ -67,7 +87,16 @@ impl TokenCache {
                 "must yield only the token, without JSON, quotes or the word Bearer".to_owned(),
             );
         }
-        Ok(last.insert((Instant::now(), Secret::new(token))).1.clone())
+        Ok(last
+            .insert((
+                Instant::now() + reuse,
+                Token {
+                    value: Secret::new(token),
+                    extensions,
+                },
+            ))
+            .1
+            .clone())
     }
 }
 
@@ -96,8 +125,12 @@ async fn run(command: &[Secret]) -> Result<Secret, String> {
 }
 
 /// The client's first message.
-pub(super) fn message(token: &Secret) -> Secret {
-    Secret::new(format!("n,,\x01auth=Bearer {}\x01\x01", token.expose()))
+pub(super) fn message(token: &Token) -> Secret {
+    let extensions = String::from_iter(token.extensions.iter().flat_map(|pair| [pair, "\x01"]));
+    Secret::new(format!(
+        "n,,\x01auth=Bearer {}\x01{extensions}\x01",
+        token.value.expose()
+    ))
 }
 
 #[cfg(test)]

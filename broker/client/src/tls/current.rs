@@ -10,13 +10,14 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-use super::TlsConfig;
+use super::{TlsConfig, TlsFault};
 use crate::watched::Watched;
 
 #[derive(Debug, Clone)]
 pub(super) struct Certificates {
     pub(super) verifier: Arc<WebPkiServerVerifier>,
     pub(super) own: Option<Arc<CertifiedKey>>,
+    pub(super) checks_host_name: bool,
 }
 
 #[derive(Debug)]
@@ -27,7 +28,8 @@ pub(super) struct CurrentCertificates {
 
 impl CurrentCertificates {
     fn get(&self) -> Certificates {
-        self.watched.current(|| super::read(&self.config))
+        self.watched
+            .current(&super::files(&self.config), || super::read(&self.config))
     }
 }
 
@@ -50,9 +52,20 @@ impl ServerCertVerifier for CurrentCertificates {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.get()
+        let current = self.get();
+        match current
             .verifier
             .verify_server_cert(own, chain, name, ocsp, now)
+        {
+            // The library compares the name after it has verified the chain.
+            Err(Error::InvalidCertificate(fault))
+                if !current.checks_host_name
+                    && TlsFault::of_certificate(&fault) == TlsFault::WrongName =>
+            {
+                Ok(ServerCertVerified::assertion())
+            }
+            verdict => verdict,
+        }
     }
 
     fn verify_tls12_signature(

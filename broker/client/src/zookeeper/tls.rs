@@ -10,6 +10,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_common::causes::in_full;
+use broker_credentials::KeyUse;
 use futures::future::join_all;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -125,14 +126,15 @@ impl TlsMaterial {
 }
 
 fn options(config: &TlsConfig) -> Result<TlsOptions, TlsError> {
-    let text = |field, path| {
-        let bytes = tls::pem_text(field, path).map_err(unusable)?;
+    let text = |field, path, used| {
+        let bytes = tls::pem_text(field, path, used)
+            .map_err(unusable)?
+            .unwrap_or_default();
         Ok::<_, TlsError>(String::from_utf8_lossy(&bytes).into_owned())
     };
-    let roots = match &config.ca_file {
-        Some(path) => tls::certificates("tls.ca_file", path).map_err(unusable)?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
+    let roots = tls::authorities(config)
+        .map_err(unusable)?
+        .unwrap_or_else(|| rustls_native_certs::load_native_certs().certs);
     let mut pem = String::new();
     for root in roots {
         let root = BASE64_STANDARD.encode(root);
@@ -145,8 +147,8 @@ fn options(config: &TlsConfig) -> Result<TlsOptions, TlsError> {
     let mut options = TlsOptions::new().with_pem_ca(&pem);
     if let (Some(chain), Some(key)) = (&config.certificate_file, &config.key_file) {
         let (chain, key) = (
-            text("tls.certificate_file", chain)?,
-            text("tls.key_file", key)?,
+            text("tls.certificate_file", chain, KeyUse::Chain)?,
+            text("tls.key_file", key, KeyUse::Key)?,
         );
         options = options.and_then(|options| options.with_pem_identity(&chain, &key));
     }

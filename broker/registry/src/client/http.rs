@@ -224,19 +224,9 @@ impl Http<'_> {
 /// # Errors
 /// [`Error::Config`] if the TLS library refuses the settings.
 pub fn http_client(tls: Option<&TlsConnector>) -> Result<reqwest::Client, Error> {
-    let tls = match tls {
-        Some(connector) => ClientConfig::clone(connector.config()),
-        None => ClientConfig::builder_with_provider(ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Error::Config(error.to_string()))?
-            .with_root_certificates(RootCertStore::empty())
-            .with_no_client_auth(),
-    };
-    reqwest::Client::builder()
-        .tls_backend_preconfigured(tls)
+    broker_client::http_client_builder(tls)
+        .map_err(in_settings)?
         .no_proxy()
-        .redirect(redirect::Policy::none())
-        .user_agent(concat!("logferry/", env!("CARGO_PKG_VERSION")))
         .build()
         .map_err(|error| Error::Config(in_full(&error)))
 }

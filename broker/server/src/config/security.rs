@@ -101,12 +101,12 @@ pub enum TlsVersion {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(from = "WrittenTls")]
 pub struct TlsConfig {
-    /// The broker's certificate and any intermediates, PEM. Required. Kafka:
+    /// The broker's certificate and any intermediates, in a format of [`broker_client::TlsConfig`]. Required. Kafka:
     /// `ssl.keystore.certificate.chain`.
     pub certificate_file: PathBuf,
-    /// Its private key, PEM, not encrypted. Required. Kafka: `ssl.keystore.key`.
+    /// Its private key. Required. Kafka: `ssl.keystore.key`.
     pub key_file: PathBuf,
-    /// CA certificates for verifying clients, PEM. Default: none. Kafka: `ssl.truststore.certificates`.
+    /// CA certificates for verifying clients. Default: none. Kafka: `ssl.truststore.certificates`.
     pub client_ca_file: Option<PathBuf>,
     /// Client certificate policy of `ssl` listeners; `sasl_ssl` never requires one. Default `none`. Kafka:
     /// `ssl.client.auth`.

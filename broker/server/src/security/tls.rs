@@ -1,11 +1,12 @@
-//! TLS of the listeners: PEM files in, handshakes out.
+//! TLS of the listeners: files of certificates in, handshakes out.
 
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use broker_common::{saved_text::normalised_pem, sync::RwLock};
+use broker_common::sync::RwLock;
+use broker_credentials::{KeyFile, KeyUse};
 use tokio_rustls::{
     TlsAcceptor,
     rustls::{
@@ -78,7 +79,7 @@ impl Tls {
     /// Reloads the files on change or on request, and returns true if it did. Open connections are
     /// unaffected.
     pub(super) fn refresh(&self, why: ReloadTrigger) -> Result<bool, Error> {
-        let seen = FileStamp::all(files(&self.config));
+        let seen = FileStamp::all(&files(&self.config));
         let lock = || self.current.write();
         if why == ReloadTrigger::Interval && lock().seen == seen {
             return Ok(false);
@@ -91,19 +92,21 @@ impl Tls {
     }
 }
 
-fn files(config: &TlsConfig) -> impl Iterator<Item = &PathBuf> {
+fn files(config: &TlsConfig) -> Vec<PathBuf> {
     [&config.certificate_file, &config.key_file]
         .into_iter()
         .chain(&config.client_ca_file)
+        .flat_map(|file| KeyFile::inputs(file))
+        .collect()
 }
 
 fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
-    let seen = FileStamp::all(files(config));
-    let chain = certificates(&config.certificate_file)?;
+    let seen = FileStamp::all(&files(config));
+    let chain = certificates(&config.certificate_file, KeyUse::Chain)?;
     if chain.first().is_some_and(is_version_1) {
         return Err(unusable(&config.certificate_file, FileFault::Version1));
     }
-    let key = PrivateKeyDer::from_pem_slice(&read_pem(&config.key_file)?);
+    let key = PrivateKeyDer::from_pem_slice(&read_pem(&config.key_file, KeyUse::Key)?);
     let key =
         key.map_err(|error| unusable(&config.key_file, pem_fault(error, FileFault::NoKey)))?;
     let provider = Arc::new(ring::default_provider());
@@ -133,7 +136,7 @@ fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
         (None, _) | (_, ClientAuth::None) => Arc::clone(&sasl_ssl),
         (Some(ca_file), wanted) => {
             let mut roots = RootCertStore::empty();
-            for certificate in certificates(ca_file)? {
+            for certificate in certificates(ca_file, KeyUse::Authorities)? {
                 let added = roots.add(certificate);
                 added.map_err(|error| unusable(ca_file, FileFault::Tls(error)))?;
             }
@@ -158,14 +161,15 @@ fn read(config: &TlsConfig) -> Result<LoadedCertificates, Error> {
     })
 }
 
-fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
-    let saved =
-        std::fs::read(path).map_err(|error| unusable(path, FileFault::Unreadable(error)))?;
-    Ok(Zeroizing::new(normalised_pem(&Zeroizing::new(saved))))
+fn read_pem(path: &Path, used: KeyUse) -> Result<Zeroizing<Vec<u8>>, Error> {
+    let pem = KeyFile::open(path).and_then(|file| file.pem(used));
+    Ok(pem
+        .map_err(|why| unusable(path, FileFault::Unreadable(std::io::Error::other(why))))?
+        .unwrap_or_default())
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let found: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(path)?).collect();
+fn certificates(path: &Path, used: KeyUse) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let found: Result<_, _> = CertificateDer::pem_slice_iter(&read_pem(path, used)?).collect();
     let found: Vec<_> =
         found.map_err(|error| unusable(path, pem_fault(error, FileFault::NoCertificate)))?;
     if found.is_empty() {

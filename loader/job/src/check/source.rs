@@ -19,13 +19,20 @@ use crate::text::counted;
 /// The outage that a topic's retention should cover beyond the interval between loads.
 const OUTAGE: Period = Period::days(1);
 
+const OLDER_PROTOCOL: &str = "its protocol has no topic ids or leader epochs, so a load notices a recreated or truncated topic only by its offsets and last records";
+
 pub(super) async fn brokers(session: &Session) -> Result<CheckResult, Failure> {
-    let cluster = session.client().await?.cluster().await?;
+    let client = session.client().await?;
+    let cluster = client.cluster().await?;
     let id = cluster.cluster_id.unwrap_or_default();
-    Ok(CheckResult::Fine(format!(
+    let text = format!(
         "cluster {id} has {}",
         counted(cluster.brokers.len(), "broker")
-    )))
+    );
+    Ok(match client.has_protocol_of_kafka_2().await? {
+        true => CheckResult::Fine(text),
+        false => CheckResult::Doubtful(format!("{text}; {OLDER_PROTOCOL}")),
+    })
 }
 
 pub(super) async fn registry(job: &JobConfig) -> Result<CheckResult, Failure> {

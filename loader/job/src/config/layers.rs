@@ -8,7 +8,7 @@ use figment::util::nest;
 use figment::value::{Dict, Value};
 use serde::Serialize;
 
-use super::{file, variables};
+use super::{client_file, file, variables};
 use crate::failure::Failure;
 
 const OVERRIDES: &str = "overrides";
@@ -47,6 +47,22 @@ impl Layers {
         }
         self.0.push((Origin::File(path.to_owned()), values));
         Ok(())
+    }
+
+    /// Like [`Self::add_file`], but the file may also have Kafka's properties.
+    pub fn add_client_file(&mut self, path: &Path) -> Result<(), Failure> {
+        let Some(values) = client_file::of_properties(path)? else {
+            return self.add_file(Some(path));
+        };
+        self.0.push((Origin::File(path.to_owned()), values));
+        Ok(())
+    }
+
+    /// Applies the keys `client_config` of the layers so far.
+    pub fn expand_client_files(&mut self) -> Result<(), Failure> {
+        self.0
+            .iter_mut()
+            .try_for_each(|(_, values)| client_file::expand(values))
     }
 
     /// Adds the variables with this prefix whose dotted keys are `wanted`. A single key overrides a whole table.

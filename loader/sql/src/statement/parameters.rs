@@ -14,7 +14,7 @@ pub(super) fn bind(
     parameters: &BTreeMap<String, String>,
 ) -> Result<Vec<TokenWithSpan>, Error> {
     let mut bound = Vec::with_capacity(tokens.len());
-    refuse_quoted(tokens, parameters)?;
+
     for (position, token) in tokens.iter().enumerate() {
         if let Token::Placeholder(placeholder) = &token.token
             && let Some(name) = placeholder
@@ -40,6 +40,7 @@ pub(super) fn bind(
             bound.push(token.clone());
         }
     }
+    refuse_quoted(tokens, parameters)?;
     Ok(bound)
 }
 
