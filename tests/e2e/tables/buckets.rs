@@ -2,6 +2,7 @@
 
 mod access;
 mod backup;
+mod catalogs;
 mod faults;
 
 use std::path::Path;

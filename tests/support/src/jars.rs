@@ -171,6 +171,12 @@ pub const ICEBERG_REST: Jars = Jars {
     ],
 };
 
+/// A reference REST catalog that removes only one snapshot per update.
+pub const ICEBERG_REST_1_8: Jars = Jars {
+    version: "1.8.1",
+    ..ICEBERG_REST
+};
+
 /// Iceberg for Spark 4.1.
 pub const ICEBERG_SPARK: Jars = Jars {
     name: "iceberg-spark",

@@ -28,7 +28,7 @@ impl RestCatalog {
     /// # Errors
     /// If the jars cannot be fetched, or it does not start within three minutes.
     pub fn start() -> Result<Self> {
-        Self::with_properties(&[])
+        Self::with_properties(jars::ICEBERG_REST, &[])
     }
 
     /// Starts a catalog whose warehouse is `s3://lake/warehouse`.
@@ -36,7 +36,20 @@ impl RestCatalog {
     /// # Errors
     /// See [`Self::start`].
     pub fn in_bucket(server: &crate::S3Server) -> Result<Self> {
+        Self::release_in_bucket(jars::ICEBERG_REST, server)
+    }
+
+    /// Like [`Self::in_bucket`], with Iceberg 1.8.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn old_in_bucket(server: &crate::S3Server) -> Result<Self> {
+        Self::release_in_bucket(jars::ICEBERG_REST_1_8, server)
+    }
+
+    fn release_in_bucket(release: jars::Jars, server: &crate::S3Server) -> Result<Self> {
         Self::with_properties(
+            release,
             &[
                 server.iceberg_properties(),
                 vec![("warehouse", "s3://lake/warehouse".to_owned())],
@@ -45,11 +58,8 @@ impl RestCatalog {
         )
     }
 
-    fn with_properties(properties: &[(&str, String)]) -> Result<Self> {
-        let (scratch, jars) = (
-            Scratch::new("logferry-catalog-")?,
-            jars::ICEBERG_REST.fetch()?,
-        );
+    fn with_properties(release: jars::Jars, properties: &[(&str, String)]) -> Result<Self> {
+        let (scratch, jars) = (Scratch::new("logferry-catalog-")?, release.fetch()?);
         let classes = compile_strictly(Path::new(SOURCE), &jars)?;
         let port = net::free_ports(1)?.pop().context("no free port")?;
         let mut command = java(

@@ -1,5 +1,6 @@
 //! Servers with S3's protocol on the loopback address.
 
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -25,6 +26,8 @@ pub enum S3Kind {
 pub struct S3Server {
     process: Process,
     port: u16,
+    /// Only [`S3Kind::SeaweedFs`] has a catalog there.
+    catalog_port: u16,
     _files: Scratch,
 }
 
@@ -60,7 +63,8 @@ impl S3Kind {
                 )?;
                 let flags = ["s3", "master", "volume", "filer"]
                     .into_iter()
-                    .flat_map(|part| [format!("-{part}.port"), format!("-{part}.port.grpc")]);
+                    .flat_map(|part| [format!("-{part}.port"), format!("-{part}.port.grpc")])
+                    .chain(["-s3.port.iceberg".to_owned()]);
                 let ports = String::from_iter(
                     flags
                         .zip(ports)
@@ -70,7 +74,7 @@ impl S3Kind {
                     "seaweedfs/bin/weed",
                     format!(
                         "server -dir=data -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none \
-                         -master.volumeSizeLimitMB=256 -volume.max=64 -volume.minFreeSpace=200MiB -s3 -s3.config=s3.json -s3.port.iceberg=0 \
+                         -master.volumeSizeLimitMB=256 -volume.max=64 -volume.minFreeSpace=200MiB -s3 -s3.config=s3.json \
                          -filer.localSocket=filer.sock -s3.localSocket=s3.sock{ports}"
                     ),
                 )
@@ -122,7 +126,7 @@ impl S3Server {
         let (programs, files, ports) = (
             String::from_utf8(installed.stdout)?,
             Scratch::new("logferry-s3-")?,
-            net::free_ports(8)?,
+            net::free_ports(9)?,
         );
         std::fs::create_dir(files.path().join("data"))?;
         let process = Process::start(
@@ -134,6 +138,7 @@ impl S3Server {
         let server = Self {
             process,
             port: *ports.first().context("no port")?,
+            catalog_port: *ports.last().context("no port")?,
             _files: files,
         };
         server.process.wait_ready(Duration::from_secs(120), |_| {
@@ -142,6 +147,21 @@ impl S3Server {
             Ok(is_ready && server.request("PUT", "lake", bucket_options).is_ok())
         })?;
         Ok(server)
+    }
+
+    /// Creates the table bucket `warehouse` in [`S3Kind::SeaweedFs`], and returns the value for `iceberg.catalog`.
+    ///
+    /// The catalog uses the bucket of that name for all requests without a prefix.
+    pub fn create_catalog(&self) -> Result<String> {
+        self.curl(
+            "s3tables",
+            "buckets",
+            &["-XPUT", "--json", r#"{"name":"warehouse"}"#],
+        )?;
+        self.process.wait_ready(Duration::from_secs(120), |_| {
+            Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, self.catalog_port)).is_ok())
+        })?;
+        Ok(format!("http://127.0.0.1:{}", self.catalog_port))
     }
 
     fn is_minio_ready(&self) -> Result<bool> {
@@ -244,23 +264,28 @@ impl S3Server {
 
     /// Returns the paths of all keys of `lake`, escaped for [`Self::request`].
     pub fn keys(&self) -> Result<Vec<String>> {
+        self.keys_of("lake")
+    }
+
+    /// Like [`Self::keys`], for any bucket.
+    pub fn keys_of(&self, bucket: &str) -> Result<Vec<String>> {
         let mut keys: Vec<String> = Vec::new();
         loop {
             let after = keys
                 .last()
-                .and_then(|key| key.strip_prefix("lake/"))
+                .and_then(|key| key.strip_prefix(bucket)?.strip_prefix('/'))
                 .unwrap_or("!")
                 .replace('/', "%2F")
                 .replace('!', "%21");
             let page = String::from_utf8(self.request(
                 "GET",
-                &format!("lake?list-type=2&start-after={after}"),
+                &format!("{bucket}?list-type=2&start-after={after}"),
                 &[],
             )?)?;
             keys.extend(
                 elements(&page, "Key")
                     .iter()
-                    .map(|key| format!("lake/{}", key.replace('%', "%25").replace('=', "%3D"))),
+                    .map(|key| format!("{bucket}/{}", key.replace('%', "%25").replace('=', "%3D"))),
             );
             if elements(&page, "IsTruncated") != ["true"] {
                 return Ok(keys);
