@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use test_support::jars::Jars;
-use test_support::{Metastore, MetastoreOptions, Python, jars};
+use test_support::{Metastore, MetastoreOptions, Python, S3Server, jars};
 
 use super::files::{AVRO, HIVE_3, avro_tables_spell_names_as_their_files_do};
 use super::types::reads_every_type;
@@ -84,15 +84,24 @@ fn reads_under_filters(metastore: &Metastore, name: &str, mut engine: Command) {
 /// Returns Hive 3's Metastore in the copy of a test that has a network of its own, because it listens on every
 /// address. Outside, it runs that copy and returns `None`. Nothing can be fetched inside.
 pub(crate) fn isolated_metastore_3(test: &str) -> Option<Metastore> {
+    isolated_metastore_3_with(test, None)
+}
+
+/// Like [`isolated_metastore_3`], with a server behind `s3a://`.
+pub(crate) fn isolated_metastore_3_with(test: &str, s3a: Option<&S3Server>) -> Option<Metastore> {
     if std::env::var_os(ISOLATED).is_some() {
         let options = MetastoreOptions {
             version_3: true,
+            s3a,
             ..Default::default()
         };
         return Some(Metastore::start(&options).unwrap());
     }
     for jars in [jars::METASTORE_3, jars::METASTORE_4, jars::YARN] {
         jars.fetch().unwrap();
+    }
+    if s3a.is_some() {
+        jars::S3A.fetch().unwrap();
     }
     test_support::python();
     let mut again = Command::new("unshare");

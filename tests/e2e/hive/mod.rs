@@ -10,7 +10,7 @@ use std::path::Path;
 
 use test_support::{Fault, Kdc, Metastore, MetastoreOptions, TcpProxy};
 
-pub(crate) use self::engines::isolated_metastore_3;
+pub(crate) use self::engines::{isolated_metastore_3, isolated_metastore_3_with};
 use crate::harness::{Job, Loaded, OurBroker, asleep_at, assert_has, events, wake};
 
 /// The fail-points of a registration.

@@ -40,7 +40,7 @@ impl Services {
         let options = MetastoreOptions {
             kerberos: Some((&kdc, "authentication")),
             hadoop_conf_dir: Some(hdfs.conf_dir()),
-            version_3: false,
+            ..Default::default()
         };
         let (metastore, broker) = (Metastore::start(&options).unwrap(), OurBroker::start());
         broker.create_topic("t", 1, &[]);

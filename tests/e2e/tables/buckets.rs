@@ -4,6 +4,7 @@ mod access;
 mod backup;
 mod catalogs;
 mod faults;
+mod trino;
 
 use std::path::Path;
 

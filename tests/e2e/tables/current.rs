@@ -45,7 +45,7 @@ fn event(operation: &str, key: &Value, row: &Value, source: &Value) -> String {
     )
 }
 
-fn row(id: u64, text: &str) -> String {
+pub(super) fn row(id: u64, text: &str) -> String {
     format!("{id}|{}", json!({"id": id, "text": text}))
 }
 
@@ -83,7 +83,7 @@ impl Fixture {
         )
     }
 
-    fn load_keyed(&self, lines: &[String]) {
+    pub(super) fn load_keyed(&self, lines: &[String]) {
         self.broker.add_keyed(0, lines);
         self.job.load().expect(0);
     }

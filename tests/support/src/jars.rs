@@ -312,6 +312,17 @@ pub const KMS: Jars = Jars {
     ],
 };
 
+/// Hadoop's S3A for [`YARN`], with a few modules of the AWS SDK instead of its whole bundle.
+pub const S3A: Jars = Jars {
+    name: "hadoop-aws",
+    version: YARN.version,
+    artifacts: &[
+        "org.apache.hadoop:hadoop-aws:$ software.amazon.awssdk",
+        "software.amazon.awssdk:s3-transfer-manager:2.29.52 io.netty",
+        "software.amazon.awssdk:apache-client:2.29.52 io.netty",
+    ],
+};
+
 impl Jars {
     /// Its version.
     pub const fn version(&self) -> &'static str {

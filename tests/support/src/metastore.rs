@@ -12,7 +12,7 @@ use crate::jars;
 use crate::java::{Helper, compile, java};
 use crate::process::{Process, Scratch};
 use crate::service::LazyHelper;
-use crate::{Kdc, net};
+use crate::{Kdc, S3Server, net};
 
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -25,6 +25,8 @@ pub struct MetastoreOptions<'a> {
     pub kerberos: Option<(&'a Kdc, &'a str)>,
     /// The configuration of an HDFS without Kerberos that holds the tables.
     pub hadoop_conf_dir: Option<PathBuf>,
+    /// The server behind `s3a://`. As in Hadoop's defaults, `s3://` has no file system.
+    pub s3a: Option<&'a S3Server>,
 }
 
 /// A Metastore. Dropping it kills the process and removes its data.
@@ -47,12 +49,7 @@ impl Metastore {
     pub fn start(options: &MetastoreOptions<'_>) -> Result<Self> {
         let scratch = Scratch::new("logferry-metastore-")?;
         let folder = scratch.path().to_owned();
-        let jars = if options.version_3 {
-            jars::METASTORE_3
-        } else {
-            jars::METASTORE_4
-        }
-        .fetch()?;
+        let class_path = class_path(options, &folder)?;
         let port = net::free_ports(1)?.pop().context("no free port")?;
         let mut site = owned(&[
             (
@@ -81,6 +78,7 @@ impl Metastore {
             ),
             ("metastore.event.db.notification.api.auth", "false"),
         ]);
+        site.extend(options.s3a.into_iter().flat_map(s3a_properties));
         let packages = ["lang", "net", "util", "util.concurrent"];
         let mut jvm: Vec<_> = packages
             .map(|name| format!("--add-opens=java.base/java.{name}=ALL-UNNAMED"))
@@ -110,17 +108,6 @@ impl Metastore {
             ));
         }
         fs::write(folder.join("metastore-site.xml"), configuration(&site))?;
-        let conf = options
-            .hadoop_conf_dir
-            .as_ref()
-            .unwrap_or(&folder)
-            .display();
-        let class_path = format!(
-            "{}:{conf}:{}/*:{}/*",
-            folder.display(),
-            jars.display(),
-            jars::YARN.fetch()?.display()
-        );
         if options.version_3 {
             create_lock_tables(&class_path, &jvm, &folder)?;
         }
@@ -144,6 +131,7 @@ impl Metastore {
         self.stop();
         let mut command = java(384, &self.class_path);
         command.args(&self.options).current_dir(self.scratch.path());
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.args([
             "org.apache.hadoop.hive.metastore.HiveMetaStore",
             "-p",
@@ -209,6 +197,35 @@ impl Metastore {
             .success()
             .with_context(|| format!("metastore: {}", command.join(" ")))
     }
+}
+
+fn class_path(options: &MetastoreOptions<'_>, folder: &Path) -> Result<String> {
+    let hive = if options.version_3 {
+        jars::METASTORE_3
+    } else {
+        jars::METASTORE_4
+    };
+    let conf = options.hadoop_conf_dir.as_deref().unwrap_or(folder);
+    let mut parts = vec![folder.display().to_string(), conf.display().to_string()];
+    let s3a = options.s3a.map(|_| jars::S3A);
+    for jars in [hive, jars::YARN].into_iter().chain(s3a) {
+        parts.push(format!("{}/*", jars.fetch()?.display()));
+    }
+    Ok(parts.join(":"))
+}
+
+fn s3a_properties(server: &S3Server) -> Vec<(String, String)> {
+    owned(&[
+        ("fs.s3a.endpoint", &server.url()),
+        ("fs.s3a.endpoint.region", S3Server::REGION),
+        ("fs.s3a.path.style.access", "true"),
+        ("fs.s3a.access.key", S3Server::KEY_ID),
+        ("fs.s3a.secret.key", S3Server::SECRET),
+        (
+            "fs.s3a.aws.credentials.provider",
+            "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
+        ),
+    ])
 }
 
 fn create_lock_tables(class_path: &str, options: &[String], folder: &Path) -> Result<()> {
