@@ -115,7 +115,7 @@ impl LoadCommand {
         let dataset = &job.config.output.dataset;
         let mut store_arguments = String::new();
         if loader_store::s3::is_bucket_uri(dataset) {
-            let place = job.session().locate(dataset).await?;
+            let place = job.without_patience().session().locate(dataset).await?;
             store_arguments = place.task_arguments().await?;
         }
 

@@ -34,7 +34,7 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = Job::open(&self.job);
+        let job = Job::open(&self.job).map(|job| job.without_patience());
         if self.limits.are_set() {
             return self.limits.judge(job.map(|job| job.session())).await;
         }

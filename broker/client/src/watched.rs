@@ -24,9 +24,10 @@ impl<T: Clone> Watched<T> {
     /// The first use reads the files again, because they may have changed since `value` was read. Pipes are read only once.
     pub(crate) fn new(files: &[PathBuf], value: T) -> Self {
         Self {
-            has_pipe: files
-                .iter()
-                .any(|file| file.exists() && !file.is_file() && !file.is_dir()),
+            has_pipe: files.iter().any(|file| {
+                file.metadata()
+                    .is_ok_and(|found| !found.is_file() && !found.is_dir())
+            }),
             last: Mutex::new((Vec::new(), value)),
             logged: Mutex::default(),
         }

@@ -63,7 +63,9 @@ pub(crate) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store> {
                     key: at(bag, &[1])?.value().to_vec().into(),
                 }),
                 CERTIFICATE_BAG => {
-                    own = own.or(attribute(bag, LOCAL_KEY_ID).and(Some(store.trusted.len())));
+                    if attribute(bag, LOCAL_KEY_ID).is_some() {
+                        own.get_or_insert(store.trusted.len());
+                    }
                     store.trusted.push(at(bag, &[1, 0, 1, 0])?.value().to_vec());
                 }
                 _ => {}

@@ -44,7 +44,7 @@ pub struct Properties {
 #[must_use]
 pub fn split_reference(path: &Path) -> (&Path, Option<&str>) {
     match path.to_str().and_then(|text| text.rsplit_once('#')) {
-        Some((file, part)) if !part.contains('/') && !path.exists() => {
+        Some((file, part)) if !part.contains('/') && path.metadata().is_err() => {
             (Path::new(file), Some(part))
         }
         _ => (path, None),
@@ -90,7 +90,7 @@ impl Properties {
         let (text, ..) = UTF_8.decode(bytes);
         let mut values = BTreeMap::new();
         let mut insert = |key: String, value: String| {
-            drop(values.insert(key.trim().to_owned(), value.trim().to_owned()))
+            values.insert(key.trim().to_owned(), value.trim().to_owned());
         };
         if has_key(&text, &LIBRDKAFKA_KEYS) && !has_key(&text, &["sasl.jaas.config"]) {
             for (key, value) in text
@@ -165,7 +165,7 @@ impl Properties {
     /// Finds a path in the working directory, as Kafka's clients do, or else beside this file.
     pub(crate) fn locate(&self, path: &str) -> PathBuf {
         let beside = self.file.with_file_name("").join(path);
-        if Path::new(path).exists() || !beside.exists() {
+        if Path::new(path).metadata().is_ok() || beside.metadata().is_err() {
             path.into()
         } else {
             beside

@@ -84,6 +84,9 @@ impl Error {
             Self::Refused { call: "lock", .. } => {
                 "if this Metastore has no lock tables and is Hive 4, set the table's property `engine.hive.lock-enabled` to false"
             }
+            Self::Refused { message, .. } if message.contains("No FileSystem for scheme") => {
+                "write `output.dataset` and `iceberg.location` with s3a://, and give the Metastore Hadoop's S3A"
+            }
             Self::Refused { .. } => {
                 "check this user's rights on the table and its location; see the Metastore's log"
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 pub use self::hive::HiveEntry;
 pub use self::path::PathEntry;
-pub use self::rest::{Credentials, RestCatalog, RestEntry, RestSettings};
+pub use self::rest::{Credentials, RestCatalog, RestEntry, RestSettings, http_client};
 use crate::commit::{Commit, NewTable};
 use crate::metadata::TableMetadata;
 use crate::{Error, Result};
@@ -44,6 +44,11 @@ pub trait CatalogEntry: Send + Sync + std::fmt::Debug {
 
     /// Reads the table. Returns `None` if it does not exist.
     async fn load(&self) -> Result<Option<Table>>;
+
+    /// Returns the location that the catalog would probably choose for the table, if it tells.
+    async fn default_location(&self) -> Result<Option<String>> {
+        Ok(None)
+    }
 
     /// Creates the table. It is a conflict if it exists.
     async fn create(&self, table: &NewTable) -> Result<CommitOutcome>;

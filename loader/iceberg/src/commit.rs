@@ -58,7 +58,7 @@ enum Update {
         ref_name: String,
     },
     RemoveSnapshots {
-        snapshot_ids: Vec<i64>,
+        snapshot_ids: [i64; 1],
     },
     SetProperties {
         updates: BTreeMap<String, String>,
@@ -155,9 +155,12 @@ impl Commit {
         let refs = refs.iter().cloned();
         self.updates
             .extend(refs.map(|ref_name| Update::RemoveSnapshotRef { ref_name }));
-        if !snapshot_ids.is_empty() {
-            self.updates.push(Update::RemoveSnapshots { snapshot_ids });
-        }
+        // Iceberg 1.8 takes only one id in each update.
+        self.updates.extend(
+            snapshot_ids
+                .into_iter()
+                .map(|id| Update::RemoveSnapshots { snapshot_ids: [id] }),
+        );
     }
 
     /// Sets the properties whose values differ from the table's.
@@ -172,9 +175,11 @@ impl Commit {
     #[must_use]
     pub fn preview(&self, base: &TableMetadata) -> TableMetadata {
         let mut table = base.clone();
+        let mut removed = HashSet::new();
         for update in &self.updates {
-            update.apply(&mut table, self.now_ms);
+            update.apply(&mut table, &mut removed, self.now_ms);
         }
+        remove_snapshots(&mut table, &removed);
         table
     }
 
@@ -203,7 +208,8 @@ impl Commit {
 }
 
 impl Update {
-    fn apply(&self, table: &mut TableMetadata, now_ms: i64) {
+    /// It only collects the `removed` snapshots, so that thousands take one pass.
+    fn apply(&self, table: &mut TableMetadata, removed: &mut HashSet<i64>, now_ms: i64) {
         match self {
             Self::AddSchema {
                 schema,
@@ -239,9 +245,7 @@ impl Update {
                 table.refs.insert((*ref_name).to_owned(), target.clone());
             }
             Self::RemoveSnapshotRef { ref_name } => drop(table.refs.remove(ref_name)),
-            Self::RemoveSnapshots { snapshot_ids } => {
-                remove_snapshots(table, &snapshot_ids.iter().copied().collect());
-            }
+            Self::RemoveSnapshots { snapshot_ids } => removed.extend(snapshot_ids),
             Self::SetProperties { updates } => table.properties.extend(updates.clone()),
         }
     }

@@ -10,8 +10,31 @@ use uuid::Uuid;
 
 use crate::{Error, Result};
 
-/// The start of the names of the metadata files and data directories that logferry writes.
+/// The start of the names of logferry's data directories and temporary files, and of its manifests until 0.9.0.
 pub const OWN_PREFIX: &str = "logferry-";
+
+/// The end of the uuid in the name of each manifest and manifest list that logferry writes: `logfer` in ASCII.
+const OWN_MARK: u128 = 0x6c6f_6766_6572;
+
+fn marked(random: Uuid) -> Uuid {
+    Uuid::from_u128(random.as_u128() >> 48 << 48 | OWN_MARK)
+}
+
+/// Returns a name of the form that Iceberg's Java writer uses. Some servers refuse all others.
+#[must_use]
+pub fn manifest_name(random: Uuid) -> String {
+    format!("{}-m0.avro", marked(random))
+}
+
+pub(crate) fn manifest_list_name(snapshot_id: i64, random: Uuid) -> String {
+    format!("snap-{snapshot_id}-1-{}.avro", marked(random))
+}
+
+/// Returns true for a file in `metadata` that any release of logferry has written, other than the table's metadata itself.
+#[must_use]
+pub fn is_own_name(name: &str) -> bool {
+    name.starts_with(OWN_PREFIX) || name.contains(&format!("-{OWN_MARK:x}"))
+}
 
 /// Opens the stores that a table's URIs name. Clones share them.
 #[derive(Debug, Clone)]

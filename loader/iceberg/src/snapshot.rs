@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::commit::Commit;
 use crate::deletes::{EQUALITY_DELETES, POSITION_DELETES};
-use crate::io::{FileIo, OWN_PREFIX};
+use crate::io::{FileIo, manifest_list_name, manifest_name};
 use crate::listing::{LiveFile, manifests, visit_entries};
 use crate::manifest::{
     DataFile, Entry, ManifestFile, ManifestWriter, Metrics, Status, encode_manifest_list,
@@ -146,6 +146,19 @@ impl SnapshotChange {
                 "total-equality-deletes",
             ),
         ];
+        let changed = self
+            .added
+            .iter()
+            .map(|(spec_id, file)| (spec_id, &file.partition))
+            .chain(
+                self.removed
+                    .iter()
+                    .map(|file| (&file.spec_id, &file.partition)),
+            );
+        set(
+            "changed-partition-count",
+            Some(BTreeSet::from_iter(changed).len() as u64),
+        );
         let parent = base.main();
         let before = |key: &str| {
             parent.map_or(Some(0), |parent| {
@@ -225,24 +238,32 @@ impl SnapshotWriter<'_> {
             let encoder = ManifestWriter::new(self.base, spec_id)?;
             for entries in entries.chunks(MANIFEST_FILES) {
                 let (bytes, mut manifest) = encoder.encode(&self.snapshot, entries)?;
-                manifest.uri = self.store("m", bytes).await?;
+                manifest.uri = self.store(&manifest_name, bytes).await?;
                 self.manifests.push(manifest);
             }
         }
         Ok(())
     }
 
-    async fn store(&self, kind: &str, bytes: bytes::Bytes) -> Result<String> {
-        let name = |uuid| format!("{OWN_PREFIX}{uuid}-{kind}.avro");
+    async fn store(
+        &self,
+        name: &(dyn Fn(Uuid) -> String + Sync),
+        bytes: bytes::Bytes,
+    ) -> Result<String> {
         self.io
-            .write_new(&self.base.uri("metadata"), &name, bytes)
+            .write_new(&self.base.uri("metadata"), name, bytes)
             .await
     }
 
     async fn finish(mut self) -> Result<Snapshot> {
         self.flush().await?;
         let list = encode_manifest_list(&self.snapshot, &self.manifests)?;
-        self.snapshot.manifest_list = self.store("list", list).await?;
+        self.snapshot.manifest_list = self
+            .store(
+                &|random| manifest_list_name(self.snapshot.snapshot_id, random),
+                list,
+            )
+            .await?;
         Ok(self.snapshot)
     }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_common::quantity::Period;
 use futures::future::BoxFuture;
 use loader_pipeline::dataset::{OpenDataset, StepProgress};
 use loader_pipeline::job::JobConfig;
@@ -59,7 +60,19 @@ impl Job {
 
     #[doc(hidden)]
     pub fn session(&self) -> Session {
-        Session::new(&self.config, Patience::default())
+        Session::new(
+            &self.config,
+            Patience::new(self.config.engine.store_patience.as_duration()),
+        )
+    }
+
+    /// Returns the job for a command that must report an outage, not wait for its end.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_patience(&self) -> Self {
+        let mut job = self.clone();
+        job.config.engine.store_patience = Period::from_ms(0);
+        job
     }
 
     /// Opens the datasets, or the one of `topic`, without asking the source. Fails if there is none.

@@ -81,7 +81,7 @@ pub fn session(job: &JobConfig) -> Session {
     };
     unlimit(&mut job);
     job.overrides.values_mut().for_each(unlimit);
-    Session::new(&job, Patience::default())
+    Session::new(&job, Patience::new(job.engine.store_patience.as_duration()))
 }
 
 impl Tail {

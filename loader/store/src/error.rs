@@ -438,6 +438,8 @@ impl Error {
                     status: Some(403),
                     ..
                 }
+// Amazon's table buckets neither list nor delete.
+| Self::Bucket { operation: Operation::List | Operation::Delete, status: Some(405 | 501), .. }
         )
     }
 

@@ -5,7 +5,10 @@
 
 mod clients;
 mod errors;
+mod identity;
+mod profiles;
 mod settings;
+mod temporary_keys;
 mod transport;
 mod upload;
 
@@ -47,6 +50,17 @@ pub fn is_bucket_uri(uri: &str) -> bool {
             .iter()
             .any(|own| scheme.eq_ignore_ascii_case(own))
     })
+}
+
+/// Returns a URI in a bucket with the scheme of `model`, if that is one too. Hadoop knows only `s3a`.
+#[must_use]
+pub fn spelled_like(uri: String, model: &str) -> String {
+    match uri.split_once(':').zip(model.split_once(':')) {
+        Some(((_, rest), (scheme, _))) if is_bucket_uri(&uri) && is_bucket_uri(model) => {
+            format!("{}:{rest}", scheme.to_ascii_lowercase())
+        }
+        _ => uri,
+    }
 }
 
 /// Returns the path of a URI in a bucket.
@@ -347,15 +361,29 @@ impl S3Store {
         })
     }
 
-    /// Tries claims and all rights below a prefix, and returns true if the bucket has versioning.
-    pub async fn probe(&self, directory: &StorePath) -> Result<bool> {
-        let key = directory.join(&format!("check-{}", Uuid::new_v4()));
+    /// Tries claims and all rights with a new key, and returns true if the bucket has versioning.
+    pub async fn probe(&self, directory: &StorePath, name: &str) -> Result<bool> {
+        let key = directory.join(name);
+        // Without the right to delete, the key would stay.
+        self.delete_keys(std::slice::from_ref(&key)).await?;
         self.require_claims(&key).await?;
         let read = self
             .list_keys(directory, key.name(), None)
             .await
             .and(self.is_versioned(&key).await);
         self.delete_keys(&[key]).await.and(read)
+    }
+
+    /// Tries the right to put a key without creating it: it begins an upload, and aborts it if it may.
+    pub async fn probe_upload(&self, path: &StorePath) -> Result<()> {
+        self.call(Operation::Put, path, &|s3, key| {
+            async move {
+                drop(s3.put_multipart(&key).await?.abort().await);
+                Ok(())
+            }
+            .boxed()
+        })
+        .await
     }
 
     /// Returns true if the bucket keeps the old versions of an existing key.

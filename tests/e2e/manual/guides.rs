@@ -23,7 +23,8 @@ use tempfile::TempDir;
 use crate::harness::{OurBroker, catching, list, logferry};
 
 /// The guides that need no `console` block, and the files that test them.
-const TESTED_ELSEWHERE: [(&str, &str); 9] = [
+const TESTED_ELSEWHERE: [(&str, &str); 10] = [
+    ("connect-to-your-cluster.md", "source/client_files.rs"),
     ("data-frames.md", "sql/exports.rs"),
     ("change-events.md", "formats/envelopes.rs"),
     ("replicate-a-database.md", "formats/databases.rs"),

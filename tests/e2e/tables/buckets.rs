@@ -3,7 +3,10 @@
 mod access;
 mod backup;
 mod catalogs;
+mod causes;
+mod connect_sink;
 mod faults;
+mod roles;
 mod trino;
 
 use std::path::Path;
@@ -79,8 +82,12 @@ fn data_keys(server: &S3Server) -> Vec<String> {
         .collect()
 }
 
-fn every_command_works(server: &S3Server, fixture: Fixture) {
+/// `keys` replace the administrator's.
+fn every_command_works(server: &S3Server, fixture: Fixture, keys: Option<&[String; 3]>) {
     let mut fixture = fixture.in_bucket(server, "views");
+    if let Some(keys) = keys {
+        access::set_keys(&mut fixture.job, keys);
+    }
     assert!(fixture.add().prints("check", &[]).contains("claimed"));
     fixture.load_runs(3);
     fixture.prove("loaded");
@@ -129,16 +136,30 @@ fn every_command_works_by_path_on_seaweedfs() {
     every_command_works(
         &S3Server::start(S3Kind::SeaweedFs).unwrap(),
         Fixture::new(&[SHORT_LEASE, TABLE, SEARCHABLE].concat()),
+        None,
     );
 }
 
 #[test]
-fn every_command_works_in_a_catalog_on_minio() {
+fn every_command_works_in_a_catalog_on_minio_under_the_manuals_policy() {
     let server = minio();
     let catalog = RestCatalog::in_bucket(&server).unwrap();
+    let page = include_str!("../../../docs/reference/object-storage.md")
+        .replace("raw/page_views", "db/t")
+        .replace("page_views", "views");
+    let policy: serde_json::Value = serde_json::from_str(
+        page.split("```")
+            .find_map(|block| block.strip_prefix("json\n"))
+            .unwrap(),
+    )
+    .unwrap();
+    let keys = server
+        .temporary_keys(&policy["Statement"].to_string())
+        .unwrap();
     every_command_works(
         &server,
         Fixture::in_catalog(&catalog.url(), "db.t", SEARCHABLE),
+        Some(&keys),
     );
     assert!(
         data_keys(&server)

@@ -90,7 +90,7 @@ fn a_maintenance_that_is_killed_or_paused_at_any_step_loses_nothing_and_leaves_n
     assert!(
         metadata
             .iter()
-            .filter(|file| file.to_string_lossy().contains("/logferry-"))
+            .filter(|file| file.to_string_lossy().ends_with(".avro"))
             .count()
             <= 5,
         "{metadata:?}"

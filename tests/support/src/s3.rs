@@ -204,6 +204,8 @@ impl S3Server {
             ("AWS_SECRET_ACCESS_KEY", Self::SECRET),
             ("AWS_REGION", Self::REGION),
             ("AWS_EC2_METADATA_DISABLED", "true"),
+            ("AWS_CONFIG_FILE", "/dev/null"),
+            ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null"),
             ("NO_PROXY", "*"),
         ];
         set.into_iter()

@@ -12,13 +12,13 @@ use broker_avro::schema::parse_json;
 use broker_client::{Secret, SecretSource};
 use broker_common::causes::in_full;
 use bytes::Bytes;
+use reqwest::StatusCode;
 use reqwest::header::{self, HeaderValue};
-use reqwest::{StatusCode, redirect};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, crypto::ring};
+use tokio_rustls::rustls;
 
 use super::{Error, RegistryKind, RegistrySettings, Timeouts};
 use crate::{MAX_BODY_BYTES, MEDIA_TYPE};

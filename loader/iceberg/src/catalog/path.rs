@@ -193,6 +193,7 @@ impl CatalogEntry for PathEntry {
                 continue;
             }
             let metadata = TableMetadata::parse(&json, &metadata_uri)?;
+            let metadata_uri = loader_store::s3::spelled_like(metadata_uri, &metadata.location);
             if hint != Some(version) && !self.is_read_only {
                 self.write_hint(version).await;
             }

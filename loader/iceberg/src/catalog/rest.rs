@@ -11,7 +11,7 @@ use broker_common::causes::in_full;
 use broker_common::sync::Mutex;
 use loader_store::s3::{self, RequestSigner, S3Store};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::CONTENT_TYPE;
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -28,7 +28,7 @@ use crate::{Error, Result};
 /// The pauses between the attempts of a read.
 const PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(1)];
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
-const CHECK_ADDRESS: &str = "check `iceberg.catalog`, and that the catalog is running; raise `iceberg.timeout` if it is slow";
+const CHECK_ADDRESS: &str = "check `iceberg.catalog`, and that the catalog is running; raise `iceberg.timeout` if it is slow; a proxy counts only in `iceberg.proxy`";
 
 /// The way in which a client proves who it is.
 #[derive(Clone)]
@@ -103,6 +103,28 @@ struct Response {
     body: Vec<u8>,
 }
 
+/// Builds the client for a [`RestCatalog`].
+pub fn http_client(builder: reqwest::ClientBuilder, proxy: Option<&str>) -> Result<Client> {
+    let built = proxy
+        .map(reqwest::Proxy::all)
+        .transpose()
+        .and_then(|proxy| {
+            proxy
+                .into_iter()
+                .fold(builder, reqwest::ClientBuilder::proxy)
+                .build()
+        });
+    built.map_err(|error| {
+        Error::unsupported(
+            format!(
+                "cannot use the settings of the catalog: {}",
+                in_full(&error.without_url())
+            ),
+            "give `iceberg.proxy` as http://HOST:PORT",
+        )
+    })
+}
+
 fn escaped(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
@@ -137,14 +159,23 @@ impl Response {
             )
     }
 
+    /// Amazon's message has another place, and its later lines may repeat the request's keys.
+    fn reason_of_denial(&self) -> Option<String> {
+        let body: Value = serde_json::from_slice(&self.body).ok()?;
+        let message = ["/error/message", "/message", "/Message"]
+            .into_iter()
+            .find_map(|path| body.pointer(path))?;
+        Some(format!(": {:.500}", message.as_str()?.lines().next()?))
+    }
+
     fn failure(&self) -> Error {
         let (said, remedy) = match (
             self.status,
             self.error_field("message"),
             self.body.trim_ascii_start(),
         ) {
-            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, ..) => (
-                String::new(),
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _, _) => (
+                self.reason_of_denial().unwrap_or_default(),
                 "check the token, the OAuth client or the signing of `[iceberg]`, and its rights on the table",
             ),
             (_, Some(message), _) => (format!(": {message}"), "see the catalog's log"),
@@ -286,10 +317,18 @@ impl RestCatalog {
             if self.settings.wants_keys {
                 request = request.header("x-iceberg-access-delegation", "vended-credentials");
             }
-            if let Some(token) = self.token().await? {
+            let token = self.token().await?;
+            if let Some(token) = &token {
                 request = request.bearer_auth(token);
             }
-            let response = self.send(url, request).await?;
+            let mut response = self
+                .send(url, request.header(ACCEPT, "application/json"))
+                .await?;
+            if let Some(token) = token.filter(|_| matches!(response.status.as_u16(), 401 | 403)) {
+                response.body = String::from_utf8_lossy(&response.body)
+                    .replace(&token, "…")
+                    .into();
+            }
             let has_expired = matches!(response.status.as_u16(), 401 | 419)
                 && self.fetched.lock().take().is_some();
             if !(has_expired && std::mem::take(&mut may_renew)) {
@@ -322,8 +361,8 @@ impl RestCatalog {
     async fn namespaces(&self) -> Result<&Namespaces> {
         #[derive(Deserialize)]
         struct Config {
-            defaults: BTreeMap<String, Value>,
-            overrides: BTreeMap<String, Value>,
+            defaults: Option<BTreeMap<String, Value>>,
+            overrides: Option<BTreeMap<String, Value>>,
         }
         let fetch = async || {
             let base = self.settings.url.trim_end_matches('/');
@@ -339,8 +378,9 @@ impl RestCatalog {
             let setting = |key| {
                 config
                     .overrides
-                    .get(key)
-                    .or_else(|| config.defaults.get(key))
+                    .iter()
+                    .chain(&config.defaults)
+                    .find_map(|settings| settings.get(key))
                     .and_then(Value::as_str)
             };
             let prefix = setting("prefix").map(|prefix| format!("{prefix}/"));
@@ -442,6 +482,14 @@ impl CatalogEntry for RestEntry {
             .filter(|_| s3::is_bucket_uri(&metadata.location))
         {
             let keys = VendedKeys::new(Arc::clone(&self.catalog), &response, &metadata.location)?;
+            vended::warn_of_other_endpoint(
+                &response,
+                bucket
+                    .settings(&s3::parse(&metadata.location)?)
+                    .await?
+                    .endpoint
+                    .as_deref(),
+            );
             bucket
                 .grant(s3::parse(&metadata.location)?, Arc::new(keys))
                 .await?;
@@ -450,6 +498,19 @@ impl CatalogEntry for RestEntry {
             metadata,
             metadata_uri: metadata_location.unwrap_or_default(),
         }))
+    }
+
+    async fn default_location(&self) -> Result<Option<String>> {
+        let namespace: Value = self
+            .catalog
+            .get(&self.namespace_url(&self.namespace).await?)
+            .await?
+            .parsed()
+            .unwrap_or_default();
+        let location = namespace
+            .pointer("/properties/location")
+            .and_then(Value::as_str);
+        Ok(location.map(|parent| format!("{}/{}", parent.trim_end_matches('/'), self.table)))
     }
 
     async fn create(&self, table: &NewTable) -> Result<CommitOutcome> {
@@ -481,6 +542,7 @@ impl CatalogEntry for RestEntry {
         let mut body = json!(table);
         if let Some(body) = body.as_object_mut() {
             body.retain(|key, value| key != "location" || value != "");
+            body.insert("stage-create".to_owned(), false.into());
             body.insert("name".to_owned(), self.table.as_str().into());
         }
         self.catalog

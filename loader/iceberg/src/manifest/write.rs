@@ -306,15 +306,28 @@ impl ManifestWriter {
             nullable(metrics.key_metadata.clone()),
             non_empty(metrics.split_offsets.iter().copied().map(Value::Long)),
             nullable(None::<Value>),
-            nullable(metrics.sort_order_id),
+            nullable(
+                metrics
+                    .sort_order_id
+                    .or_else(|| (file.content == 0).then_some(0)),
+            ),
         ])
     }
 }
 
 fn entry_type(spec: &PartitionSpec, types: &[Type]) -> Json {
     let partition = spec.fields.iter().zip(types).map(|(field, value_type)| {
-        let name = format!("p{}", field.field_id);
-        optional(&name, field.field_id, partition_type(&name, value_type))
+        let by_id = format!("p{}", field.field_id);
+        let is_avro_name = field.name.starts_with(|c: char| !c.is_ascii_digit())
+            && field
+                .name
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || c == '_');
+        optional(
+            if is_avro_name { &field.name } else { &by_id },
+            field.field_id,
+            partition_type(&by_id, value_type),
+        )
     });
     let data_file = [
         required("content", 134, "int"),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::run_log;
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::job::placeholders::{TOPIC, placeholder};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
@@ -49,6 +50,28 @@ pub(super) async fn connection(session: &Session, findings: &mut Findings<'_>) -
         "namenode",
         active.map(|address| CheckResult::Fine(format!("{address} is active"))),
     )
+}
+
+/// Checks the local directory in which large files wait for their upload, and rows beyond the memory for their turn.
+pub(super) fn spill_directory(job: &JobConfig) -> Result<CheckResult, Failure> {
+    let directory = job
+        .engine
+        .spill_dir
+        .clone()
+        .unwrap_or_else(std::env::temp_dir);
+    let Err(error) = tempfile::tempfile_in(&directory) else {
+        return Ok(CheckResult::Unused);
+    };
+    let (problem, remedy) = (
+        format!("cannot write to {}: {error}", directory.display()),
+        "set `engine.spill_dir` or TMPDIR to a directory that this user may write to",
+    );
+    match loader_store::s3::is_bucket_uri(&job.output.dataset) {
+        true => Err(Failure::usage(problem).try_this(remedy)),
+        false => Ok(CheckResult::Doubtful(format!(
+            "{problem}; for large loads, {remedy}"
+        ))),
+    }
 }
 
 async fn ticket(login: Login) -> Result<CheckResult, Failure> {
@@ -133,12 +156,20 @@ pub(super) async fn directories(
 
 async fn probe_bucket(bucket: &S3Store, place: &DatasetLocation) -> Result<CheckResult, Failure> {
     let text = format!("claimed, read, listed and deleted a key in {}", place.uri());
-    Ok(match bucket.probe(&place.layout.hidden()).await? {
-        true => CheckResult::Doubtful(format!(
-            "{text}; the bucket has versioning, so erased and expired rows stay until a lifecycle rule removes old versions"
-        )),
-        false => CheckResult::Fine(text),
-    })
+    Ok(
+        match bucket
+            .probe(
+                &place.layout.hidden(),
+                &format!("check-{}", uuid::Uuid::new_v4()),
+            )
+            .await?
+        {
+            true => CheckResult::Doubtful(format!(
+                "{text}; the bucket has versioning, so erased and expired rows stay until a lifecycle rule removes old versions"
+            )),
+            false => CheckResult::Fine(text),
+        },
+    )
 }
 
 /// Returns the dataset's trash, or the nearest directory above it that exists.

@@ -27,6 +27,8 @@ pub struct IcebergConfig {
     pub location: Option<String>,
     /// The warehouse, for a REST catalog that serves several.
     pub warehouse: Option<String>,
+    /// The URL of an HTTP proxy for a REST catalog.
+    pub proxy: Option<String>,
     /// A file that contains only a bearer token.
     pub token_file: Option<PathBuf>,
     /// An environment variable that holds a bearer token.
@@ -88,6 +90,7 @@ impl Default for IcebergConfig {
             table: None,
             location: None,
             warehouse: None,
+            proxy: None,
             token_file: None,
             token_env: None,
             oauth: None,
@@ -168,8 +171,11 @@ impl IcebergConfig {
         let (catalog, is_rest) = (self.catalog.as_deref(), self.has_rest_catalog());
         let is_hive = catalog.is_some_and(|address| address.starts_with("thrift://"));
         let has_token = self.token_file.is_some() || self.token_env.is_some();
-        let has_rest_keys =
-            has_token || self.oauth.is_some() || self.tls.is_some() || self.warehouse.is_some();
+        let has_rest_keys = has_token
+            || self.oauth.is_some()
+            || self.tls.is_some()
+            || self.warehouse.is_some()
+            || self.proxy.is_some();
         let oauth = self.oauth.as_ref();
         let rules = [
             (
@@ -190,7 +196,7 @@ impl IcebergConfig {
             ),
             (
                 has_rest_keys && !is_rest,
-                "`iceberg.warehouse`, `tls`, `oauth` and tokens need a REST catalog",
+                "`iceberg.warehouse`, `proxy`, `tls`, `oauth` and tokens need a REST catalog",
             ),
             (
                 self.principal.is_some() && !is_hive,

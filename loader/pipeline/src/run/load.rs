@@ -293,7 +293,12 @@ impl Load {
         let client = session.client().await?;
         let dataset = match Dataset::read(&place).await? {
             Some(dataset) => dataset,
-            None => self.new_dataset(session, &client).await?,
+            None => {
+                if let Some(pin) = newest.and_then(|run| run.table.as_ref()) {
+                    planning::former_uuid(&place, pin, false)?;
+                }
+                self.new_dataset(session, &client).await?
+            }
         };
         let driver = Driver {
             place,

@@ -1,15 +1,16 @@
 //! Finds the offsets at which another loader stopped: in a consumer group, in the logs and file names of Kafka
-//! Connect's HDFS sink, or in a file.
+//! Connect's sinks, or in a file.
 //!
 //! A topic without any position is refused, because a misspelled name would otherwise load everything again.
 
 mod connect;
+mod connect_s3;
 pub(super) mod file;
 
 use std::collections::BTreeMap;
 
-use broker_client::Client;
 use broker_client::protocol::ids::TopicName;
+use broker_client::{Client, IsolationLevel};
 
 use crate::error::{Error, refused};
 use crate::job::{JobConfig, StartAt};
@@ -30,7 +31,10 @@ pub(crate) async fn offsets(
     let offsets = match &job.source.start {
         StartAt::Group(group) => of_group(client, group, topic, partitions).await?,
         StartAt::Connect(location) => {
-            connect::offsets(client, job, location, topic, partitions).await?
+            match connect_s3::offsets(client, job, location, topic, partitions).await? {
+                Some(found) => found,
+                None => connect::offsets(client, job, location, topic, partitions).await?,
+            }
         }
         StartAt::Offsets(path) => file::offsets(path, topic, partitions, NEW_TOPIC).await?,
         StartAt::Earliest | StartAt::Latest | StartAt::Time(_) => StartOffsets::new(),
@@ -56,8 +60,16 @@ async fn of_group(
     partitions: &[i32],
 ) -> Result<StartOffsets, Error> {
     let committed = client.committed_offsets(group, topic, partitions).await?;
+    // A group has no offset for a partition that has never had a record.
+    let is_known = committed.values().any(Option::is_some);
+    let logs = client
+        .log_ranges(topic, partitions, IsolationLevel::ReadUncommitted)
+        .await?;
     let of = |partition: &i32| match committed.get(partition).copied().flatten() {
         Some(offset) => Ok((*partition, offset)),
+        None if is_known && matches!(logs.get(partition), Some(Ok(log)) if log.end == 0) => {
+            Ok((*partition, 0))
+        }
         None => Err(Error::NoCommittedOffset {
             group: group.to_owned(),
             topic: topic.clone(),

@@ -5,6 +5,10 @@ use broker_avro::framing::WireFormat;
 use super::lines::LogFormat;
 use super::{LineSyntax, ValueFormat};
 
+/// A version, a codec and the id of a schema.
+const GLUE_HEADER_BYTES: usize = 18;
+const OF_GLUE: &str = "; this looks like the framing of AWS Glue's registry, which is not supported, but the format \"raw\" archives it";
+
 /// The format that some bytes look like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -40,6 +44,9 @@ impl Appearance {
 /// Names the format of a value that `format` has refused, and its setting, if that is clearly another one.
 #[cold]
 pub(super) fn advice(format: &ValueFormat, bytes: &[u8]) -> Option<String> {
+    if matches!(bytes, [3, 0 | 5, ..]) && bytes.len() > GLUE_HEADER_BYTES {
+        return Some(OF_GLUE.to_owned());
+    }
     let format = format.without_envelope();
     let is_framed = format.framing().is_some_and(WireFormat::uses_registry);
     let is_textual = matches!(

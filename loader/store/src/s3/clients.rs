@@ -93,24 +93,39 @@ fn connect(bucket: &StorePath, job: &S3Settings, config: &StoreConfig) -> Result
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
-    let sources = SettingSources {
+    let mut sources = SettingSources {
         bucket: bucket.name(),
         job,
         variables,
         site: HadoopConf::load(config)?.s3_properties(),
     };
-    let (settings, refuse) = (sources.merged(), |reason| unusable(bucket, reason));
+    let refuse = |reason| unusable(bucket, reason);
+    // It comes first, because its profile may have the address.
+    let identity = sources.identity();
+    let settings = sources.merged();
+    if let Some(acl) = sources
+        .hadoop(&["acl.default"])
+        .filter(|acl| acl != "Private")
+    {
+        tracing::warn!(
+            "fs.s3a.acl.default is {acl}, but logferry sets no ACLs; let the bucket's owner own all objects"
+        );
+    }
     let transport =
         Transport::new(config.operation_timeout, settings.ca_file.as_deref()).map_err(refuse)?;
     // The store repeats requests itself, because the library would also repeat those that must be sent once.
     let builder = sources
         .builder()
         .map_err(refuse)?
-        .with_http_connector(transport)
+        .with_http_connector(transport.clone())
         .with_retry(RetryConfig {
             max_retries: 0,
             ..RetryConfig::default()
         });
+    let builder = identity
+        .map_err(refuse)?
+        .applied_to(builder, &transport)
+        .map_err(refuse)?;
     Ok(BucketClient {
         s3: builder
             .clone()

@@ -5,12 +5,22 @@ use std::error::Error as StdError;
 use object_store::client::{HttpError, HttpErrorKind};
 use reqwest::{Response, StatusCode};
 
+use crate::error::Cause;
 use crate::{Error, Operation, StorePath, chain};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const CHECK_RIGHTS: &str = "allow this identity to get, put, delete and list below the dataset and the table; if the bucket demands encryption, set `s3.encryption`";
 const CHECK_ENDPOINT: &str =
     "check `s3.endpoint` or AWS_ENDPOINT_URL, its http or https, and that the server is running";
+
+/// The failure to get temporary keys.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoKeys {
+    #[error("cannot assume the role {0}: {1}")]
+    Role(String, #[source] Cause),
+    #[error("the profile's `credential_process` failed: {0}")]
+    Process(#[source] Cause),
+}
 
 /// A response other than a success.
 #[derive(Debug, thiserror::Error)]
@@ -87,13 +97,16 @@ impl Refusal {
                 _,
             )
             | (_, 301 | 307) => "set `s3.region` or AWS_REGION to the bucket's region",
+            ("InvalidObjectState", _) => {
+                "the object is archived: restore it, and let no lifecycle rule move these files to such a class"
+            }
             ("RequestTimeTooSkewed", _) => "correct this machine's clock",
             (_, 403) => CHECK_RIGHTS,
             (_, 501) => {
                 "the server must support conditional puts, and any `s3.encryption`; see `logferry docs object-storage`"
             }
             _ if self.may_pass() => {
-                "run the command again when the server has recovered, or raise `engine.store_patience`"
+                "run the command again when the server has recovered, or raise `engine.store_patience`; `check` and `status` never wait"
             }
             ("", _) => CHECK_ENDPOINT,
             _ => "see the server's log",
@@ -124,6 +137,24 @@ pub(super) fn classify(
     error: &object_store::Error,
 ) -> Error {
     let path = path.clone();
+    if let Some(no_keys) = cause::<NoKeys>(error) {
+        let remedy = match no_keys {
+            NoKeys::Role(..) => {
+                "check the role's name, its trust policy and its external id; the next load resumes"
+            }
+            NoKeys::Process(_) => "run that command by hand to see its messages",
+        };
+        let may_pass =
+            refusal(error).map_or_else(|| cause::<HttpError>(error).is_some(), Refusal::may_pass);
+        return Error::Bucket {
+            operation,
+            path,
+            problem: no_keys.to_string(),
+            status: None,
+            remedy,
+            may_pass,
+        };
+    }
     let (problem, remedy, may_pass) = match (refusal(error), cause::<HttpError>(error)) {
         (Some(refusal), _) => match (refusal.status.as_u16(), &*refusal.code, operation) {
             (404, "NoSuchKey" | "NoSuchUpload", _) | (404, "", Operation::Stat) => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use broker_credentials::{KeyFile, KeyUse};
 use http_body_util::BodyExt;
 use md5::{Digest, Md5};
 use object_store::ClientOptions;
@@ -39,12 +40,13 @@ impl Transport {
     /// Blocks to read the file.
     pub(super) fn new(timeout: Duration, ca_file: Option<&Path>) -> Result<Self, String> {
         let read = |file: &Path| {
-            let pem = std::fs::read(file)
+            let pem = KeyFile::open(file)
+                .and_then(|file| file.pem(KeyUse::Authorities))
                 .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-            Certificate::from_pem_bundle(&pem)
+            Certificate::from_pem_bundle(&pem.unwrap_or_default())
                 .ok()
                 .filter(|all| !all.is_empty())
-                .ok_or_else(|| format!("{} has no certificate in PEM", file.display()))
+                .ok_or_else(|| format!("{} has no certificate", file.display()))
         };
         Ok(Self {
             timeout,

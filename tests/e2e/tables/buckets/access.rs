@@ -15,7 +15,7 @@ const KEY_VARIABLES: [&str; 3] = [
     "AWS_SESSION_TOKEN",
 ];
 
-fn set_keys(job: &mut Job, keys: &[String; 3]) {
+pub(super) fn set_keys(job: &mut Job, keys: &[String; 3]) {
     KEY_VARIABLES
         .iter()
         .zip(keys)
@@ -23,7 +23,12 @@ fn set_keys(job: &mut Job, keys: &[String; 3]) {
 }
 
 /// Returns keys for one prefix of `lake`, with which puts must also meet a condition.
-fn keys_for(server: &S3Server, prefix: &str, actions: &[&str], condition: &Value) -> [String; 3] {
+pub(super) fn keys_for(
+    server: &S3Server,
+    prefix: &str,
+    actions: &[&str],
+    condition: &Value,
+) -> [String; 3] {
     let allow = |actions: &[&str], path: &str, condition| json!({"Effect": "Allow", "Action": actions, "Resource": [format!("arn:aws:s3:::lake{path}")], "Condition": condition});
     let (objects, listed) = (
         format!("/{prefix}/*"),

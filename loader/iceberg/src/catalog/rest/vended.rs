@@ -54,6 +54,24 @@ impl VendedKeys {
     }
 }
 
+/// The address in a catalog's answer is often one that only its own network knows, so the job's stays in effect.
+pub(super) fn warn_of_other_endpoint(loaded: &Response, used: Option<&str>) {
+    static WARNING: std::sync::Once = std::sync::Once::new();
+    let Ok(Delegation { config, scoped }) = loaded.parsed() else {
+        return;
+    };
+    let mut configs = config
+        .into_iter()
+        .chain(scoped.into_iter().flatten().map(|one| one.config));
+    let used = used.unwrap_or("Amazon S3").trim_end_matches('/');
+    if let Some(named) = configs
+        .find_map(|mut config| config.remove("s3.endpoint"))
+        .filter(|named| named.trim_end_matches('/') != used)
+    {
+        WARNING.call_once(|| tracing::warn!("the catalog names the endpoint {named}, but this job uses {used}; if they differ, set `s3.endpoint`"));
+    }
+}
+
 /// Returns the keys with the longest prefix that covers the location, and the time to renew them.
 fn keys_in(loaded: &Response, location: &str) -> Result<(Arc<AwsCredential>, Instant)> {
     let Delegation { config, scoped } = loaded.parsed()?;

@@ -7,10 +7,12 @@ use loader_dataset::manifest::{FileKind, Manifest, TablePin};
 use loader_dataset::plan::Plan;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::evolution::{FittedColumns, fit};
+use loader_iceberg::io::manifest_name;
 use loader_iceberg::schema::{Field, Schema, Type};
 use loader_rows::columns::ColumnType;
 use loader_rows::partitioner::OwnerRules;
 use loader_store::Operation;
+use uuid::Uuid;
 
 use super::context::IcebergContext;
 use super::follower::{TableChange, TableFollower, TableState};
@@ -129,23 +131,26 @@ pub(super) async fn check(
         Some(_) => Some(follower.open().await?),
         None => follower.open_if_any().await?,
     };
-    let Some(state) = state else {
-        return Ok(format!("the first load creates {}", follower.name()));
+    let location = match (&state, &follower.config.location) {
+        (Some(state), _) => Some(state.metadata().location.clone()),
+        // Such a catalog gives keys only for a table that exists.
+        _ if follower.config.vended_credentials => None,
+        (None, None) if at.place.is_in_bucket() => follower.entry.default_location().await?,
+        (None, named) => named.clone(),
     };
-    if let Some(bucket) = at.place.store.as_bucket() {
-        let (_, directory) = follower.io.locate(&follower.data_directory(&state)).await?;
-        match bucket.probe(&directory).await {
-            Err(
-                error @ loader_store::Error::Bucket {
-                    operation: Operation::List | Operation::Delete,
-                    ..
-                },
-            ) if error.is_denial() => {
-                tracing::warn!(%error, "`maintain` cannot delete the table's unused files");
-            }
-            probed => drop(probed?),
-        }
+    if let Some(location) = &location {
+        probe(&follower, location).await?;
     }
+    let Some(state) = state else {
+        let is_unknown =
+            location.is_none() && at.place.is_in_bucket() && follower.config.has_rest_catalog();
+        let doubt = if is_unknown {
+            ", whose location cannot be checked before that"
+        } else {
+            ""
+        };
+        return Ok(format!("the first load creates {}{doubt}", follower.name()));
+    };
     let mut change = FitColumns::new(context, plan, at.newest)?;
     change.may_replace = change.earlier.is_empty() && !at.place.is_in_bucket();
     context
@@ -158,6 +163,34 @@ pub(super) async fn check(
         false => "gets new columns with the next load",
     };
     Ok(format!("{} {columns}", follower.name()))
+}
+
+/// Writes and deletes a key with the name of a manifest, and one with that of a data file.
+async fn probe(follower: &TableFollower, location: &str) -> Result<(), Error> {
+    let (store, root) = follower.io.locate(location).await?;
+    let Some(bucket) = store.as_bucket() else {
+        return Ok(());
+    };
+    for (directory, name) in [
+        ("metadata", manifest_name(Uuid::new_v4())),
+        ("data", format!("{}.parquet", Uuid::new_v4())),
+    ] {
+        match bucket.probe(&root.join(directory), &name).await {
+            Err(
+                error @ loader_store::Error::Bucket {
+                    operation: Operation::List | Operation::Delete,
+                    ..
+                },
+            ) if error.is_denial() => {
+                bucket
+                    .probe_upload(&root.join(directory).join(&name))
+                    .await?;
+                tracing::warn!(%error, "`maintain` cannot delete the table's unused files");
+            }
+            probed => drop(probed?),
+        }
+    }
+    Ok(())
 }
 
 fn in_iceberg(schema: &TableSchema, field_ids: &[i32]) -> Result<Schema, Error> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_client::SecretSource;
-use broker_registry::client::http_client;
+
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_if_any;
@@ -188,6 +188,9 @@ impl IcebergContext {
             dataset,
             pinned: pin.cloned(),
             is_original: OnceCell::new(),
+            dataset_as_named: job
+                .map(|job| job.output.dataset.clone())
+                .unwrap_or_default(),
             home,
             access,
             entry,
@@ -262,6 +265,8 @@ impl IcebergContext {
             let connector = iceberg.tls.clone().unwrap_or_default().connector().await;
             tls = Some(connector.map_err(|error| config(format!("`[iceberg]`: {error}")))?);
         }
+        let direct = broker_client::http_client_builder(tls.as_ref())?.no_proxy();
+        let client = loader_iceberg::catalog::http_client(direct, iceberg.proxy.as_deref())?;
         let settings = RestSettings {
             url: address.clone(),
             warehouse: iceberg.warehouse.clone(),
@@ -276,10 +281,7 @@ impl IcebergContext {
             wants_keys: iceberg.vended_credentials,
             timeout: iceberg.timeout.as_duration(),
         };
-        Ok(Catalog::Rest(Arc::new(RestCatalog::new(
-            http_client(tls.as_ref())?,
-            settings,
-        ))))
+        Ok(Catalog::Rest(Arc::new(RestCatalog::new(client, settings))))
     }
 }
 

@@ -7,6 +7,7 @@ use loader_iceberg::catalog::CommitOutcome;
 use loader_iceberg::commit::NewTable;
 use loader_iceberg::partition::PartitionField;
 use loader_iceberg::schema::Schema;
+use loader_store::s3::spelled_like;
 
 use super::current_position::CurrentPosition;
 use super::follower::TableFollower;
@@ -58,7 +59,13 @@ impl TableFollower {
         for location in may_choose
             .then(String::new)
             .into_iter()
-            .chain([table_store.uri(&path)])
+            .chain([spelled_like(
+                table_store.uri(&path),
+                self.config
+                    .location
+                    .as_ref()
+                    .unwrap_or(&self.dataset_as_named),
+            )])
         {
             let table = NewTable::new(
                 location,

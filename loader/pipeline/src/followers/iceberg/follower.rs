@@ -46,6 +46,8 @@ pub(crate) struct TableFollower {
     pub(super) dataset: Uuid,
     /// The table's location, unless the job or a catalog chooses another.
     pub(super) home: StorePath,
+    /// The job's `output.dataset`, whose scheme a new table gets.
+    pub(super) dataset_as_named: String,
     /// The table that the dataset's runs belong to; `None` before the first.
     pub(crate) pinned: Option<TablePin>,
     /// False for a copy of the dataset on another file system.
@@ -333,7 +335,7 @@ impl TableFollower {
             );
             return Err(refused(
                 problem,
-                "choose another `iceberg.table`, or drop that table",
+                "choose another `iceberg.table`; if this is that dataset, restore its .logferry/dataset.json",
             ));
         }
         match positions.pop() {

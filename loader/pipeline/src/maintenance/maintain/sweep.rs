@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 use loader_dataset::commit::run_log::list_directories;
 use loader_dataset::failpoint;
 use loader_iceberg::commit::Commit;
-use loader_iceberg::io::{OWN_PREFIX, path_of};
+use loader_iceberg::io::{is_own_name, path_of};
 use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
 use loader_store::{Entry, Operation, StorePath};
 
@@ -170,7 +170,7 @@ impl Candidates {
             .locate(&state.metadata().uri("metadata"))
             .await?;
         let mut manifests = list_if_any(&*store, &metadata).await?;
-        manifests.retain(|entry| entry.name().starts_with(OWN_PREFIX));
+        manifests.retain(|entry| is_own_name(entry.name()));
         self.groups.push((None, uris(manifests)));
         Ok(())
     }

@@ -2,13 +2,16 @@
 
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
+use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
 use loader_dataset::commit::run_log::finished;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::layout::StagingLayout;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{Manifest, TablePin};
 use loader_dataset::plan::Plan;
 use loader_dataset::{DatasetLocation, failpoint};
+use loader_iceberg::io::OWN_PREFIX;
+use uuid::Uuid;
 
 use super::{Driver, Load};
 use crate::error::{Error, Exit, refused};
@@ -33,6 +36,32 @@ pub(super) struct PlannedRun {
     pub(super) newest: Option<Manifest>,
 }
 
+/// Returns the id by which a table knows a dataset that has lost its `dataset.json`.
+pub(super) fn former_uuid(
+    place: &DatasetLocation,
+    pin: &TablePin,
+    may_create: bool,
+) -> Result<Uuid, Error> {
+    let remedy = match pin
+        .data
+        .as_deref()
+        .and_then(|path| path.rsplit_once(OWN_PREFIX)?.1.parse().ok())
+    {
+        Some(uuid) if may_create => return Ok(uuid),
+        Some(_) => {
+            "remove any lifecycle rule that expires objects; then run `logferry load JOB --create`, which writes it again, and `logferry verify JOB`"
+        }
+        None => "restore that file from a backup",
+    };
+    Err(refused(
+        format!(
+            "{} is missing, but the dataset has runs",
+            place.store.uri(&place.layout.dataset())
+        ),
+        remedy,
+    ))
+}
+
 impl Load {
     pub(super) async fn open_or_create_dataset(
         &self,
@@ -44,12 +73,18 @@ impl Load {
             make_directories(place).await?;
             return Ok(dataset);
         }
-        if !self.create {
+        let table = latest_if_any(place).await?.and_then(|run| run.table);
+        if !self.create && table.is_none() {
             return Err(Error::NoDataset {
                 location: self.location.clone(),
             });
         }
-        Ok(self.new_dataset(session, client).await?.make(place).await?)
+        let former = table
+            .map(|pin| former_uuid(place, &pin, self.create))
+            .transpose()?;
+        let mut dataset = self.new_dataset(session, client).await?;
+        dataset.uuid = former.unwrap_or(dataset.uuid);
+        Ok(dataset.make(place).await?)
     }
 
     /// Builds the contents of `dataset.json`, inferring columns if the job declares none.

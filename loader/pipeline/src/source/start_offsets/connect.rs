@@ -36,7 +36,7 @@ const MAX_CONCURRENT_LOGS: usize = 4;
 const DEFAULT_LOGS: &str = "logs";
 
 /// The start of the default name of a connector's consumer group.
-const GROUP_PREFIX: &str = "connect-";
+pub(super) const GROUP_PREFIX: &str = "connect-";
 
 /// The maximum number of positions that a refusal lists.
 const MAX_LISTED: usize = 200;
@@ -67,9 +67,12 @@ pub(super) async fn offsets(
     topic: &TopicName,
     partitions: &[i32],
 ) -> Result<StartOffsets, Error> {
-    let stores = crate::job::clients::stores(job, loader_store::Patience::default());
+    let stores = crate::job::clients::stores(
+        job,
+        loader_store::Patience::new(job.engine.store_patience.as_duration()),
+    );
     let (store, root) = stores.open(location).await?;
-    if store.stat(&root).await?.is_none() {
+    if store.as_bucket().is_none() && store.stat(&root).await?.is_none() {
         return Err(refused(
             format!("{} does not exist", store.uri(&root)),
             format!("{REMEDY_DIRECTORIES}; {NEW_TOPIC}"),
@@ -402,7 +405,7 @@ fn is_within(uri: &str, directory: &StorePath) -> bool {
 }
 
 /// Visits every file below a directory, which may be missing. Hidden entries are skipped, as readers skip them.
-async fn walk(
+pub(super) async fn walk(
     store: &dyn Store,
     root: StorePath,
     mut visit: impl FnMut(&Entry) + Send,

@@ -1,0 +1,17 @@
+#!/bin/bash
+# Makes stores with keytool in the working directory, from ca.pem and the certificates and keys of `broker` and `alice`.
+set -euo pipefail
+tool() { keytool -J-XX:TieredStopAtLevel=1 -noprompt "$@"; }
+copy() { tool -importkeystore -srckeystore "$1.pfx" -srcalias "$1" -srcstorepass store-s3cret -deststorepass store-s3cret -destkeystore "${@:2}"; }
+for name in broker alice; do
+  openssl pkcs12 -export -name $name -in $name.pem -inkey $name.key -certfile ca.pem -passout pass:store-s3cret -out $name.pfx
+  copy $name $name.jks -deststoretype JKS -destkeypass key-s3cret
+done
+copy alice alice.p12
+copy alice java8.p12 -J-Dkeystore.pkcs12.legacy
+cp alice.p12 both.p12
+copy broker both.p12
+tool -importcert -file ca.pem -storepass trust-s3cret -keystore trust.jks -storetype JKS
+tool -importcert -file ca.pem -storepass trust-s3cret -keystore trust.p12 -J-Dkeystore.pkcs12.legacy
+openssl pkcs8 -topk8 -in alice.key -passout pass:key-s3cret -out aes.key
+openssl pkcs8 -topk8 -in alice.key -passout pass:key-s3cret -v1 PBE-SHA1-3DES | cat - alice.pem >encrypted.pem
