@@ -34,9 +34,12 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = Job::open(&self.job).map(|job| job.without_patience());
+        let job = Job::open(&self.job);
         if self.limits.are_set() {
-            return self.limits.judge(job.map(|job| job.session())).await;
+            return self
+                .limits
+                .judge(job.map(|job| job.without_patience().session()))
+                .await;
         }
         let job = job?;
         out::reports(job.status(), (self.json, None), |location, status| {

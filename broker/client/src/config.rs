@@ -104,6 +104,12 @@ impl ClientConfig {
             ));
         }
         for address in &self.bootstrap {
+            if self.tls.is_none() && address.to_uppercase().contains("SSL://") {
+                return Err(invalid(
+                    "bootstrap",
+                    &format!("{address:?} needs `tls`, or a `security.protocol` with SSL"),
+                ));
+            }
             if split_address(address).is_none() {
                 return Err(invalid(
                     "bootstrap",

@@ -36,7 +36,8 @@ const SECURITY: [&str; 7] = [
     "enable.ssl.",
 ];
 /// The starts of the further ones that are honoured, or that only tune.
-const KNOWN: &str = "security.protocol ssl.truststore. ssl.keystore. ssl.key. ssl.ca. ssl.certificate. ssl.endpoint. ssl.protocol \
+const KNOWN: &str = "security.protocol ssl.truststore. ssl.key. ssl.ca. ssl.certificate. ssl.endpoint. ssl.protocol \
+ssl.keystore.location ssl.keystore.password ssl.keystore.type ssl.keystore.key ssl.keystore.certificate. \
 sasl.jaas.config sasl.login.refresh. sasl.login.retry. sasl.login.connect. sasl.login.read. sasl.kerberos.ticket. sasl.kerberos.min. \
 sasl.oauthbearer.method sasl.oauthbearer.extensions sasl.oauthbearer.header. bearer.auth.credentials.source \
 jaas.useKeyTab jaas.useTicketCache jaas.storeKey jaas.renewT jaas.debug jaas.doNotPrompt jaas.refreshKrb5Config \
@@ -85,10 +86,8 @@ impl ClientTables {
         let brokers = file
             .first(&["bootstrap.servers", "metadata.broker.list"])
             .map(|all| Vec::from_iter(all.split([',', ' ']).filter(|one| !one.is_empty())));
-        let (tls, sasl) = (
-            has_tls.then(|| tls(file, "ssl")),
-            has_sasl.then(|| sasl(file)).transpose()?,
-        );
+        let tls = has_tls.then(|| tls(file, "ssl"));
+        let sasl = has_sasl.then(|| sasl(file)).transpose()?;
         let mut values =
             json!({"brokers": brokers, "tls": tls, "sasl": sasl, "registry": registry(file)});
         remove_nulls(&mut values);
@@ -146,7 +145,9 @@ fn refuse_unsupported(file: &Properties) -> Result<()> {
             _ if is_secured && value.contains("${") && file.get("config.providers").is_some() => {
                 "config.providers are not asked, so write the value itself"
             }
-            "ssl.crl.location" => "logferry checks no revocation lists",
+            "ssl.crl.location" | "schema.registry.ssl.crl.location" => {
+                "logferry checks no revocation lists"
+            }
             "jaas.tokenauth" if value == "true" => "delegation tokens are not supported",
             "jaas.ticketCache" => "name the cache in KRB5CCNAME instead",
             _ => continue,
@@ -211,7 +212,14 @@ fn registry_login(file: &Properties) -> Option<(&str, &str)> {
 }
 
 fn login_in(url: &str) -> Option<&str> {
-    Some(url.split_once("://")?.1.split_once('@')?.0)
+    Some(
+        url.split_once("://")?
+            .1
+            .split(',')
+            .next()?
+            .rsplit_once('@')?
+            .0,
+    )
 }
 
 fn registry(file: &Properties) -> Option<Value> {

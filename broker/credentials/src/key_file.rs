@@ -69,9 +69,19 @@ impl<'a> KeyFile<'a> {
         } else {
             Properties::detect(path)?
         };
+        // A client's file without a trust store means the system's. Any other name that selects nothing is a mistake.
+        let is_of_client = matches!(prefix, Some("ssl" | "schema.registry.ssl"));
+        let prefix = prefix.unwrap_or("ssl");
+        if !is_of_client
+            && properties
+                .iter()
+                .any(|file| file.below(prefix).next().is_none())
+        {
+            return Err(format!("it has no key that begins with {prefix}"));
+        }
         Ok(Self {
             path,
-            prefix: prefix.unwrap_or("ssl"),
+            prefix,
             properties,
         })
     }

@@ -92,7 +92,9 @@ impl Properties {
         let mut insert = |key: String, value: String| {
             values.insert(key.trim().to_owned(), value.trim().to_owned());
         };
-        if has_key(&text, &LIBRDKAFKA_KEYS) && !has_key(&text, &["sasl.jaas.config"]) {
+        if has_key(&text, &LIBRDKAFKA_KEYS)
+            && !has_key(&text, &["sasl.jaas.config", "ssl.truststore."])
+        {
             for (key, value) in text
                 .split(['\n', '\r'])
                 .filter_map(|line| line.split_once('='))

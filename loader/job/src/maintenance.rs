@@ -49,7 +49,7 @@ impl Job {
     /// Reads the state of each dataset, of its table and of its source.
     pub fn status(&self) -> Operation<'_, Report<Status>> {
         Operation::new(move |results| async move {
-            let mut datasets = self.datasets(None).await?;
+            let mut datasets = self.without_patience().datasets(None).await?;
             // The store does not know the topics of a shared dataset. If the source is down, the status says so.
             if !self.config.output.dataset.contains(TOPIC)
                 && let Some((_, any)) = datasets.first()
@@ -190,8 +190,8 @@ impl Job {
             return;
         }
         let (Ok(own), Ok(all)) = (
-            in_store(&self.session()).await,
-            in_store(&all.session()).await,
+            in_store(&self.without_patience().session()).await,
+            in_store(&all.without_patience().session()).await,
         ) else {
             return;
         };

@@ -431,16 +431,24 @@ impl Error {
     /// Returns true if the user lacks a right.
     #[must_use]
     pub const fn is_denial(&self) -> bool {
-        matches!(
+        // Amazon's table buckets neither list nor delete.
+        let is_unsupported = matches!(
             self,
-            Self::PermissionDenied { .. }
-                | Self::Bucket {
-                    status: Some(403),
-                    ..
-                }
-// Amazon's table buckets neither list nor delete.
-| Self::Bucket { operation: Operation::List | Operation::Delete, status: Some(405 | 501), .. }
-        )
+            Self::Bucket {
+                operation: Operation::List | Operation::Delete,
+                status: Some(405 | 501),
+                ..
+            }
+        );
+        is_unsupported
+            || matches!(
+                self,
+                Self::PermissionDenied { .. }
+                    | Self::Bucket {
+                        status: Some(403),
+                        ..
+                    }
+            )
     }
 
     /// Returns one line of advice for the operator, shown after `try:`.

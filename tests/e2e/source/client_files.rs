@@ -10,9 +10,6 @@ use test_support::{HttpProxy, Kafka, KafkaOptions, Kdc, Process, wait_until};
 use super::key_stores::Stores;
 use crate::harness::{OurBroker, assert_success, events, files_below, logferry, produce};
 
-/// An unsigned token of `alice` that ends in 2100.
-const TOKEN: &str = "eyJhbGciOiJub25lIn0.eyJzdWIiOiJhbGljZSIsImV4cCI6NDEwMjQ0NDgwMH0.";
-
 fn start_kafka(stores: &Stores, kdc: &Kdc, ports: &[u16]) -> Kafka {
     let module = |name: &str| {
         format!(
@@ -23,7 +20,15 @@ fn start_kafka(stores: &Stores, kdc: &Kdc, ports: &[u16]) -> Kafka {
         "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=\"{}\" principal=\"kafka/localhost\";",
         kdc.keytab("kafka/localhost").display()
     );
+    let keys = format!("file:{}", stores.path("keys.json"));
     let properties = [
+        (
+            "listener.name.sasl_ssl.oauthbearer.sasl.server.callback.handler.class",
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
+        ),
+        ("sasl.oauthbearer.jwks.endpoint.url", &*keys),
+        ("sasl.oauthbearer.expected.audience", "kafka"),
+        ("sasl.oauthbearer.expected.issuer", "test"),
         ("ssl.keystore.location", &*stores.path("broker.pfx")),
         ("ssl.keystore.password", "store-s3cret"),
         ("ssl.truststore.location", &stores.path("trust.jks")),
@@ -53,6 +58,8 @@ fn start_kafka(stores: &Stores, kdc: &Kdc, ports: &[u16]) -> Kafka {
             "--add-scram".to_owned(),
             r#"SCRAM-SHA-512=[name=alice,password=s3cret"\;AB]"#.to_owned(),
         ],
+        jvm: vec![&*format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={keys}").leak()]
+            .leak(),
         ..KafkaOptions::default()
     })
     .unwrap()
@@ -121,6 +128,17 @@ fn assert_serves_all_commands(file: &str, realm: &Path) {
 
 #[test]
 fn the_files_of_java_and_kcat_serve_every_command() {
+    compare_with_their_clients(2);
+}
+
+#[test]
+#[ignore = "further cases: tests/long further"]
+fn long_further_files_of_java_and_kcat() {
+    compare_with_their_clients(1);
+}
+
+/// Takes every `nth` case.
+fn compare_with_their_clients(nth: usize) {
     let (stores, kdc, ports) = (
         Stores::new(),
         Kdc::start().unwrap(),
@@ -129,24 +147,24 @@ fn the_files_of_java_and_kcat_serve_every_command() {
     let kafka = start_kafka(&stores, &kdc, &ports);
     kafka.create_topic("t", 1, 1, &[]).unwrap();
     assert_success(&produce(kafka.bootstrap(), "t", &[], &events(0, 3, 50)));
-    let tokens =
-        HttpProxy::start(
-            |request| match (request.header("authorization"), &request.body[..]) {
-                (Some("Basic YWxpY2U6czNjcmV0"), b"grant_type=client_credentials&scope=kafka") => {
-                    HttpProxy::response(
-                        200,
-                        &format!(r#"{{"access_token": "{TOKEN}", "expires_in": 300}}"#),
-                    )
-                }
-                _ => HttpProxy::response(401, r#"{"error": "invalid_client"}"#),
-            },
-        )
-        .unwrap();
+    let token = fs::read_to_string(stores.path("token")).unwrap();
+    let tokens = HttpProxy::start(move |request| {
+        match (request.header("authorization"), &request.body[..]) {
+            (Some("Basic YWxpY2U6czNjcmV0"), b"grant_type=client_credentials&scope=kafka") => {
+                HttpProxy::response(
+                    200,
+                    &format!(r#"{{"access_token": "{token}", "expires_in": 300}}"#),
+                )
+            }
+            _ => HttpProxy::response(401, r#"{"error": "invalid_client"}"#),
+        }
+    })
+    .unwrap();
     let certificates = fs::read_to_string(stores.path("ca.pem"))
         .unwrap()
         .trim()
         .replace('\n', " \\\n");
-    for case in include_str!("client_files.txt").split("\n\n") {
+    for case in include_str!("client_files.txt").rsplit("\n\n").step_by(nth) {
         let (client, lines) = case.split_once(' ').unwrap();
         let address = format!(
             "localhost:{}",

@@ -43,9 +43,8 @@ impl Stores {
     }
 }
 
-#[test]
-fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
-    let stores = Stores::new();
+/// Returns a broker that demands certificates, and the port on which it does.
+fn start_broker(stores: &Stores) -> (OurBroker, u16) {
     let server = stores.write("server.properties", "ssl.keystore.location=broker.jks\nssl.keystore.password=store-s3cret\nssl.key.password=key-s3cret");
     let tls = format!(
         "{{certificate_file={server:?},key_file={server:?},client_ca_file={:?},client_auth=\"required\"}}",
@@ -55,11 +54,18 @@ fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
     let listeners = format!(
         r#"[{{name="SSL",listen="127.0.0.1:{port}",advertised="localhost:{port}",protocol="ssl"}}]"#
     );
-    let _broker = OurBroker::start_with(&[
+    let broker = OurBroker::start_with(&[
         ("LOGFERRY__BROKER__TLS", &tls),
         ("LOGFERRY__BROKER__LISTENERS", &listeners),
         ("LOGFERRY__BROKER__RELOAD_INTERVAL", "1s"),
     ]);
+    (broker, port)
+}
+
+#[test]
+fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
+    let stores = Stores::new();
+    let (_broker, port) = start_broker(&stores);
     let usual = "security.protocol = SSL \nssl.truststore.location: trust.jks\nssl.keystore.location=alice.p12\nssl.keystore.password=store-s3cret\nlinger.ms=5\n";
     let with_file = |content: &[u8]| {
         let arguments = [
@@ -108,6 +114,7 @@ fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
             "ssl.keystore.location=both.p12",
             r#"the keys ["alice", "broker"]"#,
         ),
+        ("security.protocol=PLAINTEXT", "needs `tls`"),
         ("ssl.keystore.location=cut.jks", "damaged"),
         ("sasl.mechanism=AWS_MSK_IAM", "token_command"),
         (

@@ -15,3 +15,11 @@ tool -importcert -file ca.pem -storepass trust-s3cret -keystore trust.jks -store
 tool -importcert -file ca.pem -storepass trust-s3cret -keystore trust.p12 -J-Dkeystore.pkcs12.legacy
 openssl pkcs8 -topk8 -in alice.key -passout pass:key-s3cret -out aes.key
 openssl pkcs8 -topk8 -in alice.key -passout pass:key-s3cret -v1 PBE-SHA1-3DES | cat - alice.pem >encrypted.pem
+
+# A token of alice that ends in 2100, and the public key that has signed it.
+encode() { basenc --base64url -w0 | tr -d =; }
+openssl genrsa -out issuer.key 2048
+signed=$(printf '{"alg":"RS256","kid":"a"}' | encode).$(printf '{"sub":"alice","iss":"test","aud":"kafka","iat":1,"exp":4102444800}' | encode)
+printf %s.%s "$signed" "$(printf %s "$signed" | openssl dgst -sha256 -sign issuer.key | encode)" >token
+modulus=$(openssl rsa -in issuer.key -noout -modulus | cut -d= -f2 | basenc --base16 -d | encode)
+printf '{"keys":[{"kty":"RSA","kid":"a","e":"AQAB","n":"%s"}]}' "$modulus" >keys.json

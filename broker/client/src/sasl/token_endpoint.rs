@@ -54,11 +54,16 @@ pub(super) async fn fetch(client: &OAuthClient) -> Result<IssuedToken, String> {
             .map_err(unusable)?,
         );
     }
-    let http = http_client_builder(tls.as_ref())
-        .map_err(unusable)?
-        .timeout(TIMEOUT)
-        .build()
-        .map_err(failed)?;
+    let builder = http_client_builder(tls.as_ref()).map_err(unusable)?;
+    // Without TLS, a proxy would see the secret.
+    let http = if tls.is_some() {
+        builder
+    } else {
+        builder.no_proxy()
+    }
+    .timeout(TIMEOUT)
+    .build()
+    .map_err(failed)?;
 
     let [id, secret] = client.login.clone().map(|part| {
         if client.encodes_login {
@@ -79,7 +84,8 @@ pub(super) async fn fetch(client: &OAuthClient) -> Result<IssuedToken, String> {
         .basic_auth(id, Some(&secret))
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let (mut response, mut body) = (request.body(form).send().await.map_err(failed)?, Vec::new());
+    let mut response = request.body(form).send().await.map_err(failed)?;
+    let mut body = Vec::new();
     while body.len() < MAX_BYTES
         && let Some(chunk) = response.chunk().await.map_err(failed)?
     {

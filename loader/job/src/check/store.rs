@@ -62,10 +62,8 @@ pub(super) fn spill_directory(job: &JobConfig) -> Result<CheckResult, Failure> {
     let Err(error) = tempfile::tempfile_in(&directory) else {
         return Ok(CheckResult::Unused);
     };
-    let (problem, remedy) = (
-        format!("cannot write to {}: {error}", directory.display()),
-        "set `engine.spill_dir` or TMPDIR to a directory that this user may write to",
-    );
+    let problem = format!("cannot write to {}: {error}", directory.display());
+    let remedy = "set `engine.spill_dir` or TMPDIR to a directory that this user may write to";
     match loader_store::s3::is_bucket_uri(&job.output.dataset) {
         true => Err(Failure::usage(problem).try_this(remedy)),
         false => Ok(CheckResult::Doubtful(format!(

@@ -15,6 +15,8 @@ static WARNED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 const KEY: &str = "client_config";
 
+const PARTS: [&str; 5] = ["brokers", "tls", "sasl", "registry", "zookeeper_tls"];
+
 /// The tables that take the key, each with the parts of the file that it uses.
 const USERS: [(&str, &[&str]); 6] = [
     ("source", &["brokers", "tls", "sasl", "registry"]),
@@ -48,11 +50,40 @@ pub(super) fn of_properties(path: &Path) -> Result<Option<Value>, Failure> {
         .map_err(Failure::usage)
 }
 
-/// Replaces each `client_config` by those parts of its file that its table lacks.
-pub(super) fn expand(values: &mut Value) -> Result<(), Failure> {
-    USERS
-        .iter()
-        .try_for_each(|(path, parts)| expand_at(values, &Vec::from_iter(path.split('.')), parts))
+/// Replaces each `client_config` by those parts of its file that its table lacks. A path in a later layer, such as a
+/// variable, takes the place of the earlier ones.
+pub(super) fn expand(layers: &mut [&mut Value]) -> Result<(), Failure> {
+    for (path, parts) in USERS {
+        let mut tables = Vec::from_iter(
+            layers
+                .iter_mut()
+                .filter_map(|values| table_at(values, path)),
+        );
+        let last = tables
+            .iter_mut()
+            .filter_map(|table| table.remove(KEY))
+            .fold(None, |_, later| Some(later));
+        if let Some((first, file)) = tables.first_mut().zip(last) {
+            first.insert(KEY.to_owned(), file);
+        }
+        for values in &mut *layers {
+            expand_at(values, &Vec::from_iter(path.split('.')), parts)?;
+        }
+    }
+    Ok(())
+}
+
+fn table_at<'a>(values: &'a mut Value, path: &str) -> Option<&'a mut Dict> {
+    let as_table = |value: &'a mut Value| {
+        if let Value::Dict(_, table) = value {
+            Some(table)
+        } else {
+            None
+        }
+    };
+    path.split('.').try_fold(as_table(values)?, |table, key| {
+        as_table(table.get_mut(key)?)
+    })
 }
 
 fn expand_at(value: &mut Value, path: &[&str], parts: &[&str]) -> Result<(), Failure> {
@@ -80,6 +111,12 @@ fn expand_in(table: &mut Dict, parts: &[&str]) -> Result<(), Failure> {
         Some(tables) => tables,
         None => file::read(path)?,
     };
+    if let Some(other) = found.keys().find(|key| !PARTS.contains(&key.as_str())) {
+        return Err(
+            Failure::usage(format!("{} has the unknown key `{other}`", path.display()))
+                .try_this(format!("use {}", PARTS.join(", "))),
+        );
+    }
     for (part, value) in found
         .into_iter()
         .filter(|(part, _)| parts.contains(&&**part))

@@ -60,9 +60,9 @@ impl Layers {
 
     /// Applies the keys `client_config` of the layers so far.
     pub fn expand_client_files(&mut self) -> Result<(), Failure> {
-        self.0
-            .iter_mut()
-            .try_for_each(|(_, values)| client_file::expand(values))
+        client_file::expand(&mut Vec::from_iter(
+            self.0.iter_mut().map(|(_, values)| values),
+        ))
     }
 
     /// Adds the variables with this prefix whose dotted keys are `wanted`. A single key overrides a whole table.

@@ -294,9 +294,7 @@ impl Load {
         let dataset = match Dataset::read(&place).await? {
             Some(dataset) => dataset,
             None => {
-                if let Some(pin) = newest.and_then(|run| run.table.as_ref()) {
-                    planning::former_uuid(&place, pin, false)?;
-                }
+                Box::pin(planning::former_uuid(&place, false)).await?;
                 self.new_dataset(session, &client).await?
             }
         };

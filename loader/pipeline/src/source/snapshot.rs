@@ -585,11 +585,13 @@ pub(crate) async fn readable_settings(
     }
 }
 
+/// Returns true if the user may not ask, or the cluster lacks the request.
 pub(super) fn is_denied(error: &broker_client::Error) -> bool {
-    matches!(
-        error.code(),
-        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
-    )
+    matches!(error.root(), broker_client::Error::UnsupportedApi { .. })
+        || matches!(
+            error.code(),
+            Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
+        )
 }
 
 /// A partition that has no leader now is left out with its reason; anything else is an error.

@@ -86,7 +86,9 @@ impl Refusal {
             (
                 "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken" | "InvalidTokenId",
                 _,
-            ) => "check the keys; those of `[s3]` come first, then AWS_*, then fs.s3a.*",
+            ) => {
+                "check the keys; those of `[s3]` come first, then AWS_*, then fs.s3a.*, then ~/.aws"
+            }
             ("ExpiredToken", _) => {
                 "renew the session's keys, or use a role, whose keys logferry renews; the next load resumes"
             }
@@ -140,7 +142,7 @@ pub(super) fn classify(
     if let Some(no_keys) = cause::<NoKeys>(error) {
         let remedy = match no_keys {
             NoKeys::Role(..) => {
-                "check the role's name, its trust policy and its external id; the next load resumes"
+                "check the keys, the role's name, its trust policy and its external id; the next load resumes"
             }
             NoKeys::Process(_) => "run that command by hand to see its messages",
         };

@@ -23,11 +23,11 @@ const INSTANCE_PROVIDERS: [&str; 2] = ["IAMInstance", "InstanceProfile"];
 
 const ROLE_PROVIDER: &str = ".AssumedRoleCredentialProvider";
 const INSTEAD: &str =
-    "give keys in `[s3]`, in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in ~/.aws";
+    "give keys in `[s3]`, in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or by `s3.profile`";
 const MAX_CHAINED_ROLES: usize = 8;
 
 impl SettingSources<'_> {
-    /// Blocks to read files. A profile that gives the identity also stands in for the variables of the address.
+    /// Blocks to read files. A profile that gives the identity also fills the gaps in the address.
     pub(super) fn identity(&mut self) -> Result<Identity, String> {
         let source = self.source_identity()?;
         Ok(match self.job.role_arn.clone() {
@@ -117,10 +117,19 @@ impl SettingSources<'_> {
 
     fn adopt_profile(&mut self, name: &str) -> Result<Identity, String> {
         let profiles = Profiles::read(self)?;
+        let stated = self.merged();
         for (variable, value) in [
-            ("AWS_DEFAULT_REGION", profiles.get(name, "region")),
+            (
+                "AWS_DEFAULT_REGION",
+                stated.region.or_else(|| profiles.get(name, "region")),
+            ),
             ("AWS_CA_BUNDLE", profiles.get(name, "ca_bundle")),
-            ("AWS_ENDPOINT_URL", profiles.endpoint(name)),
+            (
+                "AWS_ENDPOINT_URL",
+                profiles
+                    .endpoint(name)
+                    .filter(|_| stated.endpoint.is_none()),
+            ),
         ] {
             if let Some(value) = self.variable(variable).or(value) {
                 self.variables.insert(variable.to_owned(), value);
@@ -137,12 +146,10 @@ impl SettingSources<'_> {
         depth: usize,
     ) -> Result<Identity, String> {
         const EXPORT: &str = "use another with `credential_process = aws configure export-credentials --profile NAME`";
-        let (get, unusable) = (
-            |key| profiles.get(name, key),
-            |why: &str| format!("the profile {name:?} {why}"),
-        );
+        let get = |key| profiles.get(name, key);
+        let unusable = |why: &str| format!("the profile {name:?} {why}");
         let own = keys(
-            &unusable("has an id and a secret that"),
+            &format!("aws_access_key_id and aws_secret_access_key of the profile {name:?}"),
             [
                 "aws_access_key_id",
                 "aws_secret_access_key",

@@ -38,12 +38,12 @@ impl Profiles {
     /// Returns the places of a profile's keys, the strongest first.
     fn sections(&self, profile: &str) -> impl Iterator<Item = (&Ini, String)> {
         let default = (profile == "default").then(|| (&self.config, profile.to_owned()));
-        [
-            (&self.credentials, profile.to_owned()),
-            (&self.config, format!("profile {profile}")),
-        ]
-        .into_iter()
-        .chain(default)
+        let named =
+            ["", "'", "\""].map(|quote| (&self.config, format!("profile {quote}{profile}{quote}")));
+        [(&self.credentials, profile.to_owned())]
+            .into_iter()
+            .chain(named)
+            .chain(default)
     }
 
     pub(super) fn has(&self, profile: &str) -> bool {

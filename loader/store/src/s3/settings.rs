@@ -1,4 +1,4 @@
-//! The address and the encryption for a bucket: from the job's `[s3]`, then `AWS_*`, then a profile, then `fs.s3a.*`.
+//! The address and the encryption for a bucket: from the job's `[s3]`, then `AWS_*`, then `fs.s3a.*`, then a profile.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

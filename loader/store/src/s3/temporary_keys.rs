@@ -152,7 +152,8 @@ async fn run(command: &str) -> Result<IssuedKeys, Cause> {
     if !output.status.success() {
         return Err(output.status.to_string().into());
     }
-    let printed: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let printed: serde_json::Value =
+        serde_json::from_slice(&output.stdout).map_err(|_| "it has printed no JSON")?;
     IssuedKeys::of(|name| printed.get(name)?.as_str())
 }
 

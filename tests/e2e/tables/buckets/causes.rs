@@ -64,6 +64,16 @@ fn a_table_keeps_the_scheme_of_its_job_and_outlives_its_dataset_json() {
         .request("DELETE", "lake/views/.logferry/dataset.json", &[])
         .unwrap();
     assert_check_fails(&fixture.job, "lifecycle rule");
+    assert_eq!(
+        fixture
+            .job
+            .sql(&[], "from job")
+            .output()
+            .unwrap()
+            .status
+            .code(),
+        Some(2)
+    );
     fixture.load_runs(1);
     fixture.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
     fixture.prove("written again");
@@ -86,7 +96,10 @@ fn check_finds_a_forbidden_location_and_one_without_listings_takes_loads() {
             &Value::Null,
         ),
     );
-    assert_check_fails(fixture.add(), "cannot put s3://lake/warehouse/db/t/");
+    assert_check_fails(
+        fixture.add(),
+        "cannot write whole file s3://lake/warehouse/db/t/",
+    );
 
     for (name, value) in server.variables() {
         fixture.job.set(name, &value);

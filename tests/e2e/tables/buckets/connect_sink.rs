@@ -30,7 +30,7 @@ fn a_load_continues_at_the_sinks_group_once_that_covers_its_files() {
                     ])
                     .output()
                     .unwrap(),
-            )
+            );
         };
         let load = || {
             crate::harness::Loaded::from(

@@ -1,4 +1,4 @@
-//! Profiles in `~/.aws`, and roles that MinIO's token service gives out.
+//! Profiles in `~/.aws`, and roles that the server's token service gives out.
 
 use std::fs;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ fn profiles_and_hadoops_role_give_keys_and_address() {
             "[profile role]\nrole_arn = {ROLE}\nsource_profile = process\nservices = own\n[services own]\ns3 =\n  endpoint_url = {url}"
         ),
         format!(
-            "[profile process]\ncredential_process = echo '{{\"AccessKeyId\": \"{id}\", \"SecretAccessKey\": \"{secret}\"}}'"
+            "[profile 'process']\ncredential_process = echo '{{\"AccessKeyId\": \"{id}\", \"SecretAccessKey\": \"{secret}\"}}'"
         ),
         format!(
             "[profile sso]\nsso_session = a\n[profile loop]\nrole_arn = {ROLE}\nsource_profile = loop"
@@ -74,6 +74,12 @@ fn profiles_and_hadoops_role_give_keys_and_address() {
         fixture.load_runs(1);
     }
 
+    assert_hadoops_role_only_reads(fixture, &server);
+}
+
+fn assert_hadoops_role_only_reads(mut fixture: Fixture, server: &S3Server) {
+    let (home, url) = (fixture.job.dir.path().to_owned(), server.url());
+    let (id, secret) = (S3Server::KEY_ID, S3Server::SECRET);
     let provider = "org.apache.hadoop.fs.s3a.auth.AssumedRoleCredentialProvider";
     let read_only = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["s3:GetObject","s3:ListBucket"],"Resource":["arn:aws:s3:::*"]}]}"#;
     let site = [

@@ -7,7 +7,7 @@ use loader_dataset::manifest::{FileKind, Manifest, TablePin};
 use loader_dataset::plan::Plan;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::evolution::{FittedColumns, fit};
-use loader_iceberg::io::manifest_name;
+use loader_iceberg::io::{OWN_PREFIX, manifest_name};
 use loader_iceberg::schema::{Field, Schema, Type};
 use loader_rows::columns::ColumnType;
 use loader_rows::partitioner::OwnerRules;
@@ -171,20 +171,20 @@ async fn probe(follower: &TableFollower, location: &str) -> Result<(), Error> {
     let Some(bucket) = store.as_bucket() else {
         return Ok(());
     };
+    let data = format!("data/{OWN_PREFIX}{}", follower.dataset);
     for (directory, name) in [
         ("metadata", manifest_name(Uuid::new_v4())),
-        ("data", format!("{}.parquet", Uuid::new_v4())),
+        (&data, format!("{}.parquet", Uuid::new_v4())),
     ] {
-        match bucket.probe(&root.join(directory), &name).await {
+        let directory = root.try_join(directory)?;
+        match bucket.probe(&directory, &name).await {
             Err(
                 error @ loader_store::Error::Bucket {
                     operation: Operation::List | Operation::Delete,
                     ..
                 },
             ) if error.is_denial() => {
-                bucket
-                    .probe_upload(&root.join(directory).join(&name))
-                    .await?;
+                bucket.probe_upload(&directory.join(&name)).await?;
                 tracing::warn!(%error, "`maintain` cannot delete the table's unused files");
             }
             probed => drop(probed?),

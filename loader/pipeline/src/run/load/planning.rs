@@ -2,12 +2,12 @@
 
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
-use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
 use loader_dataset::commit::run_log::finished;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
 use loader_dataset::layout::StagingLayout;
-use loader_dataset::manifest::{Manifest, TablePin};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::io::OWN_PREFIX;
@@ -37,17 +37,23 @@ pub(super) struct PlannedRun {
 }
 
 /// Returns the id by which a table knows a dataset that has lost its `dataset.json`.
-pub(super) fn former_uuid(
+pub(super) async fn former_uuid(
     place: &DatasetLocation,
-    pin: &TablePin,
     may_create: bool,
-) -> Result<Uuid, Error> {
+) -> Result<Option<Uuid>, Error> {
+    let Some(pin) = latest_manifest(place).await.ok().and_then(|run| run?.table) else {
+        return Ok(None);
+    };
+    // Another load may have created the dataset just now.
+    if Dataset::read(place).await?.is_some() {
+        return Ok(None);
+    }
     let remedy = match pin
         .data
         .as_deref()
         .and_then(|path| path.rsplit_once(OWN_PREFIX)?.1.parse().ok())
     {
-        Some(uuid) if may_create => return Ok(uuid),
+        Some(uuid) if may_create => return Ok(Some(uuid)),
         Some(_) => {
             "remove any lifecycle rule that expires objects; then run `logferry load JOB --create`, which writes it again, and `logferry verify JOB`"
         }
@@ -73,15 +79,12 @@ impl Load {
             make_directories(place).await?;
             return Ok(dataset);
         }
-        let table = latest_if_any(place).await?.and_then(|run| run.table);
-        if !self.create && table.is_none() {
+        let former = former_uuid(place, self.create).await?;
+        if !self.create {
             return Err(Error::NoDataset {
                 location: self.location.clone(),
             });
         }
-        let former = table
-            .map(|pin| former_uuid(place, &pin, self.create))
-            .transpose()?;
         let mut dataset = self.new_dataset(session, client).await?;
         dataset.uuid = former.unwrap_or(dataset.uuid);
         Ok(dataset.make(place).await?)

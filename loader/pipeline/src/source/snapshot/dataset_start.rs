@@ -35,10 +35,7 @@ pub(super) async fn offsets(
         path.replace(TOPIC, topic.name.as_str())
             .replace(ORIGINAL, original.as_str())
     });
-    let stores = crate::job::clients::stores(
-        job,
-        loader_store::Patience::new(job.engine.store_patience.as_duration()),
-    );
+    let stores = crate::job::clients::stores(job, loader_store::Patience::default());
     let open = async |location: &str| {
         let (store, root) = stores.open(location).await?;
         let place = DatasetLocation {

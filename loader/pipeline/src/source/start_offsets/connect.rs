@@ -67,10 +67,7 @@ pub(super) async fn offsets(
     topic: &TopicName,
     partitions: &[i32],
 ) -> Result<StartOffsets, Error> {
-    let stores = crate::job::clients::stores(
-        job,
-        loader_store::Patience::new(job.engine.store_patience.as_duration()),
-    );
+    let stores = crate::job::clients::stores(job, loader_store::Patience::default());
     let (store, root) = stores.open(location).await?;
     if store.as_bucket().is_none() && store.stat(&root).await?.is_none() {
         return Err(refused(

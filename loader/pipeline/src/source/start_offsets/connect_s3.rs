@@ -91,10 +91,7 @@ async fn newest_files(
 ) -> Result<StartOffsets, Error> {
     let mut newest = StartOffsets::new();
     if loader_store::s3::is_bucket_uri(location) {
-        let stores = crate::job::clients::stores(
-            job,
-            Patience::new(job.engine.store_patience.as_duration()),
-        );
+        let stores = crate::job::clients::stores(job, Patience::default());
         let (store, root) = stores.open(location).await?;
         walk(&*store, root.join(topic.as_str()), |file| {
             if let Some((partition, first)) = partition_and_offset(topic, file.name()) {
