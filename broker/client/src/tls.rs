@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_credentials::{KeyFile, KeyUse};
+use broker_credentials::{HostCheck, KeyFile, KeyUse};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -65,6 +65,8 @@ pub enum TlsFault {
     Closed,
     /// Anything else; see the cause.
     Other,
+    /// The broker's certificate is X.509 version 1.
+    OldCertificate,
 }
 
 impl fmt::Display for TlsFault {
@@ -80,6 +82,9 @@ impl fmt::Display for TlsFault {
             Self::NotTls => "the peer does not speak TLS",
             Self::Closed => "the connection was closed during the TLS handshake",
             Self::Other => "the TLS handshake failed",
+            Self::OldCertificate => {
+                "the broker's certificate is X.509 version 1, which cannot be verified"
+            }
         })
     }
 }
@@ -92,19 +97,24 @@ impl TlsFault {
                 "renew the broker's certificate, or correct this machine's clock"
             }
             Self::Untrusted => {
-                "set tls.ca_file to the certificate of the CA that signed the broker's certificate"
+                "set tls.ca_file to the certificate of the CA that signed the broker's certificate; in a file \
+                 of properties, that is ssl.truststore.location"
             }
             Self::WrongName => {
                 "use a host name from the broker's certificate, including in its advertised address, or \
                  issue a certificate for this host name"
             }
             Self::ClientCertificate => {
-                "set tls.certificate_file and tls.key_file to a certificate that the broker accepts"
+                "set tls.certificate_file and tls.key_file to a certificate that the broker accepts; in a file \
+                 of properties, that is ssl.keystore.location"
             }
             Self::NotTls => "use the address of the broker's TLS listener, or leave out tls",
             Self::Closed => {
                 "check that the broker is running and that this is its TLS listener; for a plaintext listener, \
                  leave out tls"
+            }
+            Self::OldCertificate => {
+                "sign it again: add -extfile <(echo subjectAltName=DNS:HOST) to `openssl x509 -req`"
             }
             Self::Other => "see the cause; both sides need a TLS version and a cipher in common",
         }
@@ -139,6 +149,9 @@ impl TlsFault {
             Found::NotValidForName | Found::NotValidForNameContext { .. }
         ) {
             Self::WrongName
+        } else if matches!(error, Found::Other(cause) if cause.to_string() == "UnsupportedCertVersion")
+        {
+            Self::OldCertificate
         } else {
             Self::Other
         }
@@ -205,11 +218,11 @@ fn files(config: &TlsConfig) -> Vec<PathBuf> {
 
 fn read(config: &TlsConfig) -> Result<Certificates> {
     let mut roots = RootCertStore::empty();
-    let checks_host_name = config
+    let host_check = config
         .ca_file
         .as_deref()
         .and_then(|file| KeyFile::open(file).ok())
-        .is_none_or(|file| file.checks_host_name());
+        .map_or(HostCheck::AlternativeNames, |file| file.host_check());
     match config.ca_file.as_deref().zip(authorities(config)?) {
         Some((path, certificates)) => {
             for certificate in certificates {
@@ -229,14 +242,14 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
         }
     }
     let provider = Arc::new(ring::default_provider());
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider))
+    let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
         .build()
         .map_err(|error| invalid("tls.ca_file", format!("cannot be used: {error}")))?;
     match (&config.certificate_file, &config.key_file) {
         (None, None) => Ok(Certificates {
             verifier,
             own: None,
-            checks_host_name,
+            host_check,
         }),
         (Some(certificate_file), Some(key_file)) => {
             let chain = certificates(
@@ -249,11 +262,11 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
             let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| {
                 unusable("tls.key_file", key_file, &pem_fault(&error, "private key"))
             })?;
-            CertifiedKey::from_der(chain, key, &provider)
+            own_certificate(chain, key)
                 .map(|own| Certificates {
                     verifier,
                     own: Some(Arc::new(own)),
-                    checks_host_name,
+                    host_check,
                 })
                 .map_err(|error| unusable("tls.certificate_file", certificate_file, &error))
         }
@@ -265,6 +278,27 @@ fn read(config: &TlsConfig) -> Result<Certificates> {
             "tls.certificate_file",
             "is required when tls.key_file is set".to_owned(),
         )),
+    }
+}
+
+/// Leaves it to the broker to judge the certificate, because Kafka accepts X.509 version 1 and the library does not.
+fn own_certificate(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> std::result::Result<CertifiedKey, RustlsError> {
+    let own = CertifiedKey::new(
+        chain,
+        ring::default_provider()
+            .key_provider
+            .load_private_key(key)?,
+    );
+    match own.keys_match() {
+        Err(RustlsError::InvalidCertificate(fault))
+            if TlsFault::of_certificate(&fault) == TlsFault::OldCertificate =>
+        {
+            Ok(own)
+        }
+        verdict => verdict.map(|()| own),
     }
 }
 

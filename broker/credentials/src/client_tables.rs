@@ -110,6 +110,9 @@ fn remove_nulls(value: &mut Value) {
 }
 
 fn is_ignored(key: &str, value: &str) -> bool {
+    if let Some(("consumer" | "producer" | "admin", key)) = key.split_once('.') {
+        return concerns_security(key);
+    }
     let key = key.trim_start_matches("schema.registry.");
     let mut read = [
         MECHANISM,
@@ -130,12 +133,16 @@ fn is_ignored(key: &str, value: &str) -> bool {
     let is_known = read.any(|keys| keys.contains(&key))
         || KNOWN.split(' ').any(|start| key.starts_with(start))
         || KNOWN_CLASSES.iter().any(|end| value.ends_with(end));
-    SECURITY.iter().any(|start| key.starts_with(start)) && !is_default && !is_known
+    concerns_security(key) && !is_default && !is_known
+}
+
+fn concerns_security(key: &str) -> bool {
+    SECURITY.iter().any(|start| key.starts_with(start))
 }
 
 fn refuse_unsupported(file: &Properties) -> Result<()> {
     for (key, value) in file.values.iter().filter(|(_, value)| !value.is_empty()) {
-        let is_secured = SECURITY.iter().any(|start| key.starts_with(start));
+        let is_secured = concerns_security(key);
         let remedy = match &**key {
             _ if is_secured
                 && (value == "AWS_MSK_IAM" || value.starts_with("software.amazon.msk.")) =>
@@ -164,6 +171,11 @@ fn tls(file: &Properties, prefix: &str) -> Value {
 }
 
 fn sasl(file: &Properties) -> Result<Value> {
+    if file.first(MECHANISM).is_none() && file.first(PASSWORD).is_some() {
+        return Err(
+            "it has a password but no sasl.mechanism, such as PLAIN or SCRAM-SHA-512".to_owned(),
+        );
+    }
     let mechanism = file.first(MECHANISM).unwrap_or("GSSAPI").to_uppercase();
     Ok(match &*mechanism {
         "PLAIN" | "SCRAM-SHA-256" | "SCRAM-SHA-512" => {

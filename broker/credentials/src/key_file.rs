@@ -52,6 +52,18 @@ impl KeyUse {
     }
 }
 
+/// What a server's host name is compared with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HostCheck {
+    /// The certificate's `subjectAltName`.
+    AlternativeNames,
+    /// The same, or the common name if there is none, as Kafka's clients do.
+    AlsoCommonName,
+    /// Nothing.
+    Off,
+}
+
 /// A file of PEM, JKS or PKCS#12, or of properties that name one with its password.
 #[expect(missing_debug_implementations, reason = "it holds passwords")]
 pub struct KeyFile<'a> {
@@ -117,15 +129,17 @@ impl<'a> KeyFile<'a> {
         Some(self.properties.as_ref()?.locate(path))
     }
 
-    /// Returns false if the properties turn the comparison of the server's name with its certificate off.
+    /// Returns how a client with these authorities checks the server's name.
     #[must_use]
-    pub fn checks_host_name(&self) -> bool {
+    pub fn host_check(&self) -> HostCheck {
         let key = format!("{}.endpoint.identification.algorithm", self.prefix);
-        let algorithm = self
-            .properties
-            .as_ref()
-            .and_then(|file| file.values.get(&key));
-        algorithm.is_none_or(|name| !name.is_empty() && !name.eq_ignore_ascii_case("none"))
+        match self.properties.as_ref().map(|file| file.values.get(&key)) {
+            None => HostCheck::AlternativeNames,
+            Some(Some(name)) if name.is_empty() || name.eq_ignore_ascii_case("none") => {
+                HostCheck::Off
+            }
+            Some(_) => HostCheck::AlsoCommonName,
+        }
     }
 
     /// Returns `None` if the properties name nothing for this use.
@@ -134,6 +148,12 @@ impl<'a> KeyFile<'a> {
             return self.decode(&read_file(self.path)?, used).map(Some);
         }
         if let Some(path) = self.location(used) {
+            if path.is_relative() && matches!(path.try_exists(), Ok(false)) {
+                return Err(format!(
+                    "{} is neither beside it nor in the working directory; give the whole path",
+                    path.display()
+                ));
+            }
             let pem = read_file_or_directory(&path).and_then(|bytes| self.decode(&bytes, used));
             return pem
                 .map(Some)

@@ -13,6 +13,7 @@
 )]
 
 mod client_tables;
+mod common_name;
 mod decryption;
 mod jaas;
 mod jks;
@@ -23,7 +24,8 @@ mod properties;
 mod store;
 
 pub use self::client_tables::{ClientTables, referenced_secret};
-pub use self::key_file::{KeyFile, KeyUse};
+pub use self::common_name::has_only_common_name;
+pub use self::key_file::{HostCheck, KeyFile, KeyUse};
 pub use self::oauth::OAuthClient;
 pub use self::properties::{Properties, split_reference};
 

@@ -19,10 +19,7 @@ pub(super) struct Stores {
 impl Stores {
     pub(super) fn new() -> Self {
         let dir = TempDir::new().unwrap();
-        let authority = Authority::new(dir.path(), "stores").unwrap();
-        authority.host("broker", &["localhost"]).unwrap();
-        authority.client("alice").unwrap();
-        let folder = dir.path().join("stores");
+        let folder = dir.path().to_owned();
         assert_success(
             &Command::new("bash")
                 .args(["-c", include_str!("key_stores.sh")])
@@ -93,9 +90,9 @@ fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
         from_windows.encode_utf16().flat_map(u16::to_le_bytes),
     ))
     .expect(0);
-    with("ssl.cipher.suites=A")
+    with("ssl.cipher.suites=A\nconsumer.sasl.mechanism=PLAIN")
         .expect(0)
-        .warns(&["no effect: ssl.cipher.suites"]);
+        .warns(&["no effect: consumer.sasl.mechanism", "ssl.cipher.suites"]);
     stores.write(
         "cut.jks",
         &fs::read(stores.path("alice.jks")).unwrap()[..300],
@@ -117,6 +114,11 @@ fn stores_serve_broker_and_client_are_reloaded_and_their_faults_are_named() {
         ("security.protocol=PLAINTEXT", "needs `tls`"),
         ("ssl.keystore.location=cut.jks", "damaged"),
         ("sasl.mechanism=AWS_MSK_IAM", "token_command"),
+        ("ssl.keystore.location=a.jks", "neither beside it"),
+        (
+            "security.protocol=SASL_SSL\nsasl.password=s3cret",
+            "no sasl.mechanism",
+        ),
         (
             "sasl.jaas.config=M required password=\"s3cret\"",
             "sasl.jaas.config must be",

@@ -162,7 +162,7 @@ mod tests {
         let tokens = TokenCache::new(TokenSource::File(file.path().to_owned()));
         for token in ["first", "second"] {
             std::fs::write(&file, format!("{token}\n")).unwrap();
-            assert_eq!(tokens.current().await.unwrap().expose(), token);
+            assert_eq!(tokens.current().await.unwrap().value.expose(), token);
             tokio::time::advance(REUSE).await;
         }
     }

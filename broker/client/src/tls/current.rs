@@ -1,7 +1,8 @@
-//! Gives each handshake the present content of the files. The library's own verifier makes all checks.
+//! Gives each handshake the present content of the files. The library's own verifier checks the chain.
 
 use std::sync::Arc;
 
+use broker_credentials::{HostCheck, has_only_common_name};
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
@@ -17,7 +18,7 @@ use crate::watched::Watched;
 pub(super) struct Certificates {
     pub(super) verifier: Arc<WebPkiServerVerifier>,
     pub(super) own: Option<Arc<CertifiedKey>>,
-    pub(super) checks_host_name: bool,
+    pub(super) host_check: HostCheck,
 }
 
 #[derive(Debug)]
@@ -53,14 +54,19 @@ impl ServerCertVerifier for CurrentCertificates {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let current = self.get();
+        let is_name_accepted = || {
+            current.host_check == HostCheck::Off
+                || (current.host_check == HostCheck::AlsoCommonName
+                    && matches!(name, ServerName::DnsName(host) if has_only_common_name(own, host.as_ref())))
+        };
         match current
             .verifier
             .verify_server_cert(own, chain, name, ocsp, now)
         {
             // The library compares the name after it has verified the chain.
             Err(Error::InvalidCertificate(fault))
-                if !current.checks_host_name
-                    && TlsFault::of_certificate(&fault) == TlsFault::WrongName =>
+                if TlsFault::of_certificate(&fault) == TlsFault::WrongName
+                    && is_name_accepted() =>
             {
                 Ok(ServerCertVerified::assertion())
             }

@@ -65,6 +65,9 @@ const fn describe(fault: TlsFault) -> &'static str {
             "requires a client certificate, which is missing or was rejected"
         }
         TlsFault::NotTls => "does not speak TLS on this port",
+        TlsFault::OldCertificate => {
+            "has a certificate of X.509 version 1, which cannot be verified"
+        }
         TlsFault::Closed | TlsFault::Other => "fails the TLS handshake",
     }
 }
@@ -92,7 +95,7 @@ impl TlsError {
                 "set zookeeper_tls.certificate_file and key_file to a certificate that ZooKeeper's ssl.trustStore accepts"
             }
             TlsFault::NotTls => "use ZooKeeper's secureClientPort, or leave out zookeeper_tls",
-            TlsFault::Closed | TlsFault::Other => fault.remedy(),
+            TlsFault::OldCertificate | TlsFault::Closed | TlsFault::Other => fault.remedy(),
         }
     }
 }

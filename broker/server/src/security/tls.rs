@@ -211,7 +211,9 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::new(folder.path(), "ours").unwrap();
         let client = authority.client("loader").unwrap();
-        let certificate = certificates(&client.certificate_file).unwrap().remove(0);
+        let certificate = certificates(&client.certificate_file, KeyUse::Chain)
+            .unwrap()
+            .remove(0);
         assert_eq!(subject(&certificate).unwrap(), "CN=loader,O=Test");
         assert_eq!(subject(&CertificateDer::from(vec![0x30, 0x82, 0xff])), None);
     }

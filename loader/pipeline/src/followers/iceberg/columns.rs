@@ -176,7 +176,9 @@ async fn probe(follower: &TableFollower, location: &str) -> Result<(), Error> {
         ("metadata", manifest_name(Uuid::new_v4())),
         (&data, format!("{}.parquet", Uuid::new_v4())),
     ] {
-        let directory = root.try_join(directory)?;
+        let directory = directory
+            .split('/')
+            .fold(root.clone(), |path, name| path.join(name));
         match bucket.probe(&directory, &name).await {
             Err(
                 error @ loader_store::Error::Bucket {

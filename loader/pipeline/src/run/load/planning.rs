@@ -2,7 +2,6 @@
 
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
-use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
 use loader_dataset::commit::run_log::finished;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
