@@ -79,6 +79,7 @@ fn rewrite_node(node: LogicalPlan) -> EngineResult<Transformed<LogicalPlan>> {
         {
             *left = length(left.clone());
             *right = length(right.clone());
+            join.join_constraint = datafusion::common::JoinConstraint::On;
             rewritten.transformed = true;
         }
     }

@@ -65,6 +65,19 @@ fn start_kafka(stores: &Stores, kdc: &Kdc, ports: &[u16]) -> Kafka {
     .unwrap()
 }
 
+fn token_endpoint(token: &str) -> HttpProxy {
+    let response = format!(r#"{{"access_token": "{token}", "expires_in": 300}}"#);
+    HttpProxy::start(
+        move |request| match (request.header("authorization"), &request.body[..]) {
+            (Some("Basic YWxpY2U6czNjcmV0"), b"grant_type=client_credentials&scope=kafka") => {
+                HttpProxy::response(200, &response)
+            }
+            _ => HttpProxy::response(401, r#"{"error": "invalid_client"}"#),
+        },
+    )
+    .unwrap()
+}
+
 #[track_caller]
 fn lines_of(command: &mut Command) -> usize {
     let output = command.output().unwrap();
@@ -128,17 +141,28 @@ fn assert_serves_all_commands(file: &str, realm: &Path) {
 
 #[test]
 fn the_files_of_java_and_kcat_serve_every_command() {
-    compare_with_their_clients(2);
+    compare_with_their_clients(Path::new("kcat"), |case| [1, 3, 5, 6].contains(&case));
 }
 
 #[test]
 #[ignore = "further cases: tests/long further"]
 fn long_further_files_of_java_and_kcat() {
-    compare_with_their_clients(1);
+    // The librdkafka of Debian 12 cannot log in to Kafka 4 with SCRAM.
+    let dir = tempfile::tempdir().unwrap();
+    let install =
+        "create --quiet --yes --override-channels -c conda-forge kafkacat librdkafka=2.13 -p";
+    assert_success(
+        &Command::new("micromamba")
+            .args(install.split(' '))
+            .arg(dir.path().join("conda"))
+            .output()
+            .unwrap(),
+    );
+    compare_with_their_clients(&dir.path().join("conda/bin/kcat"), |_| true);
 }
 
-/// Takes every `nth` case.
-fn compare_with_their_clients(nth: usize) {
+/// Takes the chosen cases of `client_files.txt`, counted from 0.
+fn compare_with_their_clients(kcat: &Path, is_chosen: fn(usize) -> bool) {
     let (stores, kdc, ports) = (
         Stores::new(),
         Kdc::start().unwrap(),
@@ -147,24 +171,13 @@ fn compare_with_their_clients(nth: usize) {
     let kafka = start_kafka(&stores, &kdc, &ports);
     kafka.create_topic("t", 1, 1, &[]).unwrap();
     assert_success(&produce(kafka.bootstrap(), "t", &[], &events(0, 3, 50)));
-    let token = fs::read_to_string(stores.path("token")).unwrap();
-    let tokens = HttpProxy::start(move |request| {
-        match (request.header("authorization"), &request.body[..]) {
-            (Some("Basic YWxpY2U6czNjcmV0"), b"grant_type=client_credentials&scope=kafka") => {
-                HttpProxy::response(
-                    200,
-                    &format!(r#"{{"access_token": "{token}", "expires_in": 300}}"#),
-                )
-            }
-            _ => HttpProxy::response(401, r#"{"error": "invalid_client"}"#),
-        }
-    })
-    .unwrap();
+    let tokens = token_endpoint(&fs::read_to_string(stores.path("token")).unwrap());
     let certificates = fs::read_to_string(stores.path("ca.pem"))
         .unwrap()
         .trim()
         .replace('\n', " \\\n");
-    for case in include_str!("client_files.txt").rsplit("\n\n").step_by(nth) {
+    let cases = include_str!("client_files.txt").split("\n\n").enumerate();
+    for (_, case) in cases.filter(|(number, _)| is_chosen(*number)) {
         let (client, lines) = case.split_once(' ').unwrap();
         let address = format!(
             "localhost:{}",
@@ -181,7 +194,8 @@ fn compare_with_their_clients(nth: usize) {
         );
         let read = if client == "kcat" {
             lines_of(
-                Command::new("kcat")
+                Command::new(kcat)
+                    .env("KRB5CCNAME", stores.path("tickets"))
                     .args(["-C", "-t", "t", "-c", "3", "-F", &file])
                     .env("KRB5_CONFIG", kdc.krb5_conf()),
             )

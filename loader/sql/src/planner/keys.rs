@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use datafusion::arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::DFSchema;
 use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, JoinConstraint};
 use datafusion::error::Result as EngineResult;
 use datafusion::logical_expr::expr::WindowFunctionParams;
 use datafusion::logical_expr::{
@@ -175,6 +175,10 @@ impl TypedPlanner {
                 if are_times {
                     *key = self.sort_key(key.clone());
                 }
+            }
+            // With `using`, the engine takes only columns as keys.
+            if are_times || types.contains(&JSON) {
+                join.join_constraint = JoinConstraint::On;
             }
         }
         Ok(())

@@ -66,18 +66,25 @@ impl Verifier<'_> {
             self.tree(&place.layout.run(run.number)).await?,
             place.run_files(run.number, run.table.as_ref()),
         );
+        let mut is_listed = true;
         for directory in places.data.iter().chain(&places.rejected) {
-            outside.extend(
-                ops::list_below(&*place.store, directory)
-                    .await?
-                    .into_iter()
-                    .map(|file| (file.path, file.len)),
-            );
+            match ops::list_below(&*place.store, directory).await {
+                Err(error) if error.is_denial() => is_listed = false,
+                listed => outside.extend(listed?.into_iter().map(|file| (file.path, file.len))),
+            }
         }
         for file in &run.files {
-            let path = places.outside(self.removals.files.located(run.number, file).stored_path());
+            let Some(path) =
+                places.outside(self.removals.files.located(run.number, file).stored_path())
+            else {
+                continue;
+            };
+            let length = match outside.get(&path) {
+                None if !is_listed => place.store.stat(&path).await?.map(|entry| entry.len),
+                listed => listed.copied(),
+            };
             tree.files
-                .extend(path.and_then(|path| Some((file.path.clone(), *outside.get(&path)?))));
+                .extend(length.map(|length| (file.path.clone(), length)));
         }
         Ok(tree)
     }
