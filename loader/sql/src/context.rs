@@ -37,6 +37,7 @@ use crate::planner::TypedPlanner;
 use crate::short_circuits::{self, PRESERVED_CASES};
 use crate::table::Table;
 use crate::times::TIME_OPERATIONS;
+use crate::times::fine_bounds::FINE_BOUNDS;
 use crate::{expressions, statement};
 
 /// The most names of one statement that are no columns and get another meaning.
@@ -86,6 +87,7 @@ impl Context {
             .with_expr_planners(vec![Arc::<TypedPlanner>::clone(&planner)])
             .with_default_features()
             .with_analyzer_rule(Arc::new(OVERFLOW_CHECKS))
+            .with_analyzer_rule(Arc::new(FINE_BOUNDS))
             .with_analyzer_rule(Arc::new(TIME_OPERATIONS))
             .with_analyzer_rule(Arc::new(INTERVAL_LENGTHS))
             .with_analyzer_rule(Arc::new(PRESERVED_CASES))

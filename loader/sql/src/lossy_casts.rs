@@ -24,11 +24,15 @@ fn preserve_cast(expression: Expr, input: &DFSchema) -> Transformed<Expr> {
             matches!(expression, Expr::TryCast(_)),
         )
     {
-        // The optimiser does not look into a call.
-        let identity = ArrayFunction::new("identity", field.data_type().clone());
-        return Transformed::yes(identity.call([expression], |[values], _| Ok(values)));
+        let own = field.data_type().clone();
+        return Transformed::yes(opaque(expression, own));
     }
     Transformed::no(expression)
+}
+
+/// Wraps a value in a call, into which the optimiser does not look.
+pub(crate) fn opaque(value: Expr, own: DataType) -> Expr {
+    ArrayFunction::new("identity", own).call([value], |[values], _| Ok(values))
 }
 
 fn changes_values(from: &DataType, to: &DataType, may_give_null: bool) -> bool {

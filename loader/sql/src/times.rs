@@ -1,6 +1,7 @@
 //! Reads times and computes with them as Postgres does, where Arrow fails or has no operation.
 
 pub(crate) mod arithmetic;
+pub(crate) mod fine_bounds;
 mod nanos;
 pub(crate) mod reading;
 

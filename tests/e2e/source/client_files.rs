@@ -70,7 +70,10 @@ fn token_endpoint(token: &str) -> HttpProxy {
     HttpProxy::start(
         move |request| match (request.header("authorization"), &request.body[..]) {
             (Some("Basic YWxpY2U6czNjcmV0"), b"grant_type=client_credentials&scope=kafka") => {
-                HttpProxy::response(200, &response)
+                let plain = String::from_utf8(HttpProxy::response(200, &response)).unwrap();
+                plain
+                    .replacen("\r\n", "\r\nContent-Type: application/json\r\n", 1)
+                    .into_bytes()
             }
             _ => HttpProxy::response(401, r#"{"error": "invalid_client"}"#),
         },

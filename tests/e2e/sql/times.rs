@@ -66,6 +66,20 @@ fn text_is_a_time_at_any_depth_and_under_any_name_and_keeps_its_spelling() {
 }
 
 #[test]
+fn constants_keep_all_their_digits_and_parts() {
+    let broker = OurBroker::holding(&[json!({"at": TIMES[0]})]);
+    let statement = "select m < F, F <= m, m = F, m in (F), m between F and F, epoch(- interval '1 day 2 hours')::int \
+                     from (select arrow_cast(_offset, 'Timestamp(Millisecond, None)') m from t)";
+    assert_answers(
+        &broker,
+        &[(
+            &statement.replace('F', "'1970-01-01 00:00:00.0004'"),
+            json!([[true, false, false, false, false, -93_600]]),
+        )],
+    );
+}
+
+#[test]
 fn a_value_that_is_no_time_is_null_and_counted() {
     for odd in [json!("unknown"), json!(7)] {
         let mut records = vec![json!({"at": TIMES[1]}); 30_000];

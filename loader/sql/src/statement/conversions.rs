@@ -273,10 +273,15 @@ fn mark_operands(expression: &mut Expr) {
         Expr::Ceil { expr, .. } | Expr::Floor { expr, .. } if !is_constant(expr) => {
             Number.mark(expr);
         }
+        // Without parentheses, `DataFusion` negates only the first part of '1 day 2 hours'.
         Expr::UnaryOp {
             op: UnaryOperator::Minus,
             expr,
-        } if !is_constant(expr) && !matches!(**expr, Expr::Interval(_)) => {
+        } if matches!(**expr, Expr::Interval(_)) => **expr = Expr::Nested(expr.clone()),
+        Expr::UnaryOp {
+            op: UnaryOperator::Minus,
+            expr,
+        } if !is_constant(expr) => {
             *expression = *expr.clone();
             Number.mark(expression);
             Conversion::Negated.mark(expression);
