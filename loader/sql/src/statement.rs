@@ -222,7 +222,7 @@ mod tests {
     fn only_an_unquoted_bound_is_the_windows() {
         assert_eq!(
             rewritten("select Window_Start, \"window_end\" from t"),
-            "SELECT window_start() AS \"window_start\", \"window_end\" FROM t"
+            "SELECT window_start() as_alias 'window_start' AS \"window_start\", \"window_end\" FROM t"
         );
     }
 
