@@ -406,6 +406,23 @@ impl Error {
         }
     }
 
+    /// Returns true if the principal may not make the request, or the cluster does not have it.
+    #[doc(hidden)]
+    pub fn is_denied(&self) -> bool {
+        use ErrorCode::{
+            ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+        };
+        matches!(self.root(), Self::UnsupportedApi { .. })
+            || matches!(
+                self.code(),
+                Some(
+                    TopicAuthorizationFailed
+                        | GroupAuthorizationFailed
+                        | ClusterAuthorizationFailed
+                )
+            )
+    }
+
     /// The last cause of a timeout, or the error itself.
     pub fn root(&self) -> &Self {
         if let Self::Timeout {

@@ -185,8 +185,7 @@ impl Client {
     pub async fn last_copied_epoch(&self, topic: &TopicName) -> Result<Option<i32>> {
         match self.topic_config(topic, MIRROR_LAST_EPOCH).await {
             Ok(value) => Ok(value.and_then(|value| value.parse().ok())),
-            Err(error) if matches!(error.root(), Error::UnsupportedApi { .. }) => Ok(None),
-            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
+            Err(error) if error.is_denied() => Ok(None),
             Err(error) => Err(error),
         }
     }

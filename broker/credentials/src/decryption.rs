@@ -13,7 +13,7 @@ use crate::Result;
 
 pub(crate) const WRONG_PASSWORD: &str = "its password is wrong";
 pub(crate) const MALFORMED: &str =
-    "it is damaged, or no DER; `keytool -importkeystore` writes a store anew";
+    "it is damaged, or not in DER encoding; `keytool -importkeystore` writes a store anew";
 const NO_PASSWORD: &str = "it needs a password; a file of properties gives it as ssl.truststore.password, ssl.keystore.password or ssl.key.password";
 const MAX_ITERATIONS: i32 = 10_000_000;
 

@@ -33,7 +33,8 @@ pub(crate) fn options(entry: &str) -> Option<Vec<(String, String)>> {
 }
 
 fn tokens(entry: &str) -> Option<Vec<Token>> {
-    let (mut rest, mut tokens) = (entry.chars().peekable(), Vec::new());
+    let mut rest = entry.chars().peekable();
+    let mut tokens = Vec::new();
     while let Some(first) = rest.next() {
         match first {
             '=' => tokens.push(Token::Equals),

@@ -51,7 +51,9 @@ impl<'a> Input<'a> {
         let mut store = Store::default();
         self.0 = self.0.strip_prefix(MAGIC)?;
         for _ in 0..self.number(4)? {
-            let (tag, alias, _time) = (self.number(4)?, self.bytes(2)?, self.number(8)?);
+            let tag = self.number(4)?;
+            let alias = self.bytes(2)?;
+            let _time = self.number(8)?;
             match tag {
                 KEY_TAG => store.keys.push(KeyEntry {
                     alias: String::from_utf8_lossy(alias).into_owned(),

@@ -52,7 +52,7 @@ impl KeyUse {
     }
 }
 
-/// What a server's host name is compared with.
+/// The parts of a certificate that may hold the server's host name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HostCheck {

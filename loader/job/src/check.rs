@@ -96,7 +96,8 @@ impl Job {
     /// Checks the store, the source, the next plan and the tables, and publishes nothing.
     pub fn check(&self, options: CheckOptions) -> Operation<'_, Finding> {
         Operation::new(move |mut findings: Findings<'_>| async move {
-            let (job, session) = (&self.config, self.without_patience().session());
+            let job = &self.config;
+            let session = self.without_patience().session();
             let valid = format!("{} is valid", job.name);
             findings.add("job", Ok(CheckResult::Fine(valid)));
             findings.add("spill", store::spill_directory(job));

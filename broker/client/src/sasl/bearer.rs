@@ -61,16 +61,15 @@ impl TokenCache {
         if let Some((_, token)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return Ok(token.clone());
         }
-        let (mut reuse, mut extensions) = (REUSE, Vec::new());
+        let mut reuse = REUSE;
+        let mut extensions = Vec::new();
         let text = match &self.source {
             TokenSource::File(path) if let Some(client) = OAuthClient::referenced(path)? => {
                 let issued = token_endpoint::fetch(&client).await.map_err(|why| {
                     format!("refers to {}, whose token endpoint {why}", path.display())
                 })?;
-                (reuse, extensions) = (
-                    issued.lifetime().map_or(REUSE, |lifetime| lifetime / 2),
-                    client.extensions,
-                );
+                reuse = issued.lifetime().map_or(REUSE, |lifetime| lifetime / 2);
+                extensions = client.extensions;
                 issued.access_token
             }
             TokenSource::File(path) => read_file(path).await.map_err(|why| {

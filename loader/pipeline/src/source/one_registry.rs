@@ -9,7 +9,7 @@ use broker_client::protocol::TopicName;
 use broker_registry::server::{self, DEFAULT_TOPIC, RegisteredIds};
 use futures::future::BoxFuture;
 
-use super::snapshot::{SourceSnapshot, is_denied};
+use super::snapshot::SourceSnapshot;
 use crate::error::{Error, refused};
 use crate::job::JobConfig;
 
@@ -43,7 +43,7 @@ pub(crate) fn check_one_registry<'a>(
         {
             match ids_of_copy(client, &topic.name, &clusters).await {
                 Ok(ids) => copies.extend(ids.map(|ids| (topic.name, ids))),
-                Err(server::Error::Brokers(error)) if is_denied(&error) => {}
+                Err(server::Error::Brokers(error)) if error.is_denied() => {}
                 Err(error) => {
                     tracing::warn!(topic = %topic.name, %error, "cannot compare the registries");
                 }

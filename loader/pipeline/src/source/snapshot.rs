@@ -407,7 +407,7 @@ impl OffsetLookup<'_> {
     async fn sizes(&self, topic: &TopicName) -> BTreeMap<i32, u64> {
         match self.client.partition_sizes(topic).await {
             Ok(sizes) => sizes,
-            Err(error) if is_denied(&error) => BTreeMap::new(),
+            Err(error) if error.is_denied() => BTreeMap::new(),
             Err(error) => {
                 tracing::warn!(%topic, %error, "log sizes are unknown, so task sizes are estimated");
                 BTreeMap::new()
@@ -580,18 +580,9 @@ pub(crate) async fn readable_settings(
 ) -> Result<Option<Vec<TopicSetting>>, Error> {
     match client.topic_settings(topic).await {
         Ok(settings) => Ok(Some(settings)),
-        Err(error) if is_denied(&error) => Ok(None),
+        Err(error) if error.is_denied() => Ok(None),
         Err(error) => Err(error.into()),
     }
-}
-
-/// Returns true if the user may not ask, or the cluster lacks the request.
-pub(super) fn is_denied(error: &broker_client::Error) -> bool {
-    matches!(error.root(), broker_client::Error::UnsupportedApi { .. })
-        || matches!(
-            error.code(),
-            Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)
-        )
 }
 
 /// A partition that has no leader now is left out with its reason; anything else is an error.

@@ -197,10 +197,8 @@ impl TypedPlanner {
         let unquoted = |value: &Expr, schema| {
             self.convert(Conversion::Text, value.clone(), &Expr::default(), schema)
         };
-        let (mut sought, mut member) = (
-            unquoted(value, schema)?,
-            unquoted(&column, values.schema())?,
-        );
+        let mut sought = unquoted(value, schema)?;
+        let mut member = unquoted(&column, values.schema())?;
         if is_text(&sought, schema)
             && is_text(&member, values.schema())
             && self.are_equal_by_time(&[&sought, &member])

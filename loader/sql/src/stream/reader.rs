@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::TopicName;
 use broker_client::protocol::topic_settings::{MIRROR, MIRROR_GROUP};
 use broker_client::{IsolationLevel, OffsetSpec, TopicMetadata};
@@ -437,12 +436,7 @@ async fn default_idle_policy(
     match is_copy.await {
         Ok(true) => Ok(IdlePolicy::Wait),
         Ok(false) => Ok(IdlePolicy::Clock),
-        Err(error)
-            if matches!(
-                error.code(),
-                Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::GroupAuthorizationFailed)
-            ) =>
-        {
+        Err(error) if error.is_denied() => {
             omissions.observer.warn(&format!(
                 "ACLs hide whether {topic} is a mirror's copy, so only records close its windows; choose with --idle"
             ));
