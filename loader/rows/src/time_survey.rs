@@ -107,6 +107,7 @@ impl TimeSurvey {
                 is_sparse,
                 candidate.depth,
                 candidate.name,
+                candidate.is_of_device(),
                 delay_ms,
             )
         });
@@ -169,6 +170,14 @@ impl TimeCandidate {
                 self.delays_ms.push(timestamp_ms.saturating_sub(time_ms));
             }
         }
+    }
+
+    /// The clock of a user's device is often wrong, so trackers add a corrected time.
+    fn is_of_device(&self) -> bool {
+        let name = self.column.to_lowercase();
+        ["client", "device", "dvce"]
+            .iter()
+            .any(|word| name.starts_with(word))
     }
 
     /// Equal times of two objects, such as an issue and its comment, may differ in later records.
@@ -264,6 +273,10 @@ mod tests {
             (
                 r#"{"cancelled_at":1796043590,"created_at":1796043590}"#,
                 "created_at cancelled_at",
+            ),
+            (
+                r#"{"dvce_created_tstamp":1796043599,"derived_tstamp":1796043590}"#,
+                "derived_tstamp dvce_created_tstamp",
             ),
             (r#"{"ends_at":"2026-11-30T14:00:00Z"}"#, "ends_at?"),
         ] {
