@@ -146,8 +146,7 @@ impl RangeFetch {
     /// data for a range below the log end.
     pub async fn next(&mut self) -> Result<Option<FetchedBatch>> {
         loop {
-            if let Some(batch) = self.chunk.batches.pop_front() {
-                self.position = batch.batch.header().next_offset();
+            if let Some(batch) = self.next_buffered() {
                 return Ok(Some(batch));
             }
             self.position = self.position.max(self.chunk.position);
@@ -175,6 +174,15 @@ impl RangeFetch {
                 None => self.failed = Some(Error::Closed),
             }
         }
+    }
+
+    /// Returns the next batch if the current response has it, so that a caller needs no timer for it.
+    #[doc(hidden)]
+    #[inline]
+    pub fn next_buffered(&mut self) -> Option<FetchedBatch> {
+        let batch = self.chunk.batches.pop_front()?;
+        self.position = batch.batch.header().next_offset();
+        Some(batch)
     }
 
     fn start(&mut self) {

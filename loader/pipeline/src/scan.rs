@@ -30,6 +30,9 @@ pub(crate) mod range;
 /// CPU caches.
 pub(crate) const DRAIN_ROWS: usize = 16 * 1024;
 
+/// Reading the CPU clock costs as much as decoding a record, so the unpacking of a smaller batch counts as decoding.
+const MIN_TIMED_BYTES: usize = 8 << 10;
+
 /// A cluster, and the settings with which its ranges are read.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ScanSource<'a> {
@@ -125,7 +128,9 @@ impl<S: ScanSink> Scan<'_, S> {
     ) -> Result<RangeCounts, Error> {
         let mut reader = RangeReader::new(source, range);
         while let Some((records, wanted)) = reader.next(self.clock.progress).await? {
-            self.clock.lap(Stage::Unpack);
+            if records.size_in_bytes() >= MIN_TIMED_BYTES {
+                self.clock.lap(Stage::Unpack);
+            }
             self.push(
                 (range.topic.as_str(), range.partition),
                 records,
@@ -159,7 +164,6 @@ impl<S: ScanSink> Scan<'_, S> {
             .transform
             .push(topic, partition, &records, wanted.clone())?
         {
-            self.clock.lap(Stage::Decode);
             match self.transform.needed_schema() {
                 Some(id) => {
                     let schema = writer_schema(self.transform.needed_schema_part(), id).await?;
@@ -178,7 +182,9 @@ impl<S: ScanSink> Scan<'_, S> {
         }
         // A large batch is not kept while its rows are written.
         drop(records);
-        self.clock.lap(Stage::Decode);
+        if size >= MIN_TIMED_BYTES {
+            self.clock.lap(Stage::Decode);
+        }
         if oversize.is_some()
             || self.transform.rows_pending() >= DRAIN_ROWS
             || self.transform.bytes_pending() >= self.pending_bytes
@@ -193,6 +199,7 @@ impl<S: ScanSink> Scan<'_, S> {
 
     /// Passes the decoded rows to the sink.
     pub(crate) async fn drain(&mut self) -> Result<(), Error> {
+        self.clock.lap(Stage::Decode);
         let rows = S::drain(&mut self.transform)?;
         self.clock.lap(Stage::Group);
         self.sink.write(rows).await?;

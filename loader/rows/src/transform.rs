@@ -15,6 +15,7 @@ mod coordinates;
 mod error;
 mod groups;
 mod ordered;
+mod pieces;
 mod policy;
 mod prefetch;
 mod reader;
@@ -34,6 +35,7 @@ use broker_avro::framing::SchemaId;
 use broker_protocol::record::{Record, Records};
 use column_stats::{ColumnStats, DecodedRows, record_name};
 use coordinates::clusters;
+use pieces::Piece;
 use reader::RecordReader;
 use serde::{Deserialize, Serialize};
 
@@ -165,7 +167,7 @@ pub struct RecordTransform {
     max_pending_bytes: usize,
     sources: usize,
     topic: Arc<str>,
-    pieces: Vec<PushedBatch>,
+    pieces: Vec<Piece>,
     counts: BTreeMap<(Arc<str>, i32), Counts>,
     /// The records that the filter has left out since they were last taken.
     filtered: u64,
@@ -175,34 +177,11 @@ pub struct RecordTransform {
     audit: ColumnStats,
 }
 
-/// Rows and rejects that one push added.
-#[derive(Debug)]
-struct PushedBatch {
-    topic: Arc<str>,
-    partition: i32,
-    records: Records,
-    rows: Range<usize>,
-}
-
-impl PushedBatch {
-    fn origin(&self) -> groups::RowOrigin {
-        groups::RowOrigin {
-            topic: Arc::clone(&self.topic),
-            partition: self.partition,
-            rows: self.rows.clone(),
-        }
-    }
-
-    fn run(&self) -> (&str, i32, usize) {
-        (&self.topic, self.partition, self.rows.len())
-    }
-}
-
 /// The rows of a drain in input order, including those that the partitioner rejected.
 struct AssignedRows {
     batch: RecordBatch,
     assignment: Assignment,
-    pieces: Vec<PushedBatch>,
+    pieces: Vec<Piece>,
     offsets: ScalarBuffer<i64>,
     rejects: Vec<PendingReject>,
     counts: BTreeMap<(Arc<str>, i32), Counts>,
@@ -420,27 +399,36 @@ impl RecordTransform {
             }
             self.topic = Arc::from(topic);
         }
-        let topic = Arc::clone(&self.topic);
         let bytes = records.size_in_bytes();
         if bytes > MAX_PAYLOAD_BYTES {
             return Err(TransformError::TooLarge {
-                topic,
+                topic: Arc::clone(&self.topic),
                 partition,
                 bytes,
             });
         }
         let first_row = self.reader.values.rows();
         let first_reject = self.rejects.len();
+        let is_continued =
+            |last: &Piece| last.is_continued_by(&self.topic, partition, wanted.start);
+        if !self.pieces.last().is_some_and(is_continued) {
+            self.pieces.pop_if(|last| last.batches.is_empty());
+            self.pieces
+                .push(Piece::new(&self.topic, partition, first_row));
+            self.counts_of(partition);
+        }
         self.pending.payloads += bytes;
         let mut counts = Counts::default();
         let mut left_from = None;
+        let mut are_all_wanted = true;
         for record in records {
             let record = record.map_err(|source| TransformError::Undecodable {
-                topic: Arc::clone(&topic),
+                topic: Arc::clone(&self.topic),
                 partition,
                 source,
             })?;
             if !wanted.contains(&record.offset) {
+                are_all_wanted = false;
                 continue;
             }
             if self.is_full() {
@@ -454,23 +442,24 @@ impl RecordTransform {
                 break;
             }
         }
-        let rows = first_row..self.reader.values.rows();
-        if rows.is_empty() && self.rejects.len() == first_reject {
-            self.pending.payloads -= bytes;
-        } else {
-            let records = records.clone();
-            self.pieces.push(PushedBatch {
-                topic: Arc::clone(&topic),
-                partition,
-                records,
-                rows,
-            });
+        if let Some(piece) = self.pieces.last_mut() {
+            piece.rows.end = self.reader.values.rows();
+            piece.next_offset = (are_all_wanted && left_from.is_none()).then_some(wanted.end);
+            if piece.rows.end == first_row && self.rejects.len() == first_reject {
+                self.pending.payloads -= bytes;
+            } else {
+                piece.batches.push(records.clone());
+            }
         }
-        self.counts
-            .entry((topic, partition))
-            .or_default()
-            .add(&counts);
+        if counts != Counts::default() {
+            self.counts_of(partition).add(&counts);
+        }
         Ok(left_from)
+    }
+
+    fn counts_of(&mut self, partition: i32) -> &mut Counts {
+        let key = (Arc::clone(&self.topic), partition);
+        self.counts.entry(key).or_default()
     }
 
     /// Returns true if the limit is reached and at least one record is pending.
@@ -600,9 +589,8 @@ impl RecordTransform {
 
     fn set_aside(&mut self, offset: i64, reason: String) {
         self.pending.rejects += reason.len() + size_of::<PendingReject>();
-        // The piece being pushed is not in the list yet.
         self.rejects.push(PendingReject {
-            piece: self.pieces.len(),
+            piece: self.pieces.len().saturating_sub(1),
             offset,
             reason,
         });
@@ -633,7 +621,7 @@ impl RecordTransform {
     /// transform is then unusable.
     pub fn drain(&mut self) -> Result<Chunk, TransformError> {
         let decoded = self.take_pending()?;
-        let pieces: Vec<_> = decoded.pieces.iter().map(PushedBatch::origin).collect();
+        let pieces: Vec<_> = decoded.pieces.iter().map(Piece::origin).collect();
         let (mut batch, mut positions) = (decoded.batch, self.file_positions.clone());
         if self.spec.field_ids.is_some() {
             positions.push(batch.num_columns());
@@ -664,6 +652,7 @@ impl RecordTransform {
     /// Completes the pending rows with their coordinates, and assigns them to directories.
     fn take_pending(&mut self) -> Result<AssignedRows, TransformError> {
         let mut columns = self.reader.finish(&self.spec.schema.columns)?;
+        self.pieces.pop_if(|last| last.batches.is_empty());
         let pieces = std::mem::take(&mut self.pieces);
         let offsets = ScalarBuffer::from(take_with_room(&mut self.rows.offsets));
         let timestamps = take_with_room(&mut self.rows.timestamps);
@@ -676,7 +665,7 @@ impl RecordTransform {
             table_rows::reject_overflows(&self.spec.schema, &columns, &timestamps, &mut assignment);
         }
         if self.spec.schema.coordinates {
-            let runs = pieces.iter().map(PushedBatch::run).collect::<Vec<_>>();
+            let runs = pieces.iter().map(Piece::run).collect::<Vec<_>>();
             columns.extend(coordinates(&runs, offsets.clone(), timestamps)?);
         }
         if let Some(keys) = &mut self.rows.keys {
@@ -702,7 +691,7 @@ impl RecordTransform {
                 partitioner: &self.partitioner,
                 columns: &columns,
                 assignment: &assignment,
-                pieces: &Vec::from_iter(pieces.iter().map(PushedBatch::origin)),
+                pieces: &Vec::from_iter(pieces.iter().map(Piece::origin)),
                 offsets: &offsets,
             });
         }
@@ -725,7 +714,7 @@ impl RecordTransform {
     fn reject_outside_window(
         &self,
         assignment: &Assignment,
-        pieces: &[PushedBatch],
+        pieces: &[Piece],
         offsets: &[i64],
         rejects: &mut Vec<PendingReject>,
     ) -> Result<(), TransformError> {
@@ -757,7 +746,7 @@ impl RecordTransform {
     fn count_rows(
         &self,
         assignment: &Assignment,
-        pieces: &[PushedBatch],
+        pieces: &[Piece],
         counts: &mut BTreeMap<(Arc<str>, i32), Counts>,
     ) {
         for piece in pieces {

@@ -16,7 +16,7 @@ use zstd::zstd_safe::{
     DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name, get_frame_content_size,
 };
 
-use super::{Error, Result};
+use super::{Error, Result, small_frames};
 
 /// The compression codec of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -159,6 +159,11 @@ fn zstd(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 
 /// Decompresses `input` into one buffer, of which at most `limit` bytes are ever filled.
 pub(super) fn decompress(compression: Compression, input: &[u8], limit: usize) -> Result<Vec<u8>> {
+    if let Some(plain) =
+        small_frames::decompress(compression, input).filter(|plain| plain.len() <= limit)
+    {
+        return Ok(plain);
+    }
     let guess = input.len().saturating_mul(4);
     let decompressed = match compression {
         // Not every codec reports empty input as truncated.

@@ -25,6 +25,7 @@ mod header;
 mod legacy;
 mod records;
 mod resend;
+mod small_frames;
 #[cfg(test)]
 mod tests;
 

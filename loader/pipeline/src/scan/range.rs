@@ -25,6 +25,9 @@ use crate::untaken::{Kind, Untaken};
 /// A larger batch is fingerprinted at once, so that it is not retained until the next one arrives.
 const MAX_RETAINED_BYTES: usize = 4 << 20;
 
+/// Smaller batches of one response are reported together.
+const MIN_REPORTED_BYTES: u64 = 16 << 10;
+
 /// Walks a range in offset order.
 pub(crate) struct RangeReader<'a> {
     source: ScanSource<'a>,
@@ -35,6 +38,8 @@ pub(crate) struct RangeReader<'a> {
     tally: RangeCounts,
     /// The latest batch with data and its offsets within the range, until its last record is fingerprinted.
     last_data: Option<(KafkaRecordBatch, Range<i64>)>,
+    unreported_offsets: u64,
+    unreported_bytes: u64,
 }
 
 impl<'a> RangeReader<'a> {
@@ -52,6 +57,8 @@ impl<'a> RangeReader<'a> {
             fetch: None,
             tally: RangeCounts::new(range),
             last_data: None,
+            unreported_offsets: 0,
+            unreported_bytes: 0,
         }
     }
 
@@ -61,17 +68,33 @@ impl<'a> RangeReader<'a> {
         &mut self,
         progress: &dyn Progress,
     ) -> Result<Option<(Records, Range<i64>)>, Error> {
-        while let Some(FetchedBatch { batch, kind }) = self.next_batch().await? {
-            let size = u64::try_from(batch.bytes().len()).unwrap_or(u64::MAX);
+        loop {
+            let mut fetched = self.fetch.as_mut().and_then(RangeFetch::next_buffered);
+            if fetched.is_none() {
+                self.report(progress, 1);
+                fetched = Box::pin(self.next_batch()).await?;
+            }
+            let Some(FetchedBatch { batch, kind }) = fetched else {
+                return Ok(None);
+            };
+            self.unreported_bytes += batch.bytes().len() as u64;
             let before = self.tally.position;
-            let taken = self.take(&batch, kind)?;
-            let moved = u64::try_from(self.tally.position - before).unwrap_or(0);
-            progress.advanced(moved, size);
+            let taken = self.take(batch, kind)?;
+            self.unreported_offsets += self.tally.position.abs_diff(before);
+            self.report(progress, MIN_REPORTED_BYTES);
             if taken.is_some() {
                 return Ok(taken);
             }
         }
-        Ok(None)
+    }
+
+    fn report(&mut self, progress: &dyn Progress, min_bytes: u64) {
+        if self.unreported_bytes >= min_bytes {
+            progress.advanced(
+                std::mem::take(&mut self.unreported_offsets),
+                std::mem::take(&mut self.unreported_bytes),
+            );
+        }
     }
 
     /// Fails if the log now ends before the range does. A fetch would wait for new records for ever.
@@ -140,7 +163,7 @@ impl<'a> RangeReader<'a> {
 
     fn take(
         &mut self,
-        batch: &KafkaRecordBatch,
+        batch: KafkaRecordBatch,
         kind: BatchKind,
     ) -> Result<Option<(Records, Range<i64>)>, Error> {
         let header = batch.header();
@@ -150,7 +173,7 @@ impl<'a> RangeReader<'a> {
         let whole = wanted == (header.base_offset..header.next_offset());
         if kind == BatchKind::Control && self.source.isolation == Isolation::ReadCommitted {
             self.tally.last_abort =
-                RecordFingerprint::of_abort_marker(batch).or(self.tally.last_abort);
+                RecordFingerprint::of_abort_marker(&batch).or(self.tally.last_abort);
         }
         if kind != BatchKind::Data && whole {
             let records = u64::try_from(header.records_count).unwrap_or(0);
@@ -158,11 +181,11 @@ impl<'a> RangeReader<'a> {
                 .leave(&wanted, kind, records, header.partition_leader_epoch);
             return Ok(None);
         }
-        let records = records_of(self.range, batch, self.source.max_batch_bytes)?;
+        let records = records_of(self.range, &batch, self.source.max_batch_bytes)?;
         let count = if whole {
             u64::try_from(header.records_count).unwrap_or(0)
         } else {
-            count_in(&records, &wanted).map_err(|error| bad_batch(self.range, batch, error))?
+            count_in(&records, &wanted).map_err(|error| bad_batch(self.range, &batch, error))?
         };
         self.tally
             .leave(&wanted, kind, count, header.partition_leader_epoch);
@@ -176,7 +199,7 @@ impl<'a> RangeReader<'a> {
             {
                 start.insert(RecordFingerprint::of(&first));
             }
-            self.last_data = Some((batch.clone(), wanted.clone()));
+            self.last_data = Some((batch, wanted.clone()));
             if records.size_in_bytes() > MAX_RETAINED_BYTES {
                 self.fingerprint_last_data(&records);
             }

@@ -8,7 +8,7 @@ use arrow_array::{ArrayRef, Int32Array, Int64Array, TimestampMillisecondArray};
 use arrow_buffer::ScalarBuffer;
 use arrow_schema::ArrowError;
 
-use super::PushedBatch;
+use super::Piece;
 
 /// Topic, partition, offset and timestamp columns of runs of rows, each of one topic and partition; the key
 /// follows.
@@ -53,7 +53,7 @@ fn record_timestamps(timestamps: Vec<i64>) -> TimestampMillisecondArray {
 }
 
 /// Builds the column `_cluster`.
-pub(super) fn clusters(pieces: &[PushedBatch], by_topic: &BTreeMap<String, String>) -> ArrayRef {
+pub(super) fn clusters(pieces: &[Piece], by_topic: &BTreeMap<String, String>) -> ArrayRef {
     let mut column = StringBuilder::new();
     for piece in pieces {
         match by_topic.get(&*piece.topic) {

@@ -6,7 +6,7 @@ use arrow_array::builder::BinaryBuilder;
 use arrow_array::{ArrayRef, BooleanArray, RecordBatch};
 use arrow_select::filter::filter_record_batch;
 
-use super::{PushedBatch, RecordTransform, RejectSample, TransformError, rejects};
+use super::{Piece, RecordTransform, RejectSample, TransformError, rejects};
 use crate::partitioner::Assignment;
 
 /// The result of [`RecordTransform::drain_in_order`].
@@ -67,10 +67,10 @@ impl RecordTransform {
     }
 }
 
-fn values_of(pieces: &[PushedBatch], offsets: &[i64], assignment: &Assignment) -> ArrayRef {
+fn values_of(pieces: &[Piece], offsets: &[i64], assignment: &Assignment) -> ArrayRef {
     let mut values = BinaryBuilder::new();
     for piece in pieces {
-        let mut records = piece.records.iter().flatten();
+        let mut records = piece.records().flatten();
         for row in piece
             .rows
             .clone()

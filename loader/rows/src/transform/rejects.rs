@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrow_array::RecordBatch;
 
-use super::{PendingReject, PushedBatch, RejectSample, TransformError};
+use super::{PendingReject, Piece, RejectSample, TransformError};
 use crate::rejected::RejectedBuilder;
 
 /// Rejected records named in a drain's result, for the log.
@@ -12,7 +12,7 @@ const SAMPLES: usize = 10;
 
 /// Copies the rejected records out of their pieces; `rejects` are in input order.
 pub(super) fn collect(
-    pieces: &[PushedBatch],
+    pieces: &[Piece],
     rejects: Vec<PendingReject>,
     withholds_data: bool,
 ) -> Result<(Option<RecordBatch>, Vec<RejectSample>), TransformError> {
@@ -26,10 +26,10 @@ pub(super) fn collect(
         if rejects.peek().is_none_or(|reject| reject.piece != index) {
             continue;
         }
-        let PushedBatch {
+        let Piece {
             topic, partition, ..
         } = piece;
-        for record in &piece.records {
+        for record in piece.records() {
             let record = record.map_err(|source| TransformError::Undecodable {
                 topic: Arc::clone(topic),
                 partition: *partition,
