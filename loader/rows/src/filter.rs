@@ -12,11 +12,12 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::aliases::PathAliases;
-use crate::columns::{is_of_key, with_key};
-use crate::decode::json::{FieldLookup, elements, lookup, string_of};
+use crate::columns::{OPERATION, is_of_key, with_key};
+use crate::decode::json::{FieldLookup, elements, lookup, lookup_unchecked, string_of};
 use crate::decode::{
     Decoder, RecordPart, Refusal, UnusableFormat, ValueFormat, compile_pattern, is_change_field,
 };
+use crate::field_counts::is_within;
 
 /// One test of a field or a header, or else a range of record timestamps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,7 +114,7 @@ struct FieldTest {
 #[derive(Debug)]
 enum Test {
     /// The value is among these, or it is not.
-    Among(HashSet<Vec<u8>>, bool),
+    Among(HashSet<Vec<u8>, foldhash::fast::RandomState>, bool),
     Matches(Regex),
     Exists(bool),
 }
@@ -251,9 +252,30 @@ impl Filter {
         else {
             return Ok(true);
         };
+        // The decoder checks a record that passes. Any other is checked here, so that a bad one is not dropped in silence.
+        if self.keys.is_empty()
+            && let Some(row) = values.render_unchecked(value, |field| self.reads(field))
+            && matches!(self.takes_row(&row), Ok(true))
+        {
+            return Ok(true);
+        }
         let row = values.render_row(value)?;
+        // The decoder refuses a value that is no object.
+        Ok(!row.starts_with('{') || self.takes_row(&row)?)
+    }
+
+    /// Returns true if the result depends on this top-level field.
+    fn reads(&self, field: &str) -> bool {
+        let mut paths = self.values.iter().flat_map(|test| &test.paths);
+        field == OPERATION || paths.any(|path| is_within(path, field))
+    }
+
+    fn takes_row(&self, row: &str) -> Result<bool, Refusal> {
         // A delete often has only the row's key. Without that event, the row would seem to exist for ever.
-        let operation = self.has_changes.then(|| lookup(&row, "_op"));
+        let operation = self
+            .has_changes
+            .then(|| field_at(row, OPERATION))
+            .transpose()?;
         let applies = |test: &&FieldTest| match operation {
             Some(FieldLookup::Found("\"d\"")) if test.tests_deletes => true,
             Some(FieldLookup::Found("\"d\"" | "\"t\"")) => {
@@ -261,9 +283,7 @@ impl Filter {
             }
             _ => true,
         };
-        // The decoder refuses a value that is no object.
-        Ok(!row.trim_start().starts_with('{')
-            || all_hold(self.values.iter().filter(applies), &row)?)
+        all_hold(self.values.iter().filter(applies), row)
     }
 
     /// Tests the conditions on a key, which is given as JSON.
@@ -285,6 +305,14 @@ impl Filter {
     }
 }
 
+fn field_at<'a>(row: &'a str, path: &str) -> Result<FieldLookup<'a>, Refusal> {
+    lookup_unchecked(row, path).map_err(|_| {
+        Refusal::bad(format!(
+            "the filter cannot read the JSON as far as `{path}`"
+        ))
+    })
+}
+
 fn all_hold<'a>(
     tests: impl IntoIterator<Item = &'a FieldTest>,
     row: &str,
@@ -304,7 +332,7 @@ impl FieldTest {
     /// Returns the field's JSON in a row.
     fn value<'a>(&'a self, row: &'a str) -> Result<Option<&'a str>, Refusal> {
         for path in &self.paths {
-            match lookup(row, path) {
+            match field_at(row, path)? {
                 FieldLookup::Found(value) => return Ok(Some(value)),
                 FieldLookup::InList(list) => {
                     return Err(Refusal::bad(format!(

@@ -101,7 +101,7 @@ struct NumberStats {
 #[derive(Debug, Default, Clone)]
 struct FieldStats {
     seen: Vec<(String, ValueStats)>,
-    index: HashMap<String, usize>,
+    index: HashMap<String, usize, RandomState>,
 }
 
 impl Sampler {
@@ -164,7 +164,7 @@ impl Sampler {
             }
             cursor.skip_value(1)
         })?;
-        let distinct: HashSet<_> = members.iter().map(|(key, _)| key).collect();
+        let distinct: HashSet<_, RandomState> = members.iter().map(|(key, _)| key).collect();
         cursor.skip_space();
         match cursor.peek() {
             Some(_) => Err(cursor.fault(FaultKind::Trailing)),

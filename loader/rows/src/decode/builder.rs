@@ -17,6 +17,7 @@ use arrow_schema::{ArrowError, Field, Fields};
 use broker_avro::logical::Unit;
 
 use super::object::{LeftoverCheckpoint, ObjectBuilder, Scratch};
+use super::validity::Validity;
 use super::{Fault, FaultKind};
 use crate::columns::{Column, ColumnType, map_entries, struct_fields};
 use crate::untaken::Kind;
@@ -90,18 +91,7 @@ pub(crate) struct MapBuilder {
 #[derive(Debug)]
 pub(crate) struct StructBuilder {
     fields: Fields,
-    object: ObjectBuilder,
-    /// The last rows, if they are null. The columns get them in one step, because a struct may have thousands.
-    pending_nulls: usize,
-    /// The bytes that each of those will take.
-    null_bytes: usize,
-}
-
-/// The validity of each row. The bitmap is allocated at the first null, and lacks the nulls after the last valid row.
-#[derive(Debug, Default)]
-struct Validity {
-    len: usize,
-    bits: Option<BooleanBufferBuilder>,
+    pub(super) object: ObjectBuilder,
 }
 
 /// Concatenated byte strings.
@@ -109,49 +99,6 @@ struct Validity {
 pub(crate) struct VarBytes {
     offsets: Vec<i32>,
     data: Vec<u8>,
-}
-
-impl Validity {
-    #[inline(always)]
-    fn push_valid(&mut self) {
-        if let Some(bits) = &mut self.bits {
-            append_valid(bits, self.len);
-        }
-        self.len += 1;
-    }
-
-    #[inline(always)]
-    fn push_nulls(&mut self, count: usize) {
-        self.bits.get_or_insert_with(|| all_valid(self.len));
-        self.len += count;
-    }
-
-    fn truncate(&mut self, len: usize) {
-        if let Some(bits) = &mut self.bits {
-            bits.truncate(len);
-        }
-        self.len = self.len.min(len);
-    }
-
-    fn finish(&mut self) -> Option<NullBuffer> {
-        let (len, mut bits) = (std::mem::take(&mut self.len), self.bits.take()?);
-        bits.resize(len);
-        let nulls = NullBuffer::new(bits.finish());
-        (nulls.null_count() > 0).then_some(nulls)
-    }
-}
-
-#[cold]
-fn all_valid(rows: usize) -> BooleanBufferBuilder {
-    let mut bits = BooleanBufferBuilder::new(rows + 1);
-    bits.append_n(rows, true);
-    bits
-}
-
-/// Appends a valid row after `rows` others, of which the bitmap may lack the last nulls.
-fn append_valid(bits: &mut BooleanBufferBuilder, rows: usize) {
-    bits.advance(rows - bits.len());
-    bits.append(true);
 }
 
 impl VarBytes {
@@ -247,25 +194,6 @@ fn push_copies<T: Clone>(values: &mut Vec<T>, value: T, count: usize) {
     match count {
         1 => values.push(value),
         _ => values.resize(values.len() + count, value),
-    }
-}
-
-impl StructBuilder {
-    /// Returns the columns, with all finished rows.
-    #[inline]
-    pub(super) fn object(&mut self) -> &mut ObjectBuilder {
-        if self.pending_nulls > 0 {
-            self.object
-                .push_nulls(std::mem::take(&mut self.pending_nulls));
-        }
-        &mut self.object
-    }
-
-    fn truncate(&mut self, len: usize) {
-        self.pending_nulls = self
-            .pending_nulls
-            .min(len.saturating_sub(self.object.len()));
-        self.object.truncate(len);
     }
 }
 
@@ -404,8 +332,6 @@ impl ColumnBuilder {
                 Values::Struct(Box::new(StructBuilder {
                     fields: struct_fields(fields),
                     object: ObjectBuilder::new(fields, format!("{path}.")),
-                    pending_nulls: 0,
-                    null_bytes: slot_bytes(column_type),
                 }))
             }
             ColumnType::Json => Values::Json(VarBytes::new()),
@@ -468,7 +394,7 @@ impl ColumnBuilder {
     /// Rows finished; a row is finished once it is marked valid or null.
     #[inline]
     pub(crate) const fn len(&self) -> usize {
-        self.validity.len
+        self.validity.len()
     }
 
     /// Ends a row whose value was appended to `values`.
@@ -482,6 +408,16 @@ impl ColumnBuilder {
         self.fill_slots(1);
     }
 
+    /// Appends nulls until the column has `rows` rows. Returns false if it has more.
+    #[inline(always)]
+    pub(super) fn pad_to(&mut self, rows: usize) -> bool {
+        if self.len() < rows {
+            self.push_nulls(rows - self.len());
+        }
+        self.len() == rows
+    }
+
+    #[inline(never)]
     pub(super) fn push_nulls(&mut self, count: usize) {
         self.validity.push_nulls(count);
         self.fill_slots(count);
@@ -507,7 +443,7 @@ impl ColumnBuilder {
                 push_empty(&mut values.offsets, count);
             }
             Values::List(list) => push_empty(&mut list.offsets, count),
-            Values::Struct(nested) => nested.pending_nulls += count,
+            Values::Struct(nested) => nested.object.push_nulls(count),
             Values::Float32(values) => push_zeros(values, count),
             Values::Map(map) => push_empty(&mut map.list.offsets, count),
         }
@@ -548,7 +484,7 @@ impl ColumnBuilder {
                 values.truncate(len);
             }
             Values::List(list) => list.truncate(len),
-            Values::Struct(nested) => nested.truncate(len),
+            Values::Struct(nested) => nested.object.truncate(len),
             Values::Float32(values) => values.truncate(len),
             Values::Map(map) => {
                 map.list.truncate(len);
@@ -578,21 +514,14 @@ impl ColumnBuilder {
             Values::List(list) => list.bytes(),
             Values::Float32(values) => size_of_val(values.as_slice()),
             Values::Map(map) => map.keys.bytes() + map.list.bytes(),
-            Values::Struct(nested) => {
-                nested.object.bytes() + nested.pending_nulls * nested.null_bytes
-            }
+            Values::Struct(nested) => nested.object.bytes(),
         };
-        values
-            + self
-                .validity
-                .bits
-                .as_ref()
-                .map_or(0, |_| self.validity.len / 8)
+        values + self.validity.bytes()
     }
 
     /// Returns the rows as an array and resets the builder.
     pub(crate) fn finish(&mut self) -> Result<ArrayRef, ArrowError> {
-        let rows = self.validity.len;
+        let rows = self.len();
         let nulls = self.validity.finish();
         Ok(match &mut self.values {
             Values::Boolean(values) => Arc::new(BooleanArray::new(values.finish(), nulls)),
@@ -631,7 +560,7 @@ impl ColumnBuilder {
                 Unit::Nanos => Arc::new(primitive::<TimestampNanosecondType>(values, nulls)?),
             },
             Values::Struct(nested) => {
-                let columns = nested.object().finish()?;
+                let columns = nested.object.finish()?;
                 let fields = nested.fields.clone();
                 Arc::new(StructArray::try_new_with_length(
                     fields, columns, nulls, rows,

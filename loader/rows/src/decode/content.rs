@@ -448,6 +448,29 @@ impl<'a> Content<'a> {
 }
 
 impl AvroDatum<'_> {
+    /// Returns an object with the `wanted` fields of a record, and reads no further than the last of them.
+    pub(super) fn fields_as_json(&self, wanted: impl Fn(&str) -> bool) -> Option<String> {
+        let mut from = Reader::new(self.bytes);
+        let id = match &self.schema.get(self.schema.root()).kind {
+            Kind::Union(branches) => *from.choice(branches).ok()?,
+            _ => self.schema.root(),
+        };
+        let fields = self.schema.get(id).kind.fields();
+        let last = fields.iter().rposition(|field| wanted(&field.name))?;
+        let mut json = String::with_capacity(64);
+        for field in fields.get(..=last)? {
+            if wanted(&field.name) {
+                json.push(if json.is_empty() { '{' } else { ',' });
+                quote(&field.name, &mut json);
+                json.push(':');
+                to_json::print(self.schema, field.type_id, &mut from, &mut json).ok()?;
+            } else {
+                to_json::skip(self.schema, field.type_id, &mut from).ok()?;
+            }
+        }
+        Some(json + "}")
+    }
+
     /// Names the schema in a message.
     pub(super) fn label(&self) -> String {
         self.id

@@ -91,9 +91,18 @@ impl<'a> JsonCursor<'a> {
     /// Validates the record's UTF-8, so that strings can later be copied unchanged.
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, Fault> {
         match simdutf8::basic::from_utf8(bytes) {
-            Ok(text) => Ok(Self { text, bytes, at: 0 }),
+            Ok(text) => Ok(Self::of_text(text)),
             Err(_) => Err(FaultKind::Utf8
                 .at(str::from_utf8(bytes).map_or_else(|error| error.valid_up_to(), str::len))),
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn of_text(text: &'a str) -> Self {
+        Self {
+            text,
+            bytes: text.as_bytes(),
+            at: 0,
         }
     }
 
@@ -251,6 +260,8 @@ impl<'a> JsonCursor<'a> {
         replacement: Option<char>,
     ) -> Result<(), Fault> {
         out.clear();
+        // A new buffer would otherwise grow several times.
+        out.reserve(64);
         out.push_str(self.since(start));
         loop {
             let start = self.at;
@@ -431,7 +442,9 @@ impl<'a> JsonCursor<'a> {
                     self.skip_space();
                     self.expect(b':', "`:`")?;
                     self.skip_space();
-                    self.skip_value(depth + 1)?;
+                    if self.plain_string().is_none() && self.plain_integer().is_none() {
+                        self.skip_value(depth + 1)?;
+                    }
                     if !self.more(b'}', "`,` or `}`")? {
                         return Ok(());
                     }
@@ -513,7 +526,14 @@ impl<'a> JsonCursor<'a> {
         Ok(())
     }
 
+    #[inline(always)]
     fn skip_string(&mut self) -> Result<(), Fault> {
+        self.plain_string()
+            .map_or_else(|| self.skip_any_string(), |_| Ok(()))
+    }
+
+    #[inline(never)]
+    fn skip_any_string(&mut self) -> Result<(), Fault> {
         // An empty String does not allocate, and grows only for strings with escapes.
         let mut unescaped = String::new();
         self.lossy_string(&mut unescaped).map(drop)

@@ -6,7 +6,9 @@
 //! ```
 //! Connect's types thus have the same columns through every converter.
 
+mod change_json;
 mod connect;
+mod connect_payload;
 mod converters;
 mod debezium;
 mod mongodb;
@@ -14,6 +16,7 @@ mod placeholders;
 
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::change_json::ChangeColumns;
 use self::connect::ConnectReader;
 pub use self::connect::is_null_payload;
 pub use self::converters::needs_envelope;

@@ -9,8 +9,8 @@
 mod parts;
 mod syntax;
 
-pub(crate) use self::parts::checked;
 pub use self::parts::{FieldLookup, has_key, lookup};
+pub(crate) use self::parts::{checked, lookup_unchecked};
 #[doc(hidden)]
 pub use self::parts::{elements, members, string_of};
 #[doc(hidden)]
@@ -25,7 +25,7 @@ pub use crate::released::JsonDecoder;
 
 /// See [`Decoder::decode_json`](super::Decoder::decode_json).
 pub(super) fn decode(rows: &mut RowBuilder, value: &[u8]) -> Result<u64, Reject> {
-    rows.append(value.len(), |columns, scratch| {
+    rows.append_sparse(value.len(), |columns, scratch| {
         let read = read_object(columns, scratch, value);
         read.map_err(|fault| describe(fault, value, &scratch.path))
     })

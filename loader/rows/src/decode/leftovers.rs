@@ -88,6 +88,8 @@ pub(super) struct LeftoverCounters {
     /// The counter of a field's empty values, by that of its other values.
     empty: HashMap<usize, usize>,
     pub(super) misfit_kinds: MisfitKinds,
+    /// The misfits of the current record, by path.
+    pub(super) misfits: Vec<(String, ValueKind)>,
     /// Counters that the current record hit; they count once the record is known to be good.
     pub(super) hits: Vec<usize>,
 }
@@ -137,13 +139,20 @@ impl LeftoverCounters {
     }
 
     pub(super) fn note_misfit(&mut self, path: &str, json: &str) {
-        let kinds = self.misfit_kinds.entry(path.to_owned()).or_default();
-        *kinds.entry(ValueKind::of(json)).or_default() += 1;
+        self.misfits.push((path.to_owned(), ValueKind::of(json)));
     }
 
     /// Counts the hits of the current record.
     #[inline]
     pub(super) fn count(&mut self, sample: impl Fn() -> String) {
+        while let Some((path, kind)) = self.misfits.pop() {
+            *self
+                .misfit_kinds
+                .entry(path)
+                .or_default()
+                .entry(kind)
+                .or_default() += 1;
+        }
         for hit in &self.hits {
             if let Some(tally) = self.tallies.get_mut(*hit) {
                 tally.count += 1;

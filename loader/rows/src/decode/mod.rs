@@ -31,6 +31,7 @@ mod rows;
 mod scanning;
 pub(crate) mod time;
 pub(crate) mod time_spellings;
+mod validity;
 mod value;
 
 use std::borrow::Cow;
@@ -46,6 +47,7 @@ use jiff::tz::TimeZone;
 
 use self::avro::AvroDecoder;
 use self::content::{Content, ContentReader};
+use self::envelope::ChangeColumns;
 use self::lines::LineDecoder;
 use self::protobuf::ProtobufDecoder;
 use self::rows::RowBuilder;
@@ -134,6 +136,8 @@ pub struct Decoder {
     /// The values for whose column another field had a different one.
     shadowed: Untaken,
     rows: RowBuilder,
+    /// Set if the records are change events in JSON that can be decoded in one pass.
+    changes: Option<ChangeColumns>,
     avro: AvroDecoder,
     protobuf: ProtobufDecoder,
     lines: LineDecoder,
@@ -162,6 +166,9 @@ impl Decoder {
         let mut decoder = Self::with_layout(schema, layout);
         (decoder.format, decoder.contents) = (format.clone(), ContentReader::new(format)?);
         decoder.avro.reader = format.reader()?.map(Arc::new);
+        if format.has_changes() && format.without_envelope().is_json() {
+            decoder.changes = ChangeColumns::find(&decoder.rows.columns);
+        }
         Ok(decoder)
     }
 
@@ -192,6 +199,7 @@ impl Decoder {
             table,
             layout,
             shadowed: Untaken::default(),
+            changes: None,
             avro: AvroDecoder::default(),
             protobuf: ProtobufDecoder::default(),
             lines: LineDecoder::default(),
@@ -326,6 +334,11 @@ impl Decoder {
     #[inline(always)]
     fn decode_as_it_is(&mut self, payload: Payload<'_>) -> Result<u64, Refusal> {
         let (rows, table) = (&mut self.rows, &self.table);
+        if let Some(changes) = self.changes
+            && let Some(unknown_fields) = changes.decode(rows, payload.bytes)
+        {
+            return Ok(unknown_fields);
+        }
         let decoded = match self.contents.read(payload) {
             Ok(Content::Json(text, _)) => json::decode(rows, text),
             Ok(Content::Avro(datum)) => self.avro.decode(datum, table, rows, payload.bytes.len()),
@@ -378,6 +391,25 @@ impl Decoder {
             let name = serde_json::Value::from(name);
             Ok(format!("{{\"{TYPE_FIELD}\":{name}{comma}{members}").into())
         })
+    }
+
+    /// Returns a row's JSON with at least the `wanted` top-level fields, if that is cheaper than [`Self::render_row`]. The
+    /// JSON may be malformed.
+    pub(crate) fn render_unchecked<'a>(
+        &'a mut self,
+        payload: Payload<'a>,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Option<Cow<'a, str>> {
+        self.rows.scratch.start_record(0);
+        match self.contents.read(payload).ok()? {
+            Content::Json(json, _) if !self.json_leniency.has_batches => {
+                simdutf8::basic::from_utf8(json).ok().map(Cow::Borrowed)
+            }
+            Content::Avro(datum) if !wanted(TYPE_FIELD) => {
+                datum.fields_as_json(wanted).map(Cow::Owned)
+            }
+            _ => None,
+        }
     }
 
     fn render_with<'a>(
@@ -461,7 +493,7 @@ impl Decoder {
 
     /// Like [`Self::push_nulls`], with the row's decoded key.
     pub(crate) fn push_tombstone(&mut self) -> Result<u64, Refusal> {
-        let appended = self.rows.append(0, |columns, _| {
+        let appended = self.rows.append_sparse(0, |columns, _| {
             columns.push_nulls(1);
             Ok(())
         });

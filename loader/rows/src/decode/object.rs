@@ -6,10 +6,10 @@ use arrow_array::ArrayRef;
 use arrow_schema::ArrowError;
 use jiff::tz::TimeZone;
 
-use super::builder::ColumnBuilder;
+use super::builder::{ColumnBuilder, slot_bytes};
 use super::expansion::Expansion;
 use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
-use super::plain_members::{FilledFields, Stop};
+use super::plain_members::Stop;
 use super::scanning::QuotedKey;
 use super::value::decode_value;
 use super::{Fault, FaultKind, JsonCursor};
@@ -17,16 +17,22 @@ use crate::columns::{Column, NumberUnit};
 use crate::untaken::Kind;
 
 /// The columns of one object, at the top or inside a struct.
+///
+/// A column gets the nulls for absent fields in one step, before its next value, because an object may have thousands of them.
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder {
     pub(super) fields: Vec<FieldBuilder>,
-    lookup: HashMap<Box<str>, KeyTarget>,
+    lookup: HashMap<Box<str>, KeyTarget, foldhash::fast::RandomState>,
+    /// The positions of the fields that are not nullable.
+    required: Vec<usize>,
     /// The path of the object with a dot; empty at the top.
     prefix: String,
     /// The field that last followed each field; the final entry is for the start of an object. Producers
     /// write keys in a fixed order, so this nearly always predicts the next key.
     follow: Vec<usize>,
     len: usize,
+    /// False if a column may lack the nulls of its last rows.
+    is_padded: bool,
 }
 
 #[derive(Debug)]
@@ -35,6 +41,17 @@ pub(super) struct FieldBuilder {
     pub(super) quoted: QuotedKey,
     pub(super) nullable: bool,
     pub(super) column: ColumnBuilder,
+    /// The bytes that a null takes.
+    null_bytes: usize,
+    /// The position of its key in the last JSON that had it.
+    pub(super) key_at: usize,
+}
+
+/// The fate of a null whose key has no column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum UnknownNulls {
+    Leftover,
+    Ignored,
 }
 
 /// The meaning of a key in one object.
@@ -139,6 +156,7 @@ impl Scratch {
         self.rounded = 0;
         self.rest.text.clear();
         self.counters.hits.clear();
+        self.counters.misfits.clear();
     }
 }
 
@@ -180,12 +198,15 @@ impl ObjectBuilder {
         let lookup = keys.collect();
         let count = fields.len();
         let follow = (1..=count).chain([0]).collect();
+        let required = (0..).zip(columns).filter(|(_, column)| !column.nullable);
         Self {
             fields,
             lookup,
+            required: required.map(|(index, _)| index).collect(),
             prefix,
             follow,
             len: 0,
+            is_padded: true,
         }
     }
 
@@ -197,19 +218,29 @@ impl ObjectBuilder {
         scratch: &mut Scratch,
         depth: usize,
     ) -> Result<(), Fault> {
+        let rest_start = scratch.rest.len();
+        self.read_members(cursor, scratch, depth, UnknownNulls::Leftover)?;
+        self.close_row(cursor, scratch, rest_start)
+    }
+
+    /// Reads an object into the current row, which may get further fields before [`Self::close_row`].
+    pub(super) fn read_members(
+        &mut self,
+        cursor: &mut JsonCursor<'_>,
+        scratch: &mut Scratch,
+        depth: usize,
+        nulls: UnknownNulls,
+    ) -> Result<(), Fault> {
         cursor.enter(depth)?;
         cursor.skip_space();
-        let mut filled = FilledFields {
-            count: 0,
-            last: self.fields.len(),
-        };
+        let mut previous = self.fields.len();
         let rest_start = scratch.rest.len();
         let mut seen: Option<SeenKeys<'_>> = None;
         let mut has_more = !cursor.accept(b'}');
         while has_more {
-            let key = match self.read_plain_members(cursor, &mut filled) {
-                Stop::AtKey => Some((cursor.at(), self.key(cursor, scratch, filled.last)?)),
-                Stop::AfterKey(at) => Some((at, KeyTarget::Column(self.likely_after(filled.last)))),
+            let key = match self.read_plain_members(cursor, &mut previous) {
+                Stop::AtKey => Some((cursor.at(), self.key(cursor, scratch, previous)?)),
+                Stop::AfterKey(at) => Some((at, KeyTarget::Column(self.likely_after(previous)))),
                 Stop::AfterValue => None,
             };
             if let Some((key_at, found)) = key {
@@ -221,8 +252,10 @@ impl ObjectBuilder {
                 match found {
                     KeyTarget::Column(index) => {
                         self.member(index, cursor, scratch, depth, key_at)?;
-                        filled.add(index);
+                        previous = index;
                     }
+                    KeyTarget::Unknown(_)
+                        if nulls == UnknownNulls::Ignored && cursor.accept_all(b"null") => {}
                     KeyTarget::Unknown(counter) => {
                         unknown_member(counter, cursor, scratch, depth)?;
                         let is_checked = depth == 0 && scratch.rest.is_kept;
@@ -237,12 +270,34 @@ impl ObjectBuilder {
             }
             has_more = cursor.more(b'}', "`,` or `}`")?;
         }
-        scratch.rest.close(rest_start, '}');
-        if filled.count < self.fields.len() {
-            self.fill_missing(cursor, scratch)?;
-        }
-        self.len += 1;
         Ok(())
+    }
+
+    /// Ends a row whose other fields are absent, and its leftovers, which begin at `rest_start`.
+    #[inline]
+    pub(super) fn close_row(
+        &mut self,
+        cursor: &JsonCursor<'_>,
+        scratch: &mut Scratch,
+        rest_start: usize,
+    ) -> Result<(), Fault> {
+        let mut required = self
+            .required
+            .iter()
+            .filter_map(|index| self.fields.get(*index));
+        if let Some(missing) = required.find(|field| field.column.len() <= self.len) {
+            scratch.path.push(missing.key.to_string());
+            return Err(FaultKind::Missing.at(cursor.at()));
+        }
+        scratch.rest.close(rest_start, '}');
+        self.len += 1;
+        self.is_padded = false;
+        Ok(())
+    }
+
+    /// Returns the position of the column that reads a key.
+    pub(super) fn position_of(&self, key: &str) -> Option<usize> {
+        self.fields.iter().position(|field| &*field.key == key)
     }
 
     /// Predicts the field whose key follows that of the field `previous`.
@@ -298,8 +353,9 @@ impl ObjectBuilder {
         }
     }
 
+    /// Reads a value into the column at `index`.
     #[inline]
-    fn member(
+    pub(super) fn member(
         &mut self,
         index: usize,
         cursor: &mut JsonCursor<'_>,
@@ -310,7 +366,8 @@ impl ObjectBuilder {
         let Some(field) = self.fields.get_mut(index) else {
             return Ok(());
         };
-        if field.column.len() != self.len {
+        field.key_at = key_at;
+        if !field.column.pad_to(self.len) {
             return Err(FaultKind::DuplicateKey.at(key_at));
         }
         let decoded = decode_value(
@@ -324,22 +381,21 @@ impl ObjectBuilder {
         decoded.inspect_err(|_| scratch.path.push(field.key.to_string()))
     }
 
-    fn fill_missing(
-        &mut self,
-        cursor: &JsonCursor<'_>,
-        scratch: &mut Scratch,
-    ) -> Result<(), Fault> {
-        for field in &mut self.fields {
-            if field.column.len() > self.len {
-                continue;
-            }
-            if !field.nullable {
-                scratch.path.push(field.key.to_string());
-                return Err(FaultKind::Missing.at(cursor.at()));
-            }
-            field.column.push_null();
+    /// Gives every column all rows, for a decoder that appends to each of them.
+    #[inline]
+    pub(super) fn padded(&mut self) -> &mut Self {
+        if !self.is_padded {
+            self.pad();
         }
-        Ok(())
+        self
+    }
+
+    #[inline(never)]
+    fn pad(&mut self) {
+        for field in &mut self.fields {
+            field.column.pad_to(self.len);
+        }
+        self.is_padded = true;
     }
 
     /// Ends a row whose values were appended to every field.
@@ -350,11 +406,9 @@ impl ObjectBuilder {
 
     /// Appends rows of nulls, even to required columns. Either the enclosing rows are null, or the caller has
     /// checked that no column is required.
-    pub(crate) fn push_nulls(&mut self, count: usize) {
-        for field in &mut self.fields {
-            field.column.push_nulls(count);
-        }
+    pub(crate) const fn push_nulls(&mut self, count: usize) {
         self.len += count;
+        self.is_padded = false;
     }
 
     pub(crate) fn truncate(&mut self, len: usize) {
@@ -365,7 +419,10 @@ impl ObjectBuilder {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.fields.iter().map(|field| field.column.bytes()).sum()
+        let when_padded = |field: &FieldBuilder| {
+            field.column.bytes() + self.len.saturating_sub(field.column.len()) * field.null_bytes
+        };
+        self.fields.iter().map(when_padded).sum()
     }
 
     pub(crate) const fn len(&self) -> usize {
@@ -373,6 +430,7 @@ impl ObjectBuilder {
     }
 
     pub(crate) fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
+        self.pad();
         self.len = 0;
         self.fields
             .iter_mut()
@@ -389,6 +447,8 @@ impl FieldBuilder {
             quoted: QuotedKey::new(&key),
             key,
             nullable: column.nullable,
+            null_bytes: slot_bytes(&column.column_type),
+            key_at: 0,
             column: ColumnBuilder::at(&column.column_type, &path),
         }
     }

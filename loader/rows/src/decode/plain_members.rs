@@ -8,20 +8,6 @@ use super::JsonCursor;
 use super::builder::Values;
 use super::object::{FieldBuilder, ObjectBuilder};
 
-/// The fields that have a value in the current row.
-pub(super) struct FilledFields {
-    pub(super) count: usize,
-    /// The index of the one that was filled last; at first, the number of fields.
-    pub(super) last: usize,
-}
-
-impl FilledFields {
-    #[inline(always)]
-    pub(super) const fn add(&mut self, index: usize) {
-        (self.count, self.last) = (self.count + 1, index);
-    }
-}
-
 /// The place at which the general decoder continues.
 pub(super) enum Stop {
     AtKey,
@@ -31,17 +17,17 @@ pub(super) enum Stop {
 }
 
 impl ObjectBuilder {
-    /// Reads any number of consecutive plain members.
+    /// Reads any number of consecutive plain members. `previous` is the field before them, and then the last of them.
     #[inline(never)]
     pub(super) fn read_plain_members(
         &mut self,
         cursor: &mut JsonCursor<'_>,
-        filled: &mut FilledFields,
+        previous: &mut usize,
     ) -> Stop {
         // The copy stays in registers.
         let (mut ahead, row) = (cursor.clone(), self.len());
         loop {
-            let (index, key_at) = (self.likely_after(filled.last), ahead.at());
+            let (index, key_at) = (self.likely_after(*previous), ahead.at());
             let likely = self.fields.get_mut(index);
             let Some(field) = likely.filter(|field| ahead.accept_key(&field.quoted)) else {
                 cursor.seek(key_at);
@@ -49,11 +35,12 @@ impl ObjectBuilder {
                 return Stop::AtKey;
             };
             let key_end = ahead.at();
-            if field.column.len() != row || read_plain_value(field, &mut ahead).is_none() {
+            field.key_at = key_at;
+            if !field.column.pad_to(row) || read_plain_value(field, &mut ahead).is_none() {
                 cursor.seek(key_end);
                 return Stop::AfterKey(key_at);
             }
-            filled.add(index);
+            *previous = index;
             if !ahead.accept_separator(b',') {
                 cursor.seek(ahead.at());
                 return Stop::AfterValue;

@@ -15,7 +15,7 @@ const KEPT_TEXT_BYTES: usize = 1 << 20;
 /// The builders of a schema's columns and of its rest column.
 #[derive(Debug)]
 pub(super) struct RowBuilder {
-    columns: ObjectBuilder,
+    pub(super) columns: ObjectBuilder,
     rest: Option<ColumnBuilder>,
     /// The bytes that each row takes, even one of nulls.
     pub(super) row_bytes: usize,
@@ -58,11 +58,7 @@ impl RowBuilder {
     /// Sets the key of the next row.
     pub(super) fn set_key(&mut self, json: &str) {
         if self.key.is_none() {
-            let position = self
-                .columns
-                .fields
-                .iter()
-                .position(|field| &*field.key == KEY_FIELD);
+            let position = self.columns.position_of(KEY_FIELD);
             self.key = position.map(|position| (position, String::new()));
         }
         if let Some((_, key)) = &mut self.key {
@@ -73,6 +69,7 @@ impl RowBuilder {
     /// Replaces the null that the value has left in the key's column.
     #[cold]
     fn fill_key(&mut self) -> Result<(), String> {
+        let row = self.len() - 1;
         let Some((field, json)) = self
             .key
             .as_ref()
@@ -83,7 +80,8 @@ impl RowBuilder {
         let scratch = &mut self.scratch;
         scratch.rest.text.pop();
         let (leftover, unknown_fields) = (scratch.rest.len(), scratch.unknown_fields);
-        field.column.truncate(field.column.len() - 1);
+        field.column.truncate(row);
+        field.column.pad_to(row);
 
         // A conversion would make equal keys of different ones.
         let coerces = std::mem::take(&mut scratch.coerces);
@@ -96,7 +94,7 @@ impl RowBuilder {
         let lacks_field = self.has_whole_keys
             && match &mut field.column.values {
                 Values::Struct(inner) => json::members(json.as_bytes())
-                    .is_some_and(|members| members.len() < inner.object().fields.len()),
+                    .is_some_and(|members| members.len() < inner.object.fields.len()),
                 _ => false,
             };
         if self.has_exact_keys
@@ -116,6 +114,17 @@ impl RowBuilder {
     /// instead, or the row [exceeds the reserved memory](Self::exceeds_reserved), removes whatever it has filled.
     #[inline]
     pub(super) fn append(
+        &mut self,
+        record_bytes: usize,
+        read: impl FnOnce(&mut ObjectBuilder, &mut Scratch) -> Result<(), String>,
+    ) -> Result<u64, Reject> {
+        self.columns.padded();
+        self.append_sparse(record_bytes, read)
+    }
+
+    /// Like [`Self::append`] for a `read` that pads the columns to which it appends.
+    #[inline]
+    pub(super) fn append_sparse(
         &mut self,
         record_bytes: usize,
         read: impl FnOnce(&mut ObjectBuilder, &mut Scratch) -> Result<(), String>,

@@ -32,6 +32,28 @@ pub(super) fn plain_end(bytes: &[u8], mut at: usize) -> usize {
     at + plain.min(rest.len())
 }
 
+/// Returns the position of the opening quote where `text` first stands in quotes. Unlike a general search, it needs no set-up.
+pub(super) fn find_quoted(bytes: &[u8], text: &[u8]) -> Option<usize> {
+    let is_at = |at: usize| matches!(bytes.get(at..at + text.len() + 2), Some([b'"', inner @ .., b'"']) if inner == text);
+    let equal = |at: usize, byte: u8| {
+        Some(u8x16::from_array(*bytes.get(at..)?.first_chunk()?).simd_eq(u8x16::splat(byte)))
+    };
+    let mut start = 0;
+    while let Some(closing) = equal(start + text.len() + 1, b'"') {
+        let mut candidates =
+            (equal(start, b'"')? & equal(start + 1, *text.first()?)? & closing).to_bitmask();
+        while candidates != 0 {
+            let at = start + candidates.trailing_zeros() as usize;
+            if is_at(at) {
+                return Some(at);
+            }
+            candidates &= candidates - 1;
+        }
+        start += 16;
+    }
+    (start..bytes.len()).find(|at| is_at(*at))
+}
+
 /// Returns the value of the decimal digits that `bytes` begin with, modulo 2^64, and their number.
 #[inline(always)]
 pub(super) fn leading_digits(bytes: &[u8]) -> (u64, usize) {

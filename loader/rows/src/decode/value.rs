@@ -212,7 +212,7 @@ fn decode_strictly(
             if cursor.peek() != Some(b'{') {
                 return Err(cursor.mismatch(at, "an object"));
             }
-            nested.object().decode(cursor, scratch, depth)?;
+            nested.object.decode(cursor, scratch, depth)?;
         }
         Values::Float32(values) => values.push(float32(cursor, scratch, at)?),
         Values::TimeMs(values) => {

@@ -51,7 +51,7 @@ impl Survey<'_> {
         for (path, evidence) in self
             .paths
             .iter_mut()
-            .filter(|(path, _)| part_of(path) == part)
+            .filter(|(path, evidence)| part_of(path) == part && !evidence.is_key)
         {
             let is_found = |other: &String| matches!(lookup(json, other), FieldLookup::Found(_));
             evidence.has_other_name |= evidence.aliases.iter().any(is_found);

@@ -350,9 +350,11 @@ fn uncommon(
     scratch: &mut Scratch,
 ) -> DatumResult {
     match (op, values) {
-        (Op::Record(op), Values::Struct(inner)) => record(op, inner.object(), from, scratch)?,
+        (Op::Record(op), Values::Struct(inner)) => {
+            record(op, inner.object.padded(), from, scratch)?;
+        }
         (Op::Member(target), Values::Struct(inner)) => {
-            branch(target, inner.object(), from, scratch)?;
+            branch(target, inner.object.padded(), from, scratch)?;
         }
         (Op::Array(op), Values::List(list)) => array(op, list, from, scratch)?,
         (Op::Map(op), Values::Map(entries)) => map(op, entries, from, scratch)?,
@@ -400,7 +402,8 @@ fn uncommon(
         }
         (Op::Duration, Values::Struct(inner)) => {
             for (field, part) in inner
-                .object()
+                .object
+                .padded()
                 .fields
                 .iter_mut()
                 .zip(duration_parts(from.fixed(12)?))
@@ -408,7 +411,7 @@ fn uncommon(
                 integer(part.into(), &mut field.column.values, scratch)?;
                 field.column.mark_valid();
             }
-            inner.object().end_row();
+            inner.object.end_row();
         }
         (Op::Refuse(why), _) => return Err(DatumError::Misfit(Arc::clone(why))),
         _ => return Err(other_column()),

@@ -3,24 +3,23 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use broker_avro::binary::{put_bytes, put_items, put_long};
-use broker_avro::schema::{Field, Kind, Schema, SchemaText, TypeId, short_name};
+use broker_avro::schema::{Schema, SchemaText, short_name};
 use broker_schema::json_schema::JsonSchema;
 use serde_json::{Value, json};
 
-use super::converters::{
-    CONNECT_TIME, connect_schema, map_entries, protobuf_decimal, protobuf_time,
-};
+use super::connect_payload::{encode, encode_in_order};
+use super::converters::{CONNECT_TIME, connect_schema};
 use super::debezium::VARIABLE_DECIMAL;
+use crate::decode::JsonCursor;
 use crate::decode::content::{AvroDatum, Content, ProtobufMessage, RowSchema};
-use crate::decode::json::{checked, elements, members, string_of};
+use crate::decode::json::{checked, members};
 
 /// The text of all schemas that a reader keeps.
 const MAX_KEPT_BYTES: usize = 4 << 20;
 /// The number of a registry's schemas that a reader keeps.
 const MAX_TRANSLATIONS: usize = 64;
+
+const UNKNOWN_SCHEMA: &str = "the record's schema is unknown";
 
 /// A registry's schema, and the same in Avro or the reason that it is not Connect's.
 type Translation = (RowSchema, Result<Arc<Schema>, String>);
@@ -30,12 +29,17 @@ pub(super) struct ConnectReader {
     /// By their text in the records.
     schemas: HashMap<Box<str>, Result<Arc<Schema>, String>>,
     kept_bytes: usize,
+    /// The last record's schema, and that record up to its payload.
+    last: Option<(Arc<Schema>, Vec<u8>)>,
     translations: Vec<Translation>,
     datum: Vec<u8>,
 }
 
 /// Returns the schema and the payload if the JSON is the converter's object.
 pub(super) fn split(json: &[u8]) -> Option<(&str, &str)> {
+    if matches!(json, [b'{', b'"', first, ..] if !b"sp\\".contains(first)) {
+        return None;
+    }
     let (schema, payload) = match &members(json)?[..] {
         [(one, schema), (other, payload)] | [(other, payload), (one, schema)]
             if one == "schema" && other == "payload" =>
@@ -61,6 +65,25 @@ pub fn is_null_payload(json: &[u8]) -> bool {
 impl ConnectReader {
     /// JSON without the converter's object stays as it is, because `schemas.enable` may change within a topic.
     pub(super) fn open<'a>(&'a mut self, json: &'a [u8]) -> Result<Content<'a>, String> {
+        if self.encode_like_last(json).is_none() {
+            return self.open_any(json);
+        }
+        let (schema, _) = self.last.as_ref().ok_or(UNKNOWN_SCHEMA)?;
+        Ok(Content::Avro(AvroDatum {
+            id: None,
+            schema,
+            bytes: &self.datum,
+        }))
+    }
+
+    /// Encodes the payload of a record that begins like the last one, so that its schema is only compared.
+    fn encode_like_last(&mut self, json: &[u8]) -> Option<()> {
+        let (schema, start) = self.last.as_ref()?;
+        let payload = json.strip_prefix(start.as_slice())?.strip_suffix(b"}")?;
+        encode_whole(schema, payload, &mut self.datum)
+    }
+
+    fn open_any<'a>(&'a mut self, json: &'a [u8]) -> Result<Content<'a>, String> {
         let (text, payload) = match split(json) {
             None => return Ok(Content::Json(json, None)),
             Some(("null", payload)) => return Ok(Content::Json(payload.as_bytes(), None)),
@@ -78,13 +101,14 @@ impl ConnectReader {
                 connect.and_then(|connect| avro_schema(&connect)),
             );
         }
-        let found = self
-            .schemas
-            .get(text)
-            .ok_or("the record's schema is unknown")?;
+        let found = self.schemas.get(text).ok_or(UNKNOWN_SCHEMA)?;
         let schema = found
             .as_ref()
             .map_err(|why| format!("the record's `schema` is not Connect's: {why}"))?;
+        if text.as_ptr() < payload.as_ptr() {
+            let start = json.get(..payload.as_ptr().addr() - json.as_ptr().addr());
+            self.last = start.map(|start| (Arc::clone(schema), start.to_vec()));
+        }
         as_datum(schema, payload, &mut self.datum)
     }
 
@@ -134,14 +158,24 @@ fn translated(known: &mut Vec<Translation>, source: RowSchema) -> Result<&Arc<Sc
     avro.as_ref().map_err(String::as_str)
 }
 
+/// Replaces `datum` if the bytes are exactly one payload with its fields in order.
+fn encode_whole(schema: &Schema, payload: &[u8], datum: &mut Vec<u8>) -> Option<()> {
+    let mut cursor = JsonCursor::new(payload).ok()?;
+    datum.clear();
+    encode_in_order(schema, schema.root(), &mut cursor, 1, datum)
+        .filter(|()| cursor.peek().is_none())
+}
+
 fn as_datum<'a>(
     schema: &'a Arc<Schema>,
     payload: &str,
     datum: &'a mut Vec<u8>,
 ) -> Result<Content<'a>, String> {
-    datum.clear();
-    encode(schema, schema.root(), payload, datum)
-        .map_err(|why| format!("the `payload` does not fit its `schema`: {why}"))?;
+    if encode_whole(schema, payload.as_bytes(), datum).is_none() {
+        datum.clear();
+        encode(schema, schema.root(), payload, datum)
+            .map_err(|why| format!("the `payload` does not fit its `schema`: {why}"))?;
+    }
     Ok(Content::Avro(AvroDatum {
         id: None,
         schema,
@@ -232,83 +266,4 @@ fn avro_type(connect: &Value, records: &mut usize) -> Result<Value, String> {
     Ok(
         json!({ "type": word, "connect.name": name, "connect.parameters": connect.get("parameters") }),
     )
-}
-
-/// Appends the datum of a valid JSON value.
-fn encode(schema: &Schema, id: TypeId, json: &str, out: &mut Vec<u8>) -> Result<(), String> {
-    let found = schema.get(id);
-    let misfit = || format!("a value does not have the type {found}");
-    // Infinities and NaN are strings.
-    let float = || json.trim_matches('"');
-    match &found.kind {
-        Kind::Union(branches) => {
-            let inner = branches.last().filter(|_| json != "null");
-            put_long(out, inner.is_some().into());
-            return inner.map_or(Ok(()), |inner| encode(schema, *inner, json, out));
-        }
-        Kind::Boolean => out.push(json.parse::<bool>().map_err(|_| misfit())?.into()),
-        Kind::Int | Kind::Long if json.starts_with(['{', '"']) => {
-            let ticks = schema
-                .time_of(id)
-                .and_then(|time| protobuf_time(time, json));
-            put_long(out, ticks.ok_or_else(misfit)?);
-        }
-        Kind::Int => put_long(out, json.parse::<i32>().map_err(|_| misfit())?.into()),
-        Kind::Long => put_long(out, json.parse().map_err(|_| misfit())?),
-        Kind::Float => out.extend(float().parse::<f32>().map_err(|_| misfit())?.to_le_bytes()),
-        Kind::Double => out.extend(float().parse::<f64>().map_err(|_| misfit())?.to_le_bytes()),
-        Kind::String => put_bytes(out, string_of(json).ok_or_else(misfit)?.as_bytes()),
-        Kind::Bytes => {
-            let bytes = match string_of(json) {
-                Some(text) => STANDARD.decode(&*text).ok(),
-                None => schema.decimal_of(id).and_then(|decimal| {
-                    decimal.parse(protobuf_decimal(json).as_deref().unwrap_or(json))
-                }),
-            };
-            put_bytes(out, &bytes.ok_or_else(misfit)?);
-        }
-        Kind::Array(items) => put_items(
-            out,
-            elements(json).ok_or_else(misfit)?.into_iter(),
-            |out, item| encode(schema, *items, item, out),
-        )?,
-        Kind::Map(values) => put_items(
-            out,
-            members(json.as_bytes())
-                .or_else(|| map_entries(json))
-                .ok_or_else(misfit)?
-                .into_iter(),
-            |out, (key, value)| {
-                put_bytes(out, key.as_bytes());
-                encode(schema, *values, value, out)
-            },
-        )?,
-        Kind::Record(_, fields) => {
-            for (field, value) in fields.iter().zip(field_values(fields, json)?) {
-                encode(schema, field.type_id, value, out)
-                    .map_err(|why| format!("`{}`: {why}", field.name))?;
-            }
-        }
-        _ => return Err(misfit()),
-    }
-    Ok(())
-}
-
-/// Returns the value of each field of a struct, or of a map's entry, which is an array.
-fn field_values<'j>(fields: &[Field], json: &'j str) -> Result<Vec<&'j str>, String> {
-    if let Some(pair) = elements(json).filter(|pair| pair.len() == fields.len()) {
-        return Ok(pair);
-    }
-    let members = members(json.as_bytes()).ok_or("a value is not a struct")?;
-    let count = members.len();
-    let mut by_name: HashMap<_, _> = members.into_iter().collect();
-    let is_distinct = by_name.len() == count;
-    let values = fields
-        .iter()
-        .map(|field| by_name.remove(field.name.as_str()).unwrap_or("null"))
-        .collect();
-    match is_distinct && by_name.is_empty() {
-        true => Ok(values),
-        false => Err("a struct has a field twice, or one that the schema lacks".to_owned()),
-    }
 }

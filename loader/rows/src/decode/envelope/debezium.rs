@@ -80,14 +80,12 @@ struct AvroValue<'a> {
 impl ChangeReader {
     pub(super) fn open<'a>(&'a mut self, content: Content<'a>) -> Result<Content<'a>, String> {
         match content {
-            // The decoder describes malformed JSON.
-            Content::Json(json, _) if members(json).is_none() && checked(json).is_err() => {
-                Ok(content)
-            }
-            Content::Json(json, _) => {
-                row_as_json(json, &mut self.json).ok_or(NO_EVENT)?;
-                Ok(Content::Json(self.json.as_bytes(), None))
-            }
+            Content::Json(json, _) => match row_as_json(json, &mut self.json) {
+                Some(()) => Ok(Content::Json(self.json.as_bytes(), None)),
+                // The decoder describes malformed JSON.
+                None if checked(json).is_err() => Ok(content),
+                None => Err(NO_EVENT.to_owned()),
+            },
             Content::Avro(event) => {
                 let address = Arc::as_ptr(event.schema).addr();
                 if self.schemas.len() >= MAX_KEPT_SCHEMAS && !self.schemas.contains_key(&address) {
@@ -281,16 +279,8 @@ fn row_as_avro(event: AvroDatum<'_>, out: &mut Vec<u8>) -> Result<(), Malformed>
         (None, before) => (if before.is_some() { 1 } else { 2 }, before),
     };
     put_long(out, branch);
-    for (field, bytes) in row.map(AvroValue::fields).transpose()?.unwrap_or_default() {
-        if !is_variable_decimal(event.schema, field.type_id) {
-            out.extend(bytes);
-            continue;
-        }
-        let decimal = AvroValue::read(event.schema, field.type_id, bytes)?;
-        put_long(out, decimal.is_some().into());
-        if let Some(decimal) = decimal {
-            put_bytes(out, decimal.digits()?.as_bytes());
-        }
+    if let Some(row) = row {
+        row.copy_row(out)?;
     }
     let bytes_of = |wanted: &str| {
         fields
@@ -298,11 +288,8 @@ fn row_as_avro(event: AvroDatum<'_>, out: &mut Vec<u8>) -> Result<(), Malformed>
             .find(|(field, _)| field.name == wanted)
             .map_or(&[][..], |(_, bytes)| bytes)
     };
-    let source = field("source")?
-        .map(AvroValue::fields)
-        .transpose()?
-        .unwrap_or_default();
-    let time = named(event.schema, &source, "ts_ms")?
+    let time = field("source")?
+        .map_or(Ok(None), |source| source.field("ts_ms"))?
         .filter(|time| matches!(event.schema.get(time.id).kind, Kind::Long));
     out.extend(bytes_of("op"));
     put_long(out, time.is_some().into());
@@ -334,6 +321,46 @@ impl<'a> AvroValue<'a> {
             id,
             bytes: from.rest(),
         }))
+    }
+
+    /// Appends a record, with each [`VARIABLE_DECIMAL`] as text.
+    fn copy_row(self, out: &mut Vec<u8>) -> Result<(), Malformed> {
+        let is_decimal = |field: &Field| is_variable_decimal(self.schema, field.type_id);
+        if !self
+            .schema
+            .get(self.id)
+            .kind
+            .fields()
+            .iter()
+            .any(is_decimal)
+        {
+            out.extend(self.bytes);
+            return Ok(());
+        }
+        for (field, bytes) in self.fields()? {
+            if !is_decimal(field) {
+                out.extend(bytes);
+                continue;
+            }
+            let decimal = Self::read(self.schema, field.type_id, bytes)?;
+            put_long(out, decimal.is_some().into());
+            if let Some(decimal) = decimal {
+                put_bytes(out, decimal.digits()?.as_bytes());
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a record as far as one of its fields.
+    fn field(self, wanted: &str) -> Result<Option<Self>, Malformed> {
+        let mut from = Reader::new(self.bytes);
+        for field in self.schema.get(self.id).kind.fields() {
+            let bytes = take_value(self.schema, field.type_id, &mut from)?;
+            if field.name == wanted {
+                return Self::read(self.schema, field.type_id, bytes);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns each field of a record with its bytes.

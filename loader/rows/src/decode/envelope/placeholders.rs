@@ -26,7 +26,7 @@ pub(crate) fn count_placeholders(columns: &[Column], arrays: &[ArrayRef], accoun
     for (column, array) in columns
         .iter()
         .zip(arrays)
-        .filter(|(_, array)| !array.data_type().is_primitive())
+        .filter(|(_, array)| may_have_placeholder(array))
     {
         let found = (0..array.len()).filter(|row| is_placeholder(array, *row));
         found.for_each(|_| count(column.json_key()));
@@ -40,6 +40,21 @@ pub(crate) fn count_placeholders(columns: &[Column], arrays: &[ArrayRef], accoun
                 count(&key);
             }
         }
+    }
+}
+
+/// Rules most arrays out without a test of each row.
+fn may_have_placeholder(array: &ArrayRef) -> bool {
+    match array.data_type() {
+        DataType::Utf8 => array
+            .as_string::<i32>()
+            .offsets()
+            .lengths()
+            .any(|length| length >= PLACEHOLDER.len()),
+        other => matches!(
+            other,
+            DataType::Binary | DataType::Map(..) | DataType::List(_)
+        ),
     }
 }
 

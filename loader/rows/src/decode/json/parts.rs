@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use super::describe;
-use crate::decode::{FaultKind, JsonCursor};
+use crate::decode::scanning::find_quoted;
+use crate::decode::{Fault, FaultKind, JsonCursor};
 
 /// The result of [`lookup`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub fn members(bytes: &[u8]) -> Option<Vec<(Cow<'_, str>, &str)>> {
 #[must_use]
 pub fn elements(json: &str) -> Option<Vec<&str>> {
     let (mut cursor, mut elements) = (
-        JsonCursor::new(json.starts_with('[').then_some(json.as_bytes())?).ok()?,
+        JsonCursor::of_text(json.starts_with('[').then_some(json)?),
         Vec::new(),
     );
     cursor
@@ -69,7 +70,7 @@ pub fn elements(json: &str) -> Option<Vec<&str>> {
 #[must_use]
 pub fn string_of(json: &str) -> Option<Cow<'_, str>> {
     let (mut cursor, mut unescaped) = (
-        JsonCursor::new(json.starts_with('"').then_some(json.as_bytes())?).ok()?,
+        JsonCursor::of_text(json.starts_with('"').then_some(json)?),
         String::new(),
     );
     Some(
@@ -89,24 +90,97 @@ pub fn has_key(json: &str, wanted: &str) -> bool {
 /// Finds a field of an object by its key, or else by its path.
 #[must_use]
 pub fn lookup<'a>(json: &'a str, path: &str) -> FieldLookup<'a> {
-    let members = members(json.as_bytes()).unwrap_or_default();
-    let value_of = |wanted: &str| {
-        members
-            .iter()
-            .find(|(key, _)| key == wanted)
-            .map(|(_, value)| *value)
-    };
-    if let Some(value) = value_of(path) {
-        return FieldLookup::Found(value);
+    let valid = checked(json.trim_ascii().as_bytes()).ok();
+    valid
+        .and_then(|json| lookup_unchecked(json, path).ok())
+        .unwrap_or(FieldLookup::Missing)
+}
+
+/// Like [`lookup`], but reads only as far as the field, so that it may overlook a fault.
+pub(crate) fn lookup_unchecked<'a>(json: &'a str, path: &str) -> Result<FieldLookup<'a>, Fault> {
+    if let Some(value) = member(json, path)? {
+        return Ok(FieldLookup::Found(value));
     }
-    let split = |(at, _)| {
-        let (first, rest) = (path.get(..at)?, path.get(at + 1..)?);
-        Some((first, value_of(first)?, rest))
-    };
-    match path.match_indices('.').find_map(split) {
-        None | Some((_, "null" | "[]", _)) => FieldLookup::Missing,
-        Some((_, inner, rest)) if inner.starts_with('{') => lookup(inner, rest),
-        Some((first, inner, _)) if inner.starts_with('[') => FieldLookup::InList(first.to_owned()),
-        Some(_) => FieldLookup::InScalar,
+    for (at, _) in path.match_indices('.') {
+        let (first, rest) = path.split_at(at);
+        return Ok(match member(json, first)? {
+            None => continue,
+            Some("null" | "[]") => FieldLookup::Missing,
+            Some(inner) if inner.starts_with('{') => lookup_unchecked(inner, rest.split_at(1).1)?,
+            Some(inner) if inner.starts_with('[') => FieldLookup::InList(first.to_owned()),
+            Some(_) => FieldLookup::InScalar,
+        });
+    }
+    Ok(FieldLookup::Missing)
+}
+
+/// Returns the first value of a key in an object.
+fn member<'a>(json: &'a str, key: &str) -> Result<Option<&'a str>, Fault> {
+    let mut cursor = JsonCursor::of_text(json);
+    cursor.expect(b'{', "an object")?;
+    // Between the strings of valid JSON, no letter follows a quote. A search therefore finds only whole strings.
+    if key.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
+        let found = find_quoted(json.as_bytes(), key.as_bytes());
+        let before = json
+            .as_bytes()
+            .get(1..found.unwrap_or(json.len()))
+            .unwrap_or_default();
+        match found {
+            None if memchr::memchr(b'\\', before).is_none() => return Ok(None),
+            Some(at)
+                if memchr::memchr3(b'\\', b'{', b'[', before).is_none()
+                    && json.as_bytes().get(at + key.len() + 2) == Some(&b':') =>
+            {
+                cursor.seek(at);
+            }
+            _ => {}
+        }
+    }
+    cursor.skip_space();
+    let mut unescaped = String::new();
+    let mut has_more = !cursor.accept(b'}');
+    while has_more {
+        let is_wanted = cursor.lossy_string(&mut unescaped)?.unwrap_or(&unescaped) == key;
+        cursor.skip_space();
+        cursor.expect(b':', "`:`")?;
+        cursor.skip_space();
+        let value = cursor.value_text(1)?;
+        if is_wanted {
+            return Ok(Some(value));
+        }
+        has_more = cursor.more(b'}', "`,` or `}`")?;
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    use super::*;
+
+    const KEYS: &[&str] = &["id", "uid", r"\u0069d", r#"\"id"#, ",", "a rather long key"];
+    const VALUES: &[&str] = &[
+        "1",
+        "2",
+        r#""id""#,
+        r#"{"id":3}"#,
+        r#"["id",{"id":4}]"#,
+        r#"":""#,
+    ];
+
+    proptest! {
+        #[test]
+        fn a_search_finds_the_same_member_as_a_walk(
+            pairs in prop::collection::vec((select(KEYS), " ?", select(VALUES)), 0..8),
+        ) {
+            let texts = pairs.iter().map(|(key, space, value)| format!("\"{key}\"{space}:{value}"));
+            let json = format!("{{{}}}", Vec::from_iter(texts).join(","));
+            for wanted in ["id", ",", "a rather long key"] {
+                let walked = members(json.as_bytes()).unwrap().into_iter().find(|(key, _)| key == wanted);
+                prop_assert_eq!(member(&json, wanted), Ok(walked.map(|(_, value)| value)), "{}", &json);
+            }
+        }
     }
 }

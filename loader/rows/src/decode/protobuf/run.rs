@@ -312,7 +312,7 @@ fn uncommon<'a>(
 ) -> Outcome {
     match (value, &mut target.column.values, target.inner) {
         (Value::Message(_, parts), Values::Struct(nested), Some(op)) => {
-            message(op, parts, nested.object(), from, scratch)?;
+            message(op, parts, nested.object.padded(), from, scratch)?;
         }
         (Value::Float(number), Values::Float32(values), _) => values.push(number),
         (Value::Float(number), Values::Float64(values), _) => values.push(number.into()),
