@@ -19,6 +19,9 @@ const MAX_OFFERS: usize = 3;
 /// The days for which a widened window still includes the oldest record.
 const SPARE_DAYS: i64 = 7;
 
+/// With fewer records a day, the files of single hours would be mostly overhead.
+const MIN_RECORDS_FOR_HOURS: u64 = 240_000;
+
 /// Lines of the job file, and a warning for each that differs from the default.
 #[derive(Debug, Default)]
 pub(super) struct Policies {
@@ -77,7 +80,12 @@ impl Policies {
             let days = policies.widen_window(now_ms - times.start(), times.end() - now_ms);
             // Records outside the samples may be of any hour in the window.
             let hours = days * 24 + 1;
-            if hours > MAX_GROUPS {
+            let seen_days = ((times.end() - times.start()) / DAY_MS).unsigned_abs();
+            let is_quiet = found.offsets < seen_days * MIN_RECORDS_FOR_HOURS;
+            if is_quiet && days < MAX_GROUPS && job.table().is_some() && job.drift.is_some() {
+                policies.window += "\n# The topic is quiet, so the table is partitioned by day. For hours, remove this key before the first load.\nkeys = [{ name = \"dt\", time = \"%Y-%m-%d\" }]";
+                policies.grouping.keys.truncate(1);
+            } else if hours > MAX_GROUPS {
                 policies.limits = format!(
                     "[limits]\n# `max_past` and `max_future` admit this many hours, and each may have a directory.\nmax_groups = {hours}"
                 );

@@ -35,6 +35,8 @@ pub struct JobProposal {
     pub types: Vec<String>,
     /// The sampled records, including tombstones.
     pub records: u64,
+    /// The offsets in all partitions.
+    pub offsets: u64,
     /// The records without a value.
     pub tombstones: u64,
     /// The records that cannot become rows.
@@ -126,6 +128,10 @@ pub fn propose<'a>(
             warnings: found.warnings,
             has_headers,
             has_batches: job.records.batches,
+            offsets: source
+                .logs()
+                .map(|(.., log)| log.end.abs_diff(log.earliest))
+                .sum(),
             ..JobProposal::default()
         };
         let reads_null_payloads = job.records.has_envelope() || job.current.is_some();
