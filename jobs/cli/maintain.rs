@@ -23,7 +23,8 @@ pub(super) struct Maintain {
     /// current one, and fails queries that still read another.
     #[arg(long, value_name = "PERIOD")]
     snapshot_age: Option<Period>,
-    /// Also rewrite the files that version 0.8.0 has merged or rewritten, which ClickHouse cannot read.
+    /// Also rewrite the files that lack the table's sort order or a bloom filter, and those that version 0.8.0 has merged or
+    /// rewritten, which ClickHouse cannot read.
     #[arg(long)]
     upgrade_files: bool,
     /// Compute the table of `[current]` again from the change log.

@@ -8,6 +8,7 @@
 mod bounds;
 mod coordinates;
 mod lines;
+mod lookup;
 mod output;
 mod parquet_file;
 
@@ -25,6 +26,7 @@ use tokio::runtime::Handle;
 
 pub use self::bounds::{RowGroupFilter, RowGroups, bounds_as};
 pub use self::coordinates::{Coordinates, RowScope};
+pub use self::lookup::{Lookup, SoughtValues};
 pub use self::output::{FileEncoding, FileOutput, WrittenFile};
 pub use self::parquet_file::ParquetFile;
 use crate::cached_file::CachedFile;

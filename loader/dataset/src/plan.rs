@@ -138,6 +138,9 @@ impl Document for Plan {
                 plan.current.is_some() || plan.schema.operation
             }),
             ("copies", |plan| !plan.copies.is_empty()),
+            ("bloom-filters", |plan| {
+                !plan.parquet.bloom_filters.is_empty()
+            }),
         ]
     }
 

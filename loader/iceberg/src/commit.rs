@@ -11,6 +11,7 @@ use crate::metadata::{
 };
 use crate::partition::{PartitionField, PartitionSpec};
 use crate::schema::Schema;
+use crate::sort_order::{DEFAULT_KEY, ORDERS_KEY, SortField, SortOrder};
 
 /// The id before that of a table's first partition field.
 const BEFORE_PARTITION_IDS: i32 = 999;
@@ -45,6 +46,13 @@ enum Update {
     /// The id -1 stands for the spec that this commit adds.
     SetDefaultSpec {
         spec_id: i32,
+    },
+    AddSortOrder {
+        sort_order: SortOrder,
+    },
+    /// The id -1 stands for the order that this commit adds.
+    SetDefaultSortOrder {
+        sort_order_id: i32,
     },
     AddSnapshot {
         snapshot: Snapshot,
@@ -131,6 +139,31 @@ impl Commit {
         self.updates.push(Update::AddSpec { spec });
         self.updates
             .extend(is_default.then_some(Update::SetDefaultSpec { spec_id: -1 }));
+    }
+
+    /// Makes these fields the table's sort order, unless they are already.
+    pub fn set_sort_order(&mut self, base: &TableMetadata, fields: Vec<SortField>) {
+        let current = base.sort_order();
+        if current.fields == fields {
+            return;
+        }
+        self.requirements
+            .push(json!({"type": "assert-default-sort-order-id", DEFAULT_KEY: current.order_id}));
+        let known = base.sort_orders().find(|known| known.fields == fields);
+        if known.is_none() {
+            let next_id = base
+                .sort_orders()
+                .map(|known| known.order_id + 1)
+                .max()
+                .unwrap_or(1);
+            let order_id = if fields.is_empty() { 0 } else { next_id };
+            self.updates.push(Update::AddSortOrder {
+                sort_order: SortOrder { order_id, fields },
+            });
+        }
+        self.updates.push(Update::SetDefaultSortOrder {
+            sort_order_id: known.map_or(-1, |known| known.order_id),
+        });
     }
 
     /// Adds a snapshot and moves `main` to it.
@@ -232,6 +265,18 @@ impl Update {
             Self::SetDefaultSpec { .. } => {
                 table.default_spec_id = table.partition_specs.last().map_or(0, |spec| spec.spec_id);
             }
+            Self::AddSortOrder { sort_order } => {
+                if let Value::Array(orders) =
+                    table.other.entry(ORDERS_KEY).or_insert_with(|| json!([]))
+                {
+                    orders.push(json!(sort_order));
+                }
+            }
+            Self::SetDefaultSortOrder { sort_order_id } => {
+                let added = table.sort_orders().last().filter(|_| *sort_order_id < 0);
+                let id = added.map_or(*sort_order_id, |added| added.order_id);
+                table.other.insert(DEFAULT_KEY.to_owned(), id.into());
+            }
             Self::AddSnapshot { snapshot } => {
                 table.last_sequence_number = snapshot.sequence_number;
                 table.snapshots.push(snapshot.clone());
@@ -310,8 +355,8 @@ impl NewTable {
             .map(|field| field.field_id);
         let fixed = [
             ("format-version", json!(2)),
-            ("default-sort-order-id", json!(0)),
-            ("sort-orders", json!([{"order-id": 0, "fields": []}])),
+            (DEFAULT_KEY, json!(0)),
+            (ORDERS_KEY, json!([SortOrder::default()])),
         ];
         TableMetadata {
             table_uuid: Uuid::new_v4(),

@@ -39,5 +39,6 @@ pub mod projection;
 pub mod retention;
 pub mod schema;
 pub mod snapshot;
+pub mod sort_order;
 
 pub use error::{Error, Result};

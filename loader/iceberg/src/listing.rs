@@ -36,6 +36,8 @@ pub struct LiveFile {
     pub bounds: Option<(i64, i64)>,
     /// False for ORC and Avro.
     pub is_parquet: bool,
+    /// The sort order that its rows have, if its writer has stated one.
+    pub sort_order_id: Option<i32>,
     /// The manifest that lists it.
     pub(crate) manifest: Arc<str>,
     /// The sequence number of its data. It has no rows that later snapshots have added.
@@ -298,6 +300,7 @@ impl FileLister {
                 bounds: bounds
                     .filter(|_| file.metrics.null_value_counts.contains(&(self.column, 0))),
                 referenced_file: file.referenced_file(),
+                sort_order_id: file.metrics.sort_order_id,
                 is_parquet: file.format.eq_ignore_ascii_case("parquet"),
                 uri: file.uri,
                 spec_id: listed.spec_id,

@@ -27,6 +27,13 @@ pub struct DataFile {
     pub(crate) metrics: Metrics,
 }
 
+impl DataFile {
+    /// States the sort order that its rows have.
+    pub const fn set_sort_order(&mut self, id: Option<i32>) {
+        self.metrics.sort_order_id = id;
+    }
+}
+
 /// The optional fields of a [`DataFile`]. Pairs begin with a column's id.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metrics {

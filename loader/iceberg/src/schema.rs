@@ -129,6 +129,21 @@ impl Schema {
         })
     }
 
+    /// Finds a column by its name, or a field of a struct by its path.
+    #[must_use]
+    pub fn field_at(&self, path: &str) -> Option<&Field> {
+        fn find<'a>(fields: &'a [Field], path: &str) -> Option<&'a Field> {
+            fields.iter().find_map(|field| {
+                match (path.strip_prefix(&field.name)?, &field.field_type) {
+                    ("", _) => Some(field),
+                    (rest, Type::Struct(inner)) => find(inner, rest.strip_prefix('.')?),
+                    _ => None,
+                }
+            })
+        }
+        find(&self.fields, path)
+    }
+
     /// Finds a field at any depth.
     #[must_use]
     pub fn field(&self, id: i32) -> Option<&Field> {

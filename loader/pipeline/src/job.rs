@@ -489,6 +489,10 @@ impl JobConfig {
                 "`output.parquet.compatibility` needs `output.format = \"parquet\"`; Hive 3 reads Avro files without it",
             ),
             (
+                !output.format.is_parquet() && !output.parquet.bloom_filters.is_empty(),
+                "`output.parquet.bloom_filters` needs `output.format = \"parquet\"`",
+            ),
+            (
                 source.connect_logs.is_some() && !matches!(source.start, StartAt::Connect(_)),
                 "`source.connect_logs` needs `source.start = \"connect:…\"`",
             ),
@@ -622,6 +626,17 @@ impl Default for LimitsConfig {
             max_groups: 2_000,
             time_budget: None,
         }
+    }
+}
+
+impl EngineConfig {
+    pub(crate) fn thread_count(&self) -> usize {
+        let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        self.threads.unwrap_or_else(cores).max(1)
+    }
+
+    pub(crate) fn spill_directory(&self) -> PathBuf {
+        self.spill_dir.clone().unwrap_or_else(std::env::temp_dir)
     }
 }
 

@@ -128,7 +128,8 @@ impl Tail {
             (job.records.headers, job.records.cluster) = (Some(true), Some(false));
             let source = snapshot::take(&client, &job, std::slice::from_ref(topic), None, None);
             let source = source.await?.without_missing()?;
-            let (records, found) = infer::describe_unknown(&client, &job, &source, format).await?;
+            let (records, found) =
+                Box::pin(infer::describe_unknown(&client, &job, &source, format)).await?;
             job.records = records;
             let mut plan = plan(&PlanRequest {
                 job: &job,

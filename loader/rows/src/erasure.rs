@@ -92,6 +92,21 @@ impl ErasureFilter {
         self.values.was_found(value)
     }
 
+    /// The values that match in a column of text or bytes.
+    #[must_use]
+    pub fn texts(&self) -> BTreeSet<Vec<u8>> {
+        self.values.texts().cloned().collect()
+    }
+
+    /// The values that match in a column of integers.
+    #[must_use]
+    pub fn numbers(&self) -> BTreeSet<i64> {
+        self.values
+            .numbers()
+            .filter_map(|number| (*number).try_into().ok())
+            .collect()
+    }
+
     /// The fields, under all names that [`Self::learn_names`] has found.
     pub fn fields(&self) -> impl Iterator<Item = &str> {
         self.fields.iter().map(String::as_str)

@@ -9,7 +9,7 @@
 //! [`untaken`] counts everything in the records that did not reach a column, and `field_counts` what did.
 //! `time_survey` finds the event time in sampled rows.
 //! For stored rows, `conform` gives them other columns, `erasure` finds values in them, `current` keeps one for each key,
-//! `merge` joins their columns with the rest column, `reshape` decodes that again,
+//! `merge` joins their columns with the rest column, `reshape` decodes that again, `sort` orders them,
 //! and `raw_records` turns them back into records.
 //!
 //! The crate is synchronous and does no I/O: it knows no store, no broker and no clock, so the same
@@ -44,6 +44,8 @@ pub mod rejected;
 mod released;
 #[doc(hidden)]
 pub mod reshape;
+#[doc(hidden)]
+pub mod sort;
 #[doc(hidden)]
 pub mod source_survey;
 #[doc(hidden)]

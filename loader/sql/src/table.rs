@@ -10,6 +10,7 @@
 mod archive;
 mod columns;
 mod data_file;
+mod equalities;
 mod fields;
 mod keys;
 mod local_file;

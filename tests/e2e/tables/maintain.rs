@@ -210,7 +210,7 @@ fn load_large_runs(table: &mut Fixture, rows: u64, text_bytes: usize) {
 }
 
 #[test]
-fn rows_that_exceed_the_memory_are_sorted_in_several_passes() {
+fn rows_that_exceed_the_memory_are_sorted_on_disk() {
     let mut table = Fixture::new(&format!("[engine]\nmemory = '64MiB'\n{TABLE}"));
     load_large_runs(&mut table, 1_200, 16_000);
     table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);

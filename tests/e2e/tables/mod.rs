@@ -7,6 +7,7 @@ pub(crate) mod clients;
 mod convert;
 mod current;
 mod erase;
+mod file_layout;
 mod follow;
 mod history;
 pub(crate) mod identity;

@@ -11,10 +11,17 @@ use parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use parquet::basic::Type as PhysicalType;
 use parquet::file::metadata::ParquetMetaData;
 
-use super::ParquetFile;
+use super::{Lookup, ParquetFile};
+use crate::Error;
 
-/// Returns for each row group whether to read it.
-pub type RowGroupFilter<'a> = &'a (dyn Fn(&RowGroups<'_>) -> Vec<bool> + Sync);
+/// The conditions by which a reader skips row groups.
+pub trait RowGroupFilter: Sync {
+    /// Returns for each row group whether its bounds allow a match.
+    fn by_bounds(&self, groups: &RowGroups<'_>) -> Vec<bool>;
+
+    /// A matching row has a value of each of these.
+    fn lookups(&self) -> Vec<Lookup<'_>>;
+}
 
 /// The statistics of a file's row groups.
 #[derive(Debug)]
@@ -25,15 +32,25 @@ pub struct RowGroups<'a> {
 
 impl ParquetFile {
     /// Returns the numbers of the row groups that pass a filter, in order. `stored` has the file's own columns.
-    pub fn select_groups(&self, stored: &Schema, filter: Option<RowGroupFilter<'_>>) -> Vec<usize> {
+    pub async fn select_groups(
+        &self,
+        stored: &Schema,
+        filter: Option<&dyn RowGroupFilter>,
+    ) -> Result<Vec<usize>, Error> {
         let groups = RowGroups {
             footer: self.footer(),
             stored,
         };
-        let verdicts = filter.map(|filter| filter(&groups)).unwrap_or_default();
-        (0..groups.count())
+        let verdicts = filter
+            .map(|filter| filter.by_bounds(&groups))
+            .unwrap_or_default();
+        let mut selected = (0..groups.count())
             .filter(|group| verdicts.get(*group) != Some(&false))
-            .collect()
+            .collect();
+        for lookup in filter.map(RowGroupFilter::lookups).unwrap_or_default() {
+            selected = self.groups_with(stored, &lookup, selected).await?;
+        }
+        Ok(selected)
     }
 }
 

@@ -8,6 +8,7 @@ use loader_rows::encode::avro::{AvroEncoder, AvroSettings};
 use loader_rows::encode::parquet::{ParquetEncoder, ParquetSettings};
 use loader_rows::encode::{EncodeError, RowGroupCut};
 use loader_store::{FileWriter, Store, StorePath};
+use parquet::arrow::arrow_writer::{InMemoryPageStoreFactory, PageStoreFactory};
 use uuid::Uuid;
 
 use crate::{Error, envelope};
@@ -42,6 +43,7 @@ enum Encoder {
 
 /// A file that is being written. Dropping it leaves a partial file.
 pub struct FileOutput {
+    path: StorePath,
     writer: Box<dyn FileWriter>,
     encoder: Encoder,
     crc: u32,
@@ -82,6 +84,7 @@ impl FileOutput {
             )),
         };
         Ok(Self {
+            path: path.clone(),
             writer: store.create(path).await?,
             encoder,
             crc: 0,
@@ -96,23 +99,34 @@ impl FileOutput {
             Encoder::Parquet(encoder, cut, open) => {
                 for piece in cut.split(rows, 0..rows.num_rows()) {
                     if piece.starts_group {
-                        bytes.append(
-                            &mut encoder
-                                .write_batches(&std::mem::take(open))
-                                .map_err(failed)?,
-                        );
+                        let full = std::mem::take(open);
+                        let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
+                        if !encoder
+                            .extend_group(&mut &full[..], &pages)
+                            .map_err(failed)?
+                        {
+                            bytes.push(encoder.write_batches(&full).map_err(failed)?);
+                        }
                     }
                     open.push(rows.slice(piece.rows.start, piece.rows.len()));
                 }
             }
-            Encoder::Avro(encoder) => encoder.write(rows, &mut bytes).map_err(failed)?,
+            Encoder::Avro(encoder) => encoder
+                .write(rows, bytes.push_mut(Vec::new()))
+                .map_err(failed)?,
         }
-        self.crc = crc32c::crc32c_append(self.crc, &bytes);
-        self.written_bytes += bytes.len() as u64;
-        if !bytes.is_empty() {
-            self.writer.write(bytes.into()).await?;
+        for part in bytes.into_iter().filter(|part| !part.is_empty()) {
+            self.crc = crc32c::crc32c_append(self.crc, &part);
+            self.written_bytes += part.len() as u64;
+            self.writer.write(part.into()).await?;
         }
         Ok(())
+    }
+
+    /// The path under which it was created.
+    #[must_use]
+    pub const fn path(&self) -> &StorePath {
+        &self.path
     }
 
     /// The length of the finished row groups.

@@ -20,16 +20,18 @@ use parquet::file::metadata::{
 use super::{FileRows, Projection, StoredFile};
 use crate::Error;
 
-/// The bytes that the first read takes from the end of a file: its footer, or all of a small one.
-const SUFFIX_BYTES: u64 = 256 << 10;
+/// The first read takes all of a file up to this size, and at most this much from the end of a larger one.
+const MAX_SUFFIX_BYTES: u64 = 256 << 10;
+const MIN_SUFFIX_BYTES: u64 = 32 << 10;
 /// Ranges that are closer than this are read together.
 const MAX_GAP_BYTES: u64 = 256 << 10;
 const BATCH_ROWS: usize = 8_192;
 /// The size of decoded rows at which a batch gets fewer than [`BATCH_ROWS`].
 const BATCH_BYTES: u64 = 8 << 20;
+const NULL_BYTES: u64 = 4;
 
 /// A Parquet file whose footer was read.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ParquetFile {
     source: FileBytes,
     footer: Arc<ParquetMetaData>,
@@ -43,7 +45,10 @@ impl ParquetFile {
             suffix: Bytes::new(),
             file,
         };
-        let suffix_start = source.file.bytes.saturating_sub(SUFFIX_BYTES);
+        let suffix_start = match source.file.bytes {
+            ..=MAX_SUFFIX_BYTES => 0,
+            bytes => bytes - (bytes / 100).clamp(MIN_SUFFIX_BYTES, MAX_SUFFIX_BYTES),
+        };
         source.suffix = source.read(suffix_start..source.file.bytes).await?;
         source.suffix_start = suffix_start;
         let footer = Arc::new(with_counted_rows(source.footer().await?));
@@ -54,6 +59,10 @@ impl ParquetFile {
     #[must_use]
     pub fn footer(&self) -> &ParquetMetaData {
         &self.footer
+    }
+
+    pub(super) async fn read(&self, range: Range<u64>) -> Result<Bytes, Error> {
+        self.source.read(range).await
     }
 
     /// Reads some or all columns of some or all row groups, and holds the bytes of one row group at a time. `schema` has
@@ -71,10 +80,7 @@ impl ParquetFile {
             .iter()
             .map(|group| group.total_byte_size().unsigned_abs())
             .sum();
-        let fitting =
-            BATCH_BYTES / (bytes / footer.file_metadata().num_rows().unsigned_abs().max(1)).max(1);
-        let batch_rows =
-            usize::try_from(fitting).map_or(BATCH_ROWS, |rows| rows.clamp(1, BATCH_ROWS));
+        let row_bytes = bytes / footer.file_metadata().num_rows().unsigned_abs().max(1);
         let groups = groups.unwrap_or_else(|| (0..footer.num_row_groups()).collect());
         let options = match schema {
             Some(schema) => ArrowReaderOptions::new().with_schema(schema),
@@ -87,6 +93,12 @@ impl ParquetFile {
                 choose(metadata.schema().fields()),
             )
         });
+        // A null takes no room in the file, but does in a batch.
+        let leaves = (0..metadata.parquet_schema().num_columns())
+            .filter(|leaf| columns.leaf_included(*leaf));
+        let fitting = BATCH_BYTES / row_bytes.max(NULL_BYTES * leaves.count() as u64).max(1);
+        let batch_rows =
+            usize::try_from(fitting).map_or(BATCH_ROWS, |rows| rows.clamp(1, BATCH_ROWS));
         let decoder = ParquetPushDecoderBuilder::new_with_metadata(metadata)
             .with_projection(columns)
             .with_row_groups(groups)
@@ -124,7 +136,7 @@ fn with_counted_rows(footer: ParquetMetaData) -> ParquetMetaData {
 }
 
 /// A file in a store, with its end in memory.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct FileBytes {
     file: StoredFile,
     suffix_start: u64,

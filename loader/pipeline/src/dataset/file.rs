@@ -209,7 +209,7 @@ impl DatasetFile {
     pub fn read<'a>(
         &'a self,
         wanted: &'a SchemaRef,
-        filter: Option<RowGroupFilter<'a>>,
+        filter: Option<&'a dyn RowGroupFilter>,
     ) -> BoxFuture<'a, Result<FileRows, DatasetError>> {
         Box::pin(async move {
             match &self.0 {
@@ -238,7 +238,7 @@ impl RunFile {
     async fn read(
         &self,
         wanted: &SchemaRef,
-        filter: Option<RowGroupFilter<'_>>,
+        filter: Option<&dyn RowGroupFilter>,
     ) -> Result<FileRows, DatasetError> {
         let mut stored = self.stored.clone();
         let may_be_replaced = matches!(self.version, FileVersion::PossiblyReplaced);
@@ -253,7 +253,7 @@ impl RunFile {
             if !may_be_replaced && found != self.rows {
                 return Err(stored.invalid(format!("it has {found} rows, not {}", self.rows)));
             }
-            let groups = opened.select_groups(&schema, filter);
+            let groups = opened.select_groups(&schema, filter).await?;
             read_columns(opened, Some(schema), wanted.fields(), Some(groups))?
         } else {
             stored.clone().rows(self.format, schema, None).await?

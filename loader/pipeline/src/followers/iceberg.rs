@@ -17,6 +17,7 @@ mod context;
 mod create;
 pub(crate) mod current;
 mod current_position;
+pub(crate) mod file_layout;
 pub(crate) mod followed_erasures;
 mod followed_rewinds;
 pub(crate) mod follower;

@@ -64,6 +64,9 @@ pub struct IcebergConfig {
     pub file_bytes: ByteSize,
     /// Makes a load maintain the table if that was last done longer ago than this. Default: never.
     pub maintain_every: Option<Period>,
+    /// The table's sort order: columns or paths, each optionally followed by `desc`. Default: the order that the table has.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sort_by: Option<Vec<String>>,
 }
 
 /// `[iceberg.oauth]`
@@ -106,6 +109,7 @@ impl Default for IcebergConfig {
             min_age: Period::days(1),
             file_bytes: ByteSize::mib(128),
             maintain_every: None,
+            sort_by: None,
         }
     }
 }
@@ -126,6 +130,18 @@ fn is_http(address: &str) -> bool {
 }
 
 impl IcebergConfig {
+    /// Returns the path of each entry in `sort_by`, and true if it is descending.
+    pub(crate) fn sort_columns(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.sort_by
+            .iter()
+            .flatten()
+            .map(|entry| match entry.trim().rsplit_once(' ') {
+                Some((path, word)) if word.eq_ignore_ascii_case("desc") => (path.trim_end(), true),
+                Some((path, word)) if word.eq_ignore_ascii_case("asc") => (path.trim_end(), false),
+                _ => (entry.trim(), false),
+            })
+    }
+
     pub(crate) fn has_rest_catalog(&self) -> bool {
         self.catalog.as_deref().is_some_and(is_http)
     }

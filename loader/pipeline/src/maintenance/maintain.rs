@@ -7,7 +7,9 @@
 
 mod current;
 mod expiry;
+mod external_sort;
 mod merge;
+mod selection;
 mod sort;
 mod sweep;
 
@@ -17,11 +19,13 @@ use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
 use loader_dataset::commit::run_log::require_exclusion;
 use loader_dataset::history::summary::SummaryUpdate;
+use loader_dataset::manifest::FileKind;
 use serde::Serialize;
 
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit, refused};
 use crate::followers::Access;
+use crate::followers::iceberg::file_layout::SetSortOrder;
 use crate::now_ms;
 use crate::quantity::Period;
 
@@ -35,7 +39,8 @@ pub struct Maintenance {
     pub snapshot_age: Option<Period>,
     /// Overrides `iceberg.min_age`.
     pub min_age: Option<Period>,
-    /// Also rewrites the files of version 0.8.0 that some readers refuse.
+    /// Also rewrites the files that lack the table's sort order or a bloom filter, and those of version 0.8.0 that some
+    /// readers refuse.
     pub upgrades_files: bool,
     /// Computes the current-state table again from its change log.
     pub rebuilds_current: bool,
@@ -120,7 +125,15 @@ impl Maintenance {
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
         let progress = &*dataset.progress;
-        let merging = merge::merge_files(follower, self, rows.before_ms, progress, &mut report);
+        let reorder = SetSortOrder(newest.file_schema(FileKind::Data));
+        let merging = merge::merge_files(
+            follower,
+            self,
+            reorder,
+            rows.before_ms,
+            progress,
+            &mut report,
+        );
         let merged = match Box::pin(merging).await {
             Err(error) if error.exit() != Exit::Data => return Err(error),
             // A damaged file fails the command only after the other steps.

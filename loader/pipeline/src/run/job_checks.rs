@@ -8,6 +8,7 @@ use loader_dataset::plan::Plan;
 use crate::columns::{SchemaProblem, TableSchema, check_change_ignoring_case};
 use crate::error::{Error, require_no_problems};
 use crate::followers::hive;
+use crate::followers::iceberg::file_layout::sortable_id;
 use crate::job::JobConfig;
 use crate::partitioner::Grouping;
 use crate::source::infer::{self, InferenceInput};
@@ -65,10 +66,46 @@ pub(crate) async fn set_columns(
     {
         warn(warning);
     }
+    let missing = missing_layout_columns(job, &plan.schema);
+    // Inferred columns may appear later, and a mistake here is no reason to stop a dataset's loads.
+    match pins.is_none() && job.declares_columns() {
+        true => require_no_problems(missing)?,
+        false => missing.into_iter().for_each(warn),
+    }
     if plan.schema.cluster {
         plan.clusters = input.source.clusters(job);
     }
     check_schema(job, &plan.schema)
+}
+
+/// Describes each entry of `bloom_filters` and `sort_by` that names no column.
+fn missing_layout_columns(job: &JobConfig, schema: &TableSchema) -> Vec<String> {
+    let stored = job
+        .table()
+        .map_or_else(|| schema.to_arrow(), |_| schema.table_arrow(&[]));
+    let filters = job
+        .output
+        .parquet
+        .bloom_filters
+        .iter()
+        .filter(|filter| filter.path_in(&stored).is_none());
+    let mut missing = Vec::from_iter(
+        filters.map(|filter| ("output.parquet.bloom_filters", filter.column.as_str())),
+    );
+    if let Some(table) = job.table()
+        && let Ok(columns) = loader_iceberg::schema::Schema::from_arrow(&stored)
+    {
+        let unknown = table
+            .sort_columns()
+            .filter(|(path, _)| sortable_id(&columns, path).is_none());
+        missing.extend(unknown.map(|(path, _)| ("iceberg.sort_by", path)));
+    }
+    let describe = |(key, path)| {
+        format!(
+            "`{key}` names `{path}`, which is not a column of single values; name one, or a struct's field such as `user.id`"
+        )
+    };
+    missing.into_iter().map(describe).collect()
 }
 
 /// Checks the schema against the job and reports every problem.

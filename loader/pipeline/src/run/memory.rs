@@ -91,7 +91,7 @@ impl TaskMemory {
             max_tasks,
             max_closing: (MAX_CLOSING / tasks).max(MIN_CLOSING),
             encoder_bytes: memory / 8 * 3 / encoders,
-            spill_dir: engine.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
+            spill_dir: engine.spill_directory(),
             outgoing: Arc::new(Semaphore::new(outgoing as usize)),
             outgoing_bytes: outgoing,
             encoders: Arc::new(Semaphore::new(encoders)),

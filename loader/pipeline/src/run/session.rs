@@ -57,7 +57,7 @@ impl Session {
     pub fn new(job: &JobConfig, patience: Patience) -> Self {
         let memory = TaskMemory::for_tasks(
             &job.engine,
-            threads(job),
+            job.engine.thread_count(),
             job.output.parquet.row_group_bytes,
         );
         let stores = Arc::new(crate::job::clients::stores(job, patience));
@@ -65,7 +65,9 @@ impl Session {
             iceberg: IcebergContext::new(Some(job), Arc::clone(&stores)),
             stores,
             client: OnceCell::new(),
-            slots: Arc::new(Semaphore::new(threads(job).min(memory.max_tasks))),
+            slots: Arc::new(Semaphore::new(
+                job.engine.thread_count().min(memory.max_tasks),
+            )),
             memory,
             metastore: metastore(job),
         };
@@ -117,7 +119,7 @@ impl Session {
         if self.is_on_yarn {
             return MAX_APPLICATIONS;
         }
-        (4 * threads(job))
+        (4 * job.engine.thread_count())
             .min(in_bytes(job.engine.memory) / MEMORY_OF_DRIVER)
             .max(1)
     }
@@ -197,7 +199,7 @@ impl Session {
         {
             let among_fewer = TaskMemory::for_tasks(
                 &job.engine,
-                tasks.min(threads(job)),
+                tasks.min(job.engine.thread_count()),
                 job.output.parquet.row_group_bytes,
             );
             memory.prefetch_bytes = among_fewer.prefetch_bytes;
@@ -233,9 +235,4 @@ impl Session {
             error = interrupted => Err(error),
         }
     }
-}
-
-pub(crate) fn threads(job: &JobConfig) -> usize {
-    let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    job.engine.threads.unwrap_or_else(cores).max(1)
 }

@@ -12,7 +12,6 @@ pub(crate) mod files;
 mod overlap;
 mod row_group;
 mod sink;
-mod spill;
 pub(crate) mod spool;
 
 use std::sync::Arc;

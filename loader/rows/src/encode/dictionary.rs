@@ -13,42 +13,76 @@ use arrow_schema::{DataType, TimeUnit};
 use super::{EncodeError, Leaf, LeafSource};
 
 /// The rows of a sample.
-pub(super) const SAMPLE_ROWS: usize = 8_192;
+const SAMPLE_ROWS: usize = 8_192;
 /// A dictionary is worthwhile if at most this percentage of the sampled values is distinct.
 const MAX_DISTINCT_PERCENT: usize = 50;
 
-/// Deterministic statistics of the first values of a non-nested column.
+/// The same for a second sample of text, such as URLs, for which even a large dictionary pays.
+pub(super) const LONG_SAMPLE_ROWS: usize = 20_000;
+const LONG_MAX_DISTINCT_PERCENT: usize = 75;
+
+/// A struct's field with fewer values in the sample gets a dictionary, because they say too little.
+const MIN_NESTED_VALUES: usize = SAMPLE_ROWS / 2;
+
+/// Deterministic statistics of the first values of a leaf outside lists and maps.
 pub(super) struct ColumnSample {
-    values: usize,
-    seen: DistinctEstimator,
+    pub(super) repeats: bool,
+    /// Bytes of the longest value.
+    pub(super) longest: usize,
 }
 
 impl ColumnSample {
     pub(super) fn take(source: &mut dyn LeafSource, leaf: &Leaf) -> Result<Self, EncodeError> {
-        let mut left = source.rows().min(SAMPLE_ROWS);
-        let (mut values, mut seen) = (0, DistinctEstimator::new(left));
-        let mut number = 0;
-        while left > 0
-            && let Some(piece) = source.piece(number, leaf)?
-        {
-            let piece = piece.slice(0, piece.len().min(left));
+        let mut values = 0;
+        let mut is_text = false;
+        visit_first(source, leaf, SAMPLE_ROWS, |piece| {
             values += piece.len() - piece.null_count();
-            seen.add_all(&piece);
-            left -= piece.len();
-            number += 1;
+            is_text = *piece.data_type() == DataType::Utf8;
+        })?;
+        if leaf.field.data_type().is_nested() && values < MIN_NESTED_VALUES {
+            return Ok(Self {
+                repeats: true,
+                longest: 0,
+            });
         }
-        Ok(Self { values, seen })
+        let mut short = DistinctEstimator::new(values);
+        visit_first(source, leaf, SAMPLE_ROWS, |piece| short.add_all(piece))?;
+        let mut repeats = short.is_at_most(MAX_DISTINCT_PERCENT);
+        if !repeats && is_text && source.rows() >= LONG_SAMPLE_ROWS {
+            let mut long = DistinctEstimator::new(LONG_SAMPLE_ROWS);
+            visit_first(source, leaf, LONG_SAMPLE_ROWS, |piece| long.add_all(piece))?;
+            repeats = long.is_at_most(LONG_MAX_DISTINCT_PERCENT);
+        }
+        Ok(Self {
+            repeats,
+            longest: short.longest,
+        })
     }
+}
 
-    /// Returns true if at most half of the values are estimated to be distinct.
-    pub(super) fn repeats(&self) -> bool {
-        self.seen.slots_taken * 100 <= self.values * MAX_DISTINCT_PERCENT
+/// Passes the values in the first `rows` rows to `visit`, without the structs around them.
+fn visit_first(
+    source: &mut dyn LeafSource,
+    leaf: &Leaf,
+    mut rows: usize,
+    mut visit: impl FnMut(&ArrayRef),
+) -> Result<(), EncodeError> {
+    let mut number = 0;
+    while rows > 0
+        && let Some(piece) = source.piece(number, leaf)?
+    {
+        let mut values = &piece;
+        while let Some(inner) = values
+            .as_struct_opt()
+            .and_then(|only| only.columns().first())
+        {
+            values = inner;
+        }
+        visit(&values.slice(0, piece.len().min(rows)));
+        rows = rows.saturating_sub(piece.len());
+        number += 1;
     }
-
-    /// Bytes of the longest value.
-    pub(super) const fn longest(&self) -> usize {
-        self.seen.longest
-    }
+    Ok(())
 }
 
 /// Estimates distinct values by counting occupied hash slots, which is a few percent too low but stores no
@@ -56,6 +90,7 @@ impl ColumnSample {
 struct DistinctEstimator {
     slots: Vec<bool>,
     slots_taken: usize,
+    values: usize,
     shift: u32,
     longest: usize,
 }
@@ -67,9 +102,15 @@ impl DistinctEstimator {
         Self {
             slots: vec![false; slots],
             slots_taken: 0,
+            values: 0,
             shift: 64 - slots.trailing_zeros(),
             longest: 0,
         }
+    }
+
+    /// Returns true if at most this percentage of the values is distinct.
+    const fn is_at_most(&self, percent: usize) -> bool {
+        self.slots_taken * 100 <= self.values * percent
     }
 
     fn add_all(&mut self, array: &ArrayRef) {
@@ -106,6 +147,7 @@ impl DistinctEstimator {
     }
 
     fn add(&mut self, value: &[u8]) {
+        self.values += 1;
         self.longest = self.longest.max(value.len());
         let slot = usize::try_from(hash(value) >> self.shift).unwrap_or(0);
         if let Some(slot) = self.slots.get_mut(slot) {

@@ -19,6 +19,7 @@ use arrow_array::{Array, ArrayRef};
 use arrow_schema::{DataType, FieldRef, TimeUnit};
 use parquet::arrow::arrow_writer::PageStore;
 use parquet::basic::{Encoding, Type as PhysicalType};
+use parquet::bloom_filter::Sbbf;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::ColumnDescPtr;
 
@@ -78,6 +79,8 @@ pub(super) struct DirectColumn {
     dictionary: Dictionary,
     /// False once the dictionary is full.
     uses_dictionary: bool,
+    /// With its probability of a false positive.
+    bloom_filter: Option<(Sbbf, f64)>,
     /// The first rows of the source, which are in pages already.
     pub(super) encoded_rows: usize,
 }
@@ -110,6 +113,14 @@ impl DirectColumn {
             dictionary: Dictionary::new(properties.dictionary_page_size_limit()),
             uses_dictionary: properties.dictionary_enabled(column.path())
                 && column.physical_type() != PhysicalType::BOOLEAN,
+            bloom_filter: properties
+                .bloom_filter_properties(column.path())
+                .and_then(|wanted| {
+                    Some((
+                        Sbbf::new_with_ndv_fpp(wanted.ndv(), wanted.fpp()).ok()?,
+                        wanted.fpp(),
+                    ))
+                }),
             encoded_rows: 0,
         }
     }
@@ -126,24 +137,51 @@ impl DirectColumn {
         })
     }
 
-    /// Encodes the remaining rows.
+    /// Encodes all rows, although their last page may not be full.
+    pub(super) fn write_all_pages(
+        &mut self,
+        leaf: &Leaf,
+        rows: &mut dyn LeafSource,
+        buffers: &mut PageBuffers,
+    ) -> Result<(), EncodeError> {
+        let last = self.write_full_pages(leaf, rows, buffers)?;
+        if !last.is_empty() {
+            (self.write_page)(self, &last, buffers)?;
+        }
+        Ok(())
+    }
+
+    /// Encodes the remaining rows, and ends the chunk.
     pub(super) fn finish(
         mut self,
         leaf: &Leaf,
         rows: &mut dyn LeafSource,
         buffers: &mut PageBuffers,
     ) -> Result<EncodedChunk, EncodeError> {
-        let last = self.write_full_pages(leaf, rows, buffers)?;
-        if !last.is_empty() {
-            (self.write_page)(&mut self, &last, buffers)?;
-        }
-        self.chunk
-            .finish(self.dictionary.page(), &mut buffers.compressor)
+        self.write_all_pages(leaf, rows, buffers)?;
+        let (bytes, mut chunk) = self
+            .chunk
+            .finish(self.dictionary.page(), &mut buffers.compressor)?;
+        chunk.bloom_filter = self.bloom_filter.map(|(mut filter, fpp)| {
+            filter.fold_to_target_fpp(fpp);
+            filter
+        });
+        Ok((bytes, chunk))
     }
 
-    /// The memory of its pages and its dictionary.
+    /// The memory of its pages, its dictionary and its bloom filter.
     pub(super) fn bytes(&self) -> usize {
-        self.chunk.bytes() + self.dictionary.bytes()
+        const BLOCK_BYTES: usize = 32;
+        let blocks = self
+            .bloom_filter
+            .as_ref()
+            .map_or(0, |(filter, _)| filter.num_blocks());
+        self.chunk.bytes() + self.dictionary.bytes() + blocks * BLOCK_BYTES
+    }
+
+    /// The size of its pages and its dictionary, which depends only on the rows.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        self.chunk.bytes() + self.dictionary.used_bytes()
     }
 
     /// Fills the levels of a page, and returns its counts and its values.
@@ -188,6 +226,11 @@ impl DirectColumn {
         } = buffers;
         let (mut summary, values) = self.split(parts, levels)?;
         let parts = values.as_slice();
+        if let Some((filter, _)) = &mut self.bloom_filter {
+            for part in parts {
+                T::for_each_run(part, |value, _| filter.insert(value));
+            }
+        }
         page.clear();
         levels.repetition.write(page);
         levels.definition.write(page);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use arrow_array::cast::AsArray as _;
 use arrow_array::{Array, ArrayRef, ListArray, MapArray, RecordBatch, StructArray};
 use arrow_schema::{ArrowError, DataType, Field, FieldRef, Fields, Schema};
+use parquet::schema::types::ColumnPath;
 
 use super::row_groups::column_bytes;
 use super::{EncodeError, RowGroupCut};
@@ -65,6 +66,17 @@ impl Leaf {
     /// The batch has another schema.
     pub fn of(&self, batch: &RecordBatch) -> Result<ArrayRef, EncodeError> {
         Ok(pick(batch.columns(), &self.field, &self.path)?)
+    }
+
+    /// Returns the path and the innermost field of a leaf that lies in no list and no map.
+    pub(super) fn unrepeated_field(&self) -> Option<(ColumnPath, &Field)> {
+        let mut field = &self.field;
+        let mut names = vec![field.name().clone()];
+        while let DataType::Struct(only) = field.data_type() {
+            field = only.first()?;
+            names.push(field.name().clone());
+        }
+        (!field.data_type().is_nested()).then(|| (names.into(), &**field))
     }
 
     /// Hands the leaf's values after the first `skipped` rows to `write` in the groups that `cut` makes, each as slices of

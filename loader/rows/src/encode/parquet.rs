@@ -8,6 +8,7 @@
 //! however many columns and files there are. If memory allows, a file can also encode its pages
 //! [while rows arrive](ParquetEncoder::write_full_pages), with the same result.
 
+mod bloom_filter;
 mod column;
 mod library;
 mod settings;
@@ -25,12 +26,13 @@ use parquet::file::properties::{
     DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT, EnabledStatistics, WriterProperties,
 };
 use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::ColumnPath;
 
+pub use self::bloom_filter::BloomFilter;
 use self::column::{ColumnFactory, OpenColumn};
 pub use self::settings::{Compatibility, Compression, DictionaryRule, ParquetSettings};
-use super::dictionary::{ColumnSample, SAMPLE_ROWS};
+use super::dictionary::{ColumnSample, LONG_SAMPLE_ROWS};
 use super::direct::PageBuffers;
+use super::row_groups::bytes_of_nulls;
 use super::{EncodeError, Leaf, LeafSource, contains_type};
 use crate::quantity::in_bytes;
 
@@ -39,7 +41,12 @@ pub use crate::released::ParquetOptions;
 
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
-pub const CREATED_BY: &str = "logferry version 7";
+pub const CREATED_BY: &str = "logferry version 8";
+
+/// The size of pages and dictionaries up to which a row group may be [extended](ParquetEncoder::extend_group).
+const MAX_EXTENDED_BYTES: usize = 4 << 20;
+/// The least size of a row of nulls for that. The footer of fewer columns is small.
+const MIN_EXTENDED_ROW_BYTES: usize = 1 << 10;
 
 /// Writes one Parquet file, and returns the bytes of each row group in a `W`.
 ///
@@ -52,6 +59,8 @@ pub struct ParquetEncoder<W: Write = Vec<u8>> {
     file: Option<SerializedFileWriter<W>>,
     /// The columns of the next row group that have begun.
     open_columns: Vec<OpenColumn>,
+    /// The number of calls that have extended that row group.
+    extensions: usize,
     rows: u64,
 }
 
@@ -89,6 +98,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             settings: settings.clone(),
             file: None,
             open_columns: Vec::new(),
+            extensions: 0,
             rows: 0,
         })
     }
@@ -97,7 +107,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     #[must_use]
     pub const fn has_full_pages(&self, rows: usize) -> bool {
         // The sample that decides the properties must be complete before the first page.
-        const { assert!(SAMPLE_ROWS <= DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT) };
+        const { assert!(LONG_SAMPLE_ROWS <= DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT) };
         rows > DEFAULT_DATA_PAGE_ROW_COUNT_LIMIT
     }
 
@@ -149,6 +159,51 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         Ok(done)
     }
 
+    /// Takes the rows of a full row group, and returns true if the group stays open for further rows. Otherwise
+    /// [`Self::write_leaves`] must follow with the same rows.
+    ///
+    /// Nulls fill the memory of a row group, but not its pages, so a file with many columns would consist mostly of its footer.
+    #[doc(hidden)]
+    pub fn extend_group(
+        &mut self,
+        rows: &mut dyn LeafSource,
+        pages: &Arc<dyn PageStoreFactory>,
+    ) -> Result<bool, EncodeError> {
+        let leaves = Leaf::all(&self.schema);
+        let group_bytes = in_bytes(self.settings.row_group_bytes);
+        let row_bytes = bytes_of_nulls(self.schema.fields()).max(1);
+        if row_bytes < MIN_EXTENDED_ROW_BYTES
+            || (self.extensions + 2) * (group_bytes / row_bytes).max(1)
+                > self.settings.row_group_rows
+        {
+            return Ok(false);
+        }
+        let file = self.take_file(rows, &leaves)?;
+        let mut factory = self.column_factory(&file, pages);
+        self.file = Some(file);
+        let mut buffers = PageBuffers::default();
+        let mut bytes = 0;
+        for leaf in &leaves {
+            if self.open_columns.len() == leaf.number {
+                self.open_columns.push(factory.open(leaf)?);
+            }
+            // Each of the library's writers holds a compressor.
+            let Some(OpenColumn::Direct(column)) = self.open_columns.get_mut(leaf.number) else {
+                return Ok(false);
+            };
+            column.write_all_pages(leaf, rows, &mut buffers)?;
+            bytes += column.encoded_bytes();
+            if bytes > MAX_EXTENDED_BYTES.min(group_bytes / 16) {
+                return Ok(false);
+            }
+        }
+        self.open_columns
+            .iter_mut()
+            .for_each(|column| *column.encoded_rows() = 0);
+        self.extensions += 1;
+        Ok(true)
+    }
+
     /// The memory that [`Self::write_full_pages`] has taken since the last row group.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
@@ -177,6 +232,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             let column = open_columns.next().map_or_else(|| factory.open(leaf), Ok)?;
             column.finish(leaf, rows, &mut buffers, &mut group)?;
         }
+        self.extensions = 0;
         self.rows += group.close()?.num_rows().unsigned_abs();
         Ok(std::mem::take(self.file.insert(file).inner_mut()))
     }
@@ -241,15 +297,18 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
             .set_data_page_size_limit(page)
             .set_statistics_enabled(EnabledStatistics::Page)
             .set_dictionary_enabled(settings.dictionary != DictionaryRule::Never);
-        for leaf in leaves {
-            let field = &leaf.field;
-            if field.data_type().is_nested() {
-                continue;
+        for filter in &settings.bloom_filters {
+            if let Some(path) = filter.path_in(&self.schema) {
+                properties = filter.enable(path, properties);
             }
+        }
+        for leaf in leaves {
+            let Some((path, field)) = leaf.unrepeated_field() else {
+                continue;
+            };
             let sample = ColumnSample::take(first_rows, leaf)?;
-            let path = ColumnPath::new(vec![field.name().clone()]);
             let dictionary = match settings.dictionary {
-                DictionaryRule::Auto => sample.repeats(),
+                DictionaryRule::Auto => sample.repeats,
                 DictionaryRule::Always => true,
                 DictionaryRule::Never => false,
             };
@@ -259,7 +318,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
                 properties =
                     properties.set_column_encoding(path.clone(), Encoding::DELTA_BINARY_PACKED);
             }
-            if sample.longest() > page {
+            if sample.longest > page {
                 // The writer would copy such values twice over to keep their first 64 bytes.
                 properties =
                     properties.set_column_statistics_enabled(path, EnabledStatistics::None);

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, OffsetSizeTrait, RecordBatch};
-use arrow_schema::DataType;
+use arrow_schema::{DataType, FieldRef, Fields};
 
 /// Splits a file's rows into row groups of at most `rows` rows and `bytes` bytes of values. A single row may
 /// be larger. The boundaries do not depend on the batches in which the rows arrive.
@@ -103,6 +103,16 @@ pub fn bytes_of(batch: &RecordBatch, start: usize, end: usize) -> usize {
         .iter()
         .map(|column| column_bytes(column, start, end))
         .sum()
+}
+
+/// Returns what [`bytes_of`] gives for a row of nulls, which is the least for any row.
+pub(super) fn bytes_of_nulls(fields: &Fields) -> usize {
+    let of_field = |field: &FieldRef| match field.data_type() {
+        DataType::Boolean => 1,
+        DataType::Struct(inner) => 1 + bytes_of_nulls(inner),
+        other => other.primitive_width().unwrap_or(4),
+    };
+    fields.iter().map(of_field).sum()
 }
 
 pub(super) fn column_bytes(array: &ArrayRef, start: usize, end: usize) -> usize {

@@ -15,7 +15,8 @@ pub struct FieldPlace {
     pub(super) keys: Vec<String>,
     /// The rest of the path, inside JSON.
     pub(super) inside: String,
-    pub(super) is_json: bool,
+    /// True if the last step holds JSON.
+    pub is_json: bool,
 }
 
 impl FieldPlace {

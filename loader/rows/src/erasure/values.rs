@@ -114,6 +114,14 @@ impl WantedValues {
         }
     }
 
+    pub(super) fn texts(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.texts.0.keys()
+    }
+
+    pub(super) fn numbers(&self) -> impl Iterator<Item = &i128> {
+        self.numbers.0.keys()
+    }
+
     pub(super) fn find_text(&self, text: &[u8]) -> bool {
         self.texts.find(text)
     }

@@ -11,7 +11,7 @@ mod assign;
 mod directories;
 mod event_time;
 mod owner;
-mod transforms;
+pub(crate) mod transforms;
 
 use std::fmt;
 

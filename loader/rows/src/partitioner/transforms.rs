@@ -19,7 +19,7 @@ use super::assign::{date_of, write_exact_text};
 const HOUR_US: i64 = 3_600_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transform {
+pub(crate) enum Transform {
     Identity,
     Void,
     Year,
@@ -32,7 +32,7 @@ pub(super) enum Transform {
 
 /// A value as Iceberg sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Scalar<'a> {
+pub(crate) enum Scalar<'a> {
     Null,
     Int(i32),
     Long(i64),
@@ -46,7 +46,7 @@ pub(super) enum Scalar<'a> {
 
 impl Transform {
     /// Returns `None` for an unknown name, and for a type that the transform does not take.
-    pub(super) fn parse(name: &str, source: &DataType) -> Option<Self> {
+    pub(crate) fn parse(name: &str, source: &DataType) -> Option<Self> {
         use DataType::{
             Binary, Boolean, Date32, Decimal128, FixedSizeBinary, Int32, Int64, Null, Time64,
             Timestamp, Utf8,
@@ -78,7 +78,7 @@ impl Transform {
     }
 
     /// Returns `None` if the result is out of range.
-    pub(super) fn apply(self, value: Scalar<'_>) -> Option<Scalar<'_>> {
+    pub(crate) fn apply(self, value: Scalar<'_>) -> Option<Scalar<'_>> {
         use Scalar::{Bytes, Days, Int, Long, Micros, Null, Text, Unscaled};
         Some(match (self, value) {
             (Self::Void, _) | (_, Null) => Null,
@@ -127,7 +127,7 @@ fn decimal_bytes(unscaled: i128) -> Vec<u8> {
 
 impl<'a> Scalar<'a> {
     /// Reads a decoded value, whose times may still be in milliseconds.
-    pub(super) fn at(values: &'a dyn Array, row: usize, is_uuid: bool) -> Self {
+    pub(crate) fn at(values: &'a dyn Array, row: usize, is_uuid: bool) -> Self {
         match values.data_type() {
             _ if values.is_null(row) => Self::Null,
             DataType::Boolean => Self::Int(values.as_boolean().value(row).into()),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
-use loader_dataset::data_file::{FileRows, RowGroups};
+use loader_dataset::data_file::{FileRows, Lookup, RowGroupFilter, RowGroups};
 use loader_dataset::history::OffsetSpan;
 use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
 use loader_dataset::removals::Removals;
@@ -91,13 +91,8 @@ impl DataFile {
         let keys = keys.filter(|key| wanted.index_of(key.name()).is_ok());
         let columns = Arc::new(Schema::new(own.chain(keys).cloned().collect::<Vec<_>>()));
 
-        let may_match = |groups: &RowGroups<'_>| {
-            pruner.may_match(groups.count(), |column| {
-                let (least, greatest) = groups.bounds(self.own_column(column)?)?;
-                Some(Bounds::new(least, greatest))
-            })
-        };
-        self.source.read(&columns, Some(&may_match)).await
+        let filter = FileFilter { file: self, pruner };
+        self.source.read(&columns, Some(&filter)).await
     }
 
     /// Returns the error for a file that does not hold what its manifest says.
@@ -147,6 +142,28 @@ impl DataFile {
             (None, DatasetError::Store(error)) if !is_missing => LoadError::from(error).into(),
             (None, error) => self.unreadable(error),
         }
+    }
+}
+
+/// A statement's filters on the columns of one file.
+struct FileFilter<'a> {
+    file: &'a DataFile,
+    pruner: &'a Pruner,
+}
+
+impl RowGroupFilter for FileFilter<'_> {
+    fn by_bounds(&self, groups: &RowGroups<'_>) -> Vec<bool> {
+        self.pruner.may_match(groups.count(), |column| {
+            let (least, greatest) = groups.bounds(self.file.own_column(column)?)?;
+            Some(Bounds::new(least, greatest))
+        })
+    }
+
+    fn lookups(&self) -> Vec<Lookup<'_>> {
+        let equalities = self.pruner.equalities.iter();
+        equalities
+            .filter_map(|equality| equality.lookup(self.file.schema.fields()))
+            .collect()
     }
 }
 

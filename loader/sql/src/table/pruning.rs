@@ -18,12 +18,15 @@ use datafusion::physical_optimizer::pruning::{
     PruningPredicate, PruningPredicateBuilder, PruningStatistics,
 };
 
+use super::equalities::Equality;
+
 /// The filters of one scan. The default keeps everything.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pruner {
     predicate: Option<Arc<PruningPredicate>>,
     /// The names of the columns in the filters.
     columns: HashSet<String>,
+    pub(super) equalities: Vec<Equality>,
 }
 
 /// The least and the greatest value of one column in each of several parts; null where they are unknown.
@@ -77,6 +80,7 @@ impl Pruner {
         let columns = filters.iter().flat_map(Expr::column_refs);
         Self {
             predicate: predicate(),
+            equalities: filters.iter().filter_map(Equality::of).collect(),
             columns: columns.map(|column| column.name.clone()).collect(),
         }
     }

@@ -67,6 +67,13 @@ def files(table: Table) -> list[dict[str, Any]]:
     return found
 
 
+def layout(table: Table) -> dict[str, Any]:
+    """Returns the table's sort order, and for each file the id of its order and its column `n`."""
+    files = [task.file for task in table.scan().plan_files()]
+    numbers = (pq.ParquetFile(table.io.new_input(file.file_path).open()).read(["n"])[0].to_pylist() for file in files)
+    return {"order": table.sort_order().order_id, "ids": [file.sort_order_id for file in files], "n": list(numbers)}
+
+
 def holding(directory: str, needle: str) -> list[str]:
     """Returns the files with this text in their bytes, or in their rows once they are decompressed."""
     from pyiceberg.avro.file import AvroFile
@@ -160,6 +167,8 @@ def change(table: Table, action: str, *values: Any) -> None:
         partition(table, *values)
     elif action == "commit_as_sink":
         table.append(table.schema().as_arrow().empty_table(), {"kafka.connect.commit-id": "1"})
+    elif action == "sort_descending":
+        table.update_sort_order().desc(values[1], parse_transform(values[0])).commit()
     elif action == "widen":
         table.update_schema().update_column(values[0], LongType()).commit()
     elif action == "rename":
@@ -199,6 +208,8 @@ def answer(address: str, name: str, command: str, *values: Any) -> Any:
         return select(table, *values)
     if command == "snapshots":
         return snapshots(table, *values)
+    if command == "layout":
+        return layout(table)
     if command == "files":
         return files(table)
     return change(table, command, *values)

@@ -15,6 +15,7 @@ use loader_store::Operation;
 use uuid::Uuid;
 
 use super::context::IcebergContext;
+use super::file_layout;
 use super::follower::{TableChange, TableFollower, TableState};
 use super::owner::{self, ADOPTED_KEY};
 use super::partitions::PartitionLayout;
@@ -59,10 +60,10 @@ pub(super) async fn pin(
                 pin.data = Some(data_path(&follower, &state).await?);
             }
             (pin.field_ids, pin.owner) = (change.field_ids, change.rules);
-            fitted = Some((
-                change.schema,
-                owner::with_codec(&plan.parquet, state.metadata()),
-            ));
+            let written = change.schema.table_arrow(&pin.field_ids);
+            let parquet =
+                file_layout::parquet_settings(&plan.parquet, state.metadata(), written.fields())?;
+            fitted = Some((change.schema, parquet));
             context
                 .job
                 .iter()
@@ -422,6 +423,8 @@ impl TableChange for FitColumns<'_> {
             commit.set_schema(table, fitted.table, fitted.last_column_id);
         } else if self.rules.partitioning.is_none() && table.spec_like(&layout.fields).is_none() {
             commit.add_spec(table, &layout.fields, is_empty(state));
+        } else {
+            file_layout::set_sort_order(&mut commit, &follower.config, table, &fitted.written)?;
         }
         commit.set_properties(table, follower.config.properties.clone());
         Ok(Some(commit).filter(|commit| !commit.is_empty()))

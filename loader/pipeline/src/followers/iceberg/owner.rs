@@ -1,4 +1,4 @@
-//! Gives the next run the types, the partitioning and the codec that a table's owner has set.
+//! Gives the next run the types and the partitioning that a table's owner has set.
 
 use loader_iceberg::metadata::TableMetadata;
 use loader_iceberg::partition::PartitionField;
@@ -8,7 +8,6 @@ use loader_rows::conform::field_id;
 use loader_rows::decode::ValueFormat;
 use loader_rows::partitioner::{EventTimeSource, Grouping, PartitionRule};
 
-use crate::encode::parquet::ParquetSettings;
 use crate::job::{JobConfig, StartAt};
 
 /// The property of a table that logferry has not created: the last field id that it had then.
@@ -165,30 +164,6 @@ pub(super) fn is_by_event_time(
         times.contains(&Some(rule.source_id))
             && ["identity", "year", "month", "day", "hour"].contains(&&*rule.transform)
     })
-}
-
-/// Returns the job's settings with the table's codec, unless the job has chosen its own.
-pub(super) fn with_codec(own: &ParquetSettings, table: &TableMetadata) -> ParquetSettings {
-    let mut settings = own.clone();
-    let codec = table
-        .property::<String>("write.parquet.compression-codec")
-        .filter(|_| own.compression == ParquetSettings::default().compression);
-    let name = match (
-        codec.as_deref(),
-        table.property::<u8>("write.parquet.compression-level"),
-    ) {
-        (None, _) | (Some("zstd"), None) => return settings,
-        (Some(codec @ ("zstd" | "gzip")), Some(level)) => format!("{codec}:{level}"),
-        (Some(codec), _) => codec.replace("uncompressed", "none").replace("_raw", ""),
-    };
-    match name.parse() {
-        Ok(compression) => settings.compression = compression,
-        Err(_) => tracing::warn!(
-            "logferry lacks the table's codec {name}, and writes {}",
-            own.compression
-        ),
-    }
-    settings
 }
 
 /// Warns if a first load continues Iceberg's own sink by its consumer group, which may be ahead of the table.

@@ -22,7 +22,8 @@ use uuid::Uuid;
 use super::checksums::{self, ChecksumCheck};
 use super::follower::{TableChange, TableFollower, TableState};
 use super::rows::TableFile;
-use super::{owner, run_column};
+use super::{file_layout, run_column};
+use crate::encode::Leaf;
 use crate::encode::parquet::ParquetSettings;
 use crate::error::Error;
 use crate::now_ms;
@@ -30,6 +31,11 @@ use crate::now_ms;
 /// The inputs, and their bytes, after which replacements are committed.
 const BATCH_FILES: usize = 2_000;
 const BATCH_BYTES: u64 = 4 << 30;
+
+/// A sorted file has this many row groups, so that a lookup reads a small part of it.
+const SORTED_GROUPS: u64 = 64;
+/// It has fewer if a column's average share of each would be below this, because each share has an entry in the footer.
+const MIN_CHUNK_BYTES: u64 = 12 << 10;
 
 /// Files of one partition, and the file that takes their place.
 #[derive(Debug)]
@@ -102,6 +108,8 @@ pub(crate) struct Rewriter<'a> {
     follower: &'a TableFollower,
     directory: String,
     parquet: ParquetSettings,
+    /// The memory for writing one file.
+    pub(crate) memory: u64,
     pub(crate) schema: SchemaRef,
     /// The time that the records of erased rows get.
     pub(crate) started_ms: i64,
@@ -119,6 +127,12 @@ impl<'a> Rewriter<'a> {
         let columns = state.metadata().schema()?.to_arrow();
         Ok(Self {
             follower,
+            parquet: file_layout::parquet_settings(
+                &follower.parquet,
+                state.metadata(),
+                columns.fields(),
+            )?,
+            memory: follower.engine.memory.0,
             directory: format!("{}/{writer}", follower.data_directory(state)),
             schema: if follower.is_current() {
                 columns
@@ -126,7 +140,6 @@ impl<'a> Rewriter<'a> {
                 run_column::append_to(columns.fields())
             },
             started_ms: now_ms(),
-            parquet: owner::with_codec(&follower.parquet, state.metadata()),
             unsent: Vec::new(),
             checksums: ChecksumCheck::default(),
         })
@@ -141,15 +154,33 @@ impl<'a> Rewriter<'a> {
 
     /// Begins the next file.
     pub(crate) async fn create(&mut self) -> Result<FileOutput, Error> {
+        self.create_with(self.parquet.clone()).await
+    }
+
+    /// Begins a file for the rows of `inputs`, which it will have in the order with this id, if any.
+    pub(crate) async fn create_for(
+        &mut self,
+        inputs: &[TableFile],
+        sort_order_id: Option<i32>,
+    ) -> Result<FileOutput, Error> {
+        let mut settings = self.parquet.clone();
+        if sort_order_id.is_some_and(|id| id != 0) {
+            let bytes: u64 = inputs.iter().map(|input| input.live.bytes).sum();
+            let rows: u64 = inputs.iter().map(|input| input.live.rows).sum();
+            let leaves = Leaf::all(&self.schema).len().max(1) as u64;
+            let groups = (bytes / leaves / MIN_CHUNK_BYTES).clamp(1, SORTED_GROUPS);
+            let group_rows = usize::try_from(rows.div_ceil(groups)).unwrap_or(usize::MAX);
+            settings.row_group_rows = settings.row_group_rows.min(group_rows.max(1));
+        }
+        self.create_with(settings).await
+    }
+
+    async fn create_with(&mut self, mut settings: ParquetSettings) -> Result<FileOutput, Error> {
         let name = format!("{}.part", Uuid::new_v4());
         let (store, directory) = self.follower.io.locate(&self.directory).await?;
         make_all_directories(&*store, &directory).await?;
         self.unsent.push(format!("{}/{name}", self.directory));
-        let mut settings = self.parquet.clone();
-        settings.row_group_bytes.0 = settings
-            .row_group_bytes
-            .0
-            .min(self.follower.engine.memory.0 / 8);
+        settings.row_group_bytes.0 = settings.row_group_bytes.0.min(self.memory / 8);
         Ok(FileOutput::create(
             &*store,
             &directory.join(&name),
@@ -159,12 +190,13 @@ impl<'a> Rewriter<'a> {
         .await?)
     }
 
-    /// Ends the last file, which must have `rows` rows of the partition of `input`.
+    /// Ends a file, which must have `rows` rows of the partition of `input`.
     pub(crate) async fn close(
         &mut self,
         output: FileOutput,
         input: &LiveFile,
         rows: u64,
+        sort_order_id: Option<i32>,
     ) -> Result<(i32, DataFile), Error> {
         let mut file = self.close_unpartitioned(output).await?;
         if file.rows != rows {
@@ -178,21 +210,18 @@ impl<'a> Rewriter<'a> {
             });
         }
         file.partition.clone_from(&input.partition);
+        file.set_sort_order(sort_order_id);
         Ok((input.spec_id, file))
     }
 
-    /// Ends the last file.
+    /// Ends a file.
     pub(super) async fn close_unpartitioned(
         &mut self,
         output: FileOutput,
     ) -> Result<DataFile, Error> {
-        let (store, part) = self
-            .follower
-            .io
-            .locate(self.unsent.last().map_or("", String::as_str))
-            .await?;
-        let ((_, mut path), mut has_name) =
-            (self.follower.io.locate(&self.directory).await?, false);
+        let part = output.path().clone();
+        let (store, mut path) = self.follower.io.locate(&self.directory).await?;
+        let mut has_name = false;
         let bytes = output
             .close_with(&mut |writer, checksum| {
                 path = path.join(&checksums::file_name(checksum));
@@ -230,14 +259,15 @@ impl<'a> Rewriter<'a> {
             return Ok(Replacement::new(files, [input], None));
         }
         let mut batches = input.rows_without(&self.schema, hidden).await?;
-        let mut output = self.create().await?;
+        let order = input.live.sort_order_id;
+        let mut output = self.create_for(std::slice::from_ref(input), order).await?;
         while let Some(rows) = batches.try_next().await? {
             output.write(&rows).await?;
         }
         Ok(Replacement::new(
             files,
             [input],
-            Some(self.close(output, &input.live, left).await?),
+            Some(self.close(output, &input.live, left, order).await?),
         ))
     }
 

@@ -161,7 +161,7 @@ impl TableFile {
         &self,
         wanted: &SchemaRef,
         hidden: &RoaringTreemap,
-        filter: Option<RowGroupFilter<'_>>,
+        filter: Option<&dyn RowGroupFilter>,
     ) -> Result<FileRows, DatasetError> {
         let (batches, positions) = self.read_groups(wanted.fields(), filter).await?;
         let hidden = renumbered(hidden, &positions);
@@ -185,11 +185,32 @@ impl TableFile {
         Ok(batches)
     }
 
+    /// Opens the file and returns its own columns, unless it cannot be read, or its partition may supply a `wanted` column.
+    pub(crate) async fn open_if_complete(
+        &self,
+        wanted: &Fields,
+    ) -> Option<(ParquetFile, SchemaRef)> {
+        let opened = ParquetFile::open(self.stored.clone()).await.ok()?;
+        let parquet = opened.footer().file_metadata().schema_descr();
+        let stored = self.projection.of_file(&self.live, parquet).ok()?.stored;
+        // Only an imported file leaves a column to its partition.
+        let is_own = opened
+            .footer()
+            .file_metadata()
+            .created_by()
+            .is_some_and(|writer| writer.starts_with("logferry "));
+        (is_own
+            || wanted
+                .iter()
+                .all(|column| position_of(stored.fields(), column).is_some()))
+        .then_some((opened, stored))
+    }
+
     /// Like [`Self::all_rows`] for the row groups that pass a filter. Also returns the positions of each one's rows.
     async fn read_groups(
         &self,
         wanted: &Fields,
-        filter: Option<RowGroupFilter<'_>>,
+        filter: Option<&dyn RowGroupFilter>,
     ) -> Result<(FileRows, Vec<Range<u64>>), DatasetError> {
         let file = self.stored.clone();
         let opened = ParquetFile::open(file.clone()).await?;
@@ -197,7 +218,7 @@ impl TableFile {
         let columns =
             (self.projection.of_file(&self.live, parquet)).map_err(|error| file.invalid(error))?;
 
-        let groups = opened.select_groups(&columns.stored, filter);
+        let groups = opened.select_groups(&columns.stored, filter).await?;
         let mut positions = Vec::new();
         let mut start = 0_u64;
         for (number, group) in opened.footer().row_groups().iter().enumerate() {

@@ -11,7 +11,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{rewind_cleanup, run_removal};
-use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
+use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
 use loader_dataset::history::RunState;
 use loader_dataset::layout::{REJECTED, RunNumber};
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
@@ -23,6 +23,7 @@ use loader_store::ops::PendingFile;
 use roaring::RoaringTreemap;
 use uuid::Uuid;
 
+use super::search::screening::Screening;
 use super::search::{Search, SearchedFiles};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::encode::parquet::Compatibility;
@@ -147,6 +148,10 @@ impl RunEraser<'_> {
     ) -> Result<(), Error> {
         let place = &self.dataset.place;
 
+        let screening = self.screen(run, published, searched).await?;
+        if screening == Screening::Skip {
+            return Ok(());
+        }
         // Damage can hide a value, and a new checksum must not cover it up.
         let mut bytes = self.intact_length(run, published).await?;
         if bytes.is_none() && (self.written.is_empty() || !place.is_in_bucket()) {
@@ -164,6 +169,9 @@ impl RunEraser<'_> {
             }
             return Ok(());
         };
+        if screening == Screening::CheckIntegrity {
+            return Ok(());
+        }
         let file = StoredFile::new(Arc::clone(&place.store), path, bytes);
         let (format, columns) = (run.format_of(published.kind), searched.columns());
         let projection = |stored: &Fields| {
@@ -215,6 +223,28 @@ impl RunEraser<'_> {
         self.removal.erased.extend(matches.erased());
         self.written.push(temporary);
         Ok(())
+    }
+
+    async fn screen(
+        &mut self,
+        run: &Manifest,
+        published: &PublishedFile,
+        searched: &SearchedFiles,
+    ) -> Result<Screening, Error> {
+        if !run.format_of(published.kind).is_parquet() {
+            return Ok(Screening::Search);
+        }
+        let place = &self.dataset.place;
+        let path = place.file(run, self.removals.located(run.number, published))?;
+        let open = async {
+            // An earlier erasure may have changed the length.
+            let bytes = place.store.stat(&path).await.ok()??.len;
+            let file = ParquetFile::open(StoredFile::new(Arc::clone(&place.store), path, bytes))
+                .await
+                .ok()?;
+            Some((file, run.file_schema(published.kind)))
+        };
+        Ok(self.search.screen(searched, published.bytes, open).await)
     }
 
     /// Returns the length of a file; `None` if it is missing, or has none of the checksums that it was written with.

@@ -1,5 +1,7 @@
 //! Finds the rows to erase in a file, and keeps the counts.
 
+pub(super) mod screening;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
@@ -8,7 +10,7 @@ use arrow_array::cast::AsArray as _;
 use arrow_schema::{Fields, SchemaRef};
 use futures::TryStreamExt as _;
 use loader_dataset::DatasetLocation;
-use loader_dataset::data_file::{Coordinates, FileRows, StoredFile};
+use loader_dataset::data_file::{Coordinates, FileRows, SoughtValues, StoredFile};
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
@@ -91,6 +93,9 @@ impl SearchedFiles {
 #[derive(Debug)]
 pub(super) struct Search {
     filter: ErasureFilter,
+    /// The filter's values, for statistics and bloom filters.
+    sought: SoughtValues,
+    is_dry_run: bool,
     /// The fields as the user has named them, each with its places in any run and in the table.
     named: Vec<(String, Vec<FieldPlace>)>,
     /// The different columns of the runs.
@@ -135,8 +140,14 @@ impl Search {
             secrets.extend(MaskSecret::read(Some(&secret)).await?);
         }
 
+        let filter = ErasureFilter::new(erasure.fields.iter().cloned(), &erasure.values, &secrets);
+        let mut sought = SoughtValues::default();
+        sought.texts = Some(filter.texts());
+        sought.numbers = Some(filter.numbers());
         let mut search = Self {
-            filter: ErasureFilter::new(erasure.fields.iter().cloned(), &erasure.values, &secrets),
+            filter,
+            sought,
+            is_dry_run: erasure.dry_run,
             named: erasure
                 .fields
                 .iter()

@@ -11,6 +11,7 @@ use loader_iceberg::snapshot::SnapshotChange;
 use loader_rows::partitioner::reveals_values;
 
 use super::RetainedFiles;
+use super::search::screening::Screening;
 use super::search::{Matches, Search, SearchedFiles};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit};
@@ -254,10 +255,20 @@ impl TableEraser<'_> {
         rewriter: &mut Rewriter<'_>,
     ) -> Result<Option<(Matches, Option<Replacement>)>, Error> {
         let file = TableFile::of(self.follower, files, file).await?;
-        // Damage can hide a value.
-        rewriter.require_intact(&file).await?;
+        let columns = searched.columns();
+        let screening = self
+            .search
+            .screen(searched, file.live.bytes, file.open_if_complete(&columns))
+            .await;
+        if screening != Screening::Skip {
+            // Damage can hide a value.
+            rewriter.require_intact(&file).await?;
+        }
+        if screening != Screening::Search {
+            return Ok(None);
+        }
         let batches = file
-            .all_rows(run_column::append_to(&searched.columns()).fields())
+            .all_rows(run_column::append_to(&columns).fields())
             .await?;
         let matches = self
             .search

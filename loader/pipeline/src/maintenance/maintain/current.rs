@@ -5,10 +5,12 @@ use std::sync::Arc;
 use futures::TryStreamExt;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 
+use super::sort::write_sorted;
 use super::{Maintenance, MaintenanceReport, expiry, sweep};
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::current::{CurrentRequest, CurrentTable, REBUILD};
+use crate::followers::iceberg::file_layout::TableOrder;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
 
@@ -44,6 +46,7 @@ pub(super) async fn maintain(
     let groups = groups(&files, follower.config.file_bytes.0);
     (report.merged_files, report.written_files) = (groups.iter().map(Vec::len).sum(), groups.len());
     if !maintenance.dry_run && !groups.is_empty() {
+        let order = TableOrder::of(state.metadata())?;
         let staging = follower.begin_staging().await?;
         let mut rewriter = Rewriter::new(follower, &state, staging.run())?;
         let merged = async {
@@ -51,7 +54,7 @@ pub(super) async fn maintain(
             // Each load changes the deletes of most files, so one commit for all would seldom succeed.
             for group in &groups {
                 let (_, files) = follower.open_listed().await?;
-                let replacement = merge(follower, &files, group, &mut rewriter).await?;
+                let replacement = merge(follower, &files, group, &order, &mut rewriter).await?;
                 for committed in rewriter.commit(&staging, vec![replacement]).await? {
                     report.merged_files += committed.input_files();
                     report.written_files += 1;
@@ -108,22 +111,30 @@ async fn merge(
     follower: &TableFollower,
     files: &LiveFiles,
     group: &[Arc<LiveFile>],
+    order: &TableOrder,
     rewriter: &mut Rewriter<'_>,
 ) -> Result<Replacement, Error> {
-    let (mut output, mut inputs, mut count) = (rewriter.create().await?, Vec::new(), 0);
+    let mut inputs = Vec::new();
+    let mut count = 0;
     for live in group {
         let file = TableFile::of(follower, files, live).await?;
         rewriter.require_intact(&file).await?;
-        let hidden = file.deleted().await?;
-        count += live.rows.saturating_sub(hidden.len());
-        let mut batches = file.rows_without(&rewriter.schema, hidden).await?;
-        while let Some(rows) = batches.try_next().await? {
-            output.write(&rows).await?;
-        }
+        count += live.rows.saturating_sub(file.deleted().await?.len());
         inputs.push(file);
     }
+    let mut output = rewriter.create_for(&inputs, order.id).await?;
+    if order.id.is_some() {
+        output = write_sorted(rewriter, &follower.engine, &order.columns, &inputs, output).await?;
+    } else {
+        for file in &inputs {
+            let mut batches = file.rows(&rewriter.schema).await?;
+            while let Some(rows) = batches.try_next().await? {
+                output.write(&rows).await?;
+            }
+        }
+    }
     let written = match group.first() {
-        Some(first) => Some(rewriter.close(output, first, count).await?),
+        Some(first) => Some(rewriter.close(output, first, count, order.id).await?),
         None => None,
     };
     Ok(Replacement::new(files, &inputs, written))

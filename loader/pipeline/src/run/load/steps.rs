@@ -21,7 +21,6 @@ use crate::run::engine::Engine;
 use crate::run::event_time_check::check_first_run;
 use crate::run::limits::{check_rejected, check_untaken};
 use crate::run::planner::fingerprint;
-use crate::run::session::threads;
 use crate::run::task::TaskContext;
 use crate::source::infer::warnings_of_run;
 
@@ -35,7 +34,7 @@ impl Load {
         // The time budget includes the planning.
         let budget = self.job.limits.time_budget;
         let engine = Engine {
-            threads: threads(&self.job),
+            threads: self.job.engine.thread_count(),
             attempts: self.job.engine.attempts,
             deadline: budget.map(|budget| Instant::now() + budget.as_duration()),
         };

@@ -17,9 +17,9 @@ use arrow_schema::SchemaRef;
 use arrow_select::concat::concat_batches;
 
 use super::row_group::RowGroup;
-use super::spill::{BatchSpill, SpilledBatch};
 use crate::encode::{EncodeError, bytes_of};
 use crate::run::memory::TaskMemory;
+use crate::spill::{BatchSpill, SpilledBatch};
 
 /// Small slices are merged on disk up to this size.
 const SMALL_BYTES: usize = 1 << 20;

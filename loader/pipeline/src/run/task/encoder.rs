@@ -35,6 +35,7 @@ impl Encoder {
                 if kind == FileKind::Rejected {
                     // No table shows rejected records, so all runs store them alike.
                     settings.compatibility = Compatibility::Standard;
+                    settings.bloom_filters.clear();
                 }
                 Self::Parquet(Box::new(ParquetEncoder::with_settings(
                     Arc::clone(schema),
@@ -84,10 +85,11 @@ impl Encoder {
         }
     }
 
-    /// Encodes one row group. Blocks.
+    /// Encodes one row group. With `may_extend`, it may stay open for further rows, which must then follow. Blocks.
     pub(super) fn write(
         &mut self,
         rows: WaitingRows,
+        may_extend: bool,
         schema: &SchemaRef,
         buffer: &mut RowBuffer,
         memory: &TaskMemory,
@@ -98,6 +100,10 @@ impl Encoder {
                 let limit = spool_limit(memory, rows.read_bytes());
                 buffer.resize_pages(encoder.pending_bytes(), 0);
                 let pages: Arc<dyn PageStoreFactory> = Arc::new(limit.clone());
+                if may_extend && encoder.extend_group(&mut rows, &pages)? {
+                    buffer.resize_pages(0, encoder.pending_bytes());
+                    return Ok(Spool::default());
+                }
                 encoder.write_leaves(&mut rows, &pages, Spool::new(limit))
             }
             Self::Avro(encoder) => {

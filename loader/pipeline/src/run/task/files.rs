@@ -24,17 +24,20 @@ use tokio::task::JoinSet;
 use super::buffer::{BufferedBatch, RowBuffer, WaitingRows};
 use super::encoder::Encoder;
 use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
-use super::spill::classify_error;
 use crate::encode::RowGroupCut;
 use crate::error::{Error, internal};
 use crate::joined;
 use crate::rejected::rejected_schema;
 use crate::run::memory::{TaskMemory, UploadChunk};
 use crate::scan::ScanSink;
+use crate::spill::classify_error;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform, TransformError};
 
 /// Reasons kept in the report.
 const MAX_SAMPLES: usize = 10;
+
+/// Only the first files of an attempt may extend their row groups, whose pages cannot be spilled.
+const MAX_EXTENDING_FILES: usize = 4;
 
 /// Everything an attempt has written once all files are closed.
 pub(crate) struct WrittenFiles {
@@ -178,7 +181,8 @@ impl TaskFiles {
     fn begin(&self, kind: FileKind, directory: &str) -> Result<OpenFile, Error> {
         let limit = self.context.plan.limits.max_groups;
         let of_data = |file: &&OpenFile| file.kind == FileKind::Data;
-        if kind == FileKind::Data && self.open.values().filter(of_data).count() >= limit {
+        let data_files = self.open.values().filter(of_data).count();
+        if kind == FileKind::Data && data_files >= limit {
             return Err(Error::TooManyGroups {
                 task: self.task,
                 limit,
@@ -230,6 +234,7 @@ impl TaskFiles {
             encoder,
             schema,
             cut: self.context.plan.parquet.row_group_cut(),
+            extends_groups: data_files < MAX_EXTENDING_FILES,
             full: Vec::new(),
             waiting: WaitingRows::default(),
             event_time_ms: None,
@@ -298,6 +303,7 @@ struct OpenFile {
     kind: FileKind,
     schema: SchemaRef,
     cut: RowGroupCut,
+    extends_groups: bool,
     /// Full row groups, pending a write.
     full: Vec<WaitingRows>,
     /// The row group being filled.
@@ -346,7 +352,13 @@ impl OpenFile {
         let _permit = memory.encoder().await;
         let encoded = self
             .encoder
-            .write(rows, &self.schema, buffer, memory)
+            .write(
+                rows,
+                self.extends_groups && !self.waiting.is_empty(),
+                &self.schema,
+                buffer,
+                memory,
+            )
             .map_err(failed)?;
         Ok(match encoded.disk {
             Some(bytes) => memory.send_from_disk(bytes).await,

@@ -10,8 +10,8 @@ use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::{Schema, SchemaRef};
 use arrow_select::concat::concat;
 
-use super::spill::{BatchSpill, SpilledBatch};
 use crate::encode::{EncodeError, Leaf, LeafSource};
+use crate::spill::{BatchSpill, SpilledBatch};
 
 /// The rows of one row group: first the blocks on disk, then the batches in memory.
 pub(super) struct RowGroup {

@@ -7,7 +7,12 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use super::bounds::Bounds;
-use super::values::ValueType;
+use super::values::{ValueType, fixed};
+
+/// The 64-bit values that a large page finds in an array instead of by their hashes.
+const SMALL_NUMBERS: usize = 8_192;
+const NEGATIVE_SMALL_NUMBERS: u64 = 1_024;
+const NO_INDEX: u32 = u32::MAX;
 
 pub(super) struct Dictionary {
     entries: HashTable<Entry>,
@@ -60,12 +65,37 @@ impl Dictionary {
     ) -> bool {
         indices.clear();
         let mut fits = true;
+        let values: usize = parts
+            .iter()
+            .map(|part| part.len() - part.null_count())
+            .sum();
+        let has_many_numbers = T::WIDTH == Some(size_of::<u64>()) && values >= SMALL_NUMBERS / 2;
+        let mut small = vec![NO_INDEX; if has_many_numbers { SMALL_NUMBERS } else { 0 }];
         for part in parts {
-            T::for_each_run(part, |value, count| match self.index(value, bounds) {
-                Some(index) if count == 1 => indices.push(index),
-                Some(index) => indices.extend(std::iter::repeat_n(index, count)),
-                None => fits = false,
-            });
+            T::for_each_run(
+                part,
+                #[inline(always)]
+                |value, count| {
+                    let slot =
+                        u64::from_le_bytes(fixed(value)).wrapping_add(NEGATIVE_SMALL_NUMBERS);
+                    let found = match usize::try_from(slot)
+                        .ok()
+                        .and_then(|slot| small.get_mut(slot))
+                    {
+                        Some(known) if *known != NO_INDEX => Some(*known),
+                        slot => self.index(value, bounds).inspect(|index| {
+                            if let Some(slot) = slot {
+                                *slot = *index;
+                            }
+                        }),
+                    };
+                    match found {
+                        Some(index) if count == 1 => indices.push(index),
+                        Some(index) => indices.extend(std::iter::repeat_n(index, count)),
+                        None => fits = false,
+                    }
+                },
+            );
         }
         if fits {
             self.used = (self.len(), self.plain.len());
@@ -129,6 +159,11 @@ impl Dictionary {
         self.plain.capacity() + self.entries.allocation_size()
     }
 
+    /// The same without spare capacity.
+    pub(super) fn used_bytes(&self) -> usize {
+        self.plain.len() + self.entries.len() * size_of::<Entry>()
+    }
+
     /// The bits of the highest index.
     pub(super) fn bit_width(&self) -> u8 {
         let bits = u32::BITS - self.len().saturating_sub(1).leading_zeros();
@@ -151,13 +186,14 @@ fn hash(state: &RandomState, value: &[u8]) -> u64 {
 }
 
 /// Compares the usual short values by their two ends, without a call of `memcmp`.
-#[inline]
+#[inline(always)]
 fn is_equal(one: &[u8], other: &[u8]) -> bool {
     fn ends<const N: usize>(value: &[u8]) -> (Option<&[u8; N]>, Option<&[u8; N]>) {
         (value.first_chunk(), value.last_chunk())
     }
     one.len() == other.len()
         && match one.len() {
+            2..4 => ends::<2>(one) == ends(other),
             4..8 => ends::<4>(one) == ends(other),
             8..16 => ends::<8>(one) == ends(other),
             16..=32 => ends::<16>(one) == ends(other),

@@ -17,11 +17,8 @@ pub(super) fn encode(numbers: &[u32], width: u8, out: &mut Vec<u8>) {
                 count
             }
             groups => {
-                varint(groups << 1 | 1, out);
                 let packed = rest.get(..groups * GROUP).unwrap_or(rest);
-                let end = out.len() + groups * usize::from(width);
-                pack(packed, width, out);
-                out.resize(end, 0);
+                pack_groups(packed, width, out);
                 packed.len()
             }
         };
@@ -29,8 +26,36 @@ pub(super) fn encode(numbers: &[u32], width: u8, out: &mut Vec<u8>) {
     }
 }
 
+/// Like [`encode`] for numbers with their repetitions, at a cost that does not depend on the length of a run.
+pub(super) fn encode_runs(runs: &[(u32, usize)], width: u8, out: &mut Vec<u8>) {
+    let mut unpacked = Vec::new();
+    for &(number, count) in runs {
+        // Only the last group may be incomplete.
+        let filling = unpacked.len().next_multiple_of(GROUP) - unpacked.len();
+        if count < filling + GROUP {
+            unpacked.extend(std::iter::repeat_n(number, count));
+            continue;
+        }
+        unpacked.extend(std::iter::repeat_n(number, filling));
+        pack_groups(&unpacked, width, out);
+        unpacked.clear();
+        repeat(number, count - filling, width, out);
+    }
+    pack_groups(&unpacked, width, out);
+}
+
+fn pack_groups(numbers: &[u32], width: u8, out: &mut Vec<u8>) {
+    for packed in numbers.chunks(MAX_GROUPS * GROUP) {
+        let groups = packed.len().div_ceil(GROUP);
+        varint(groups << 1 | 1, out);
+        let end = out.len() + groups * usize::from(width);
+        pack(packed, width, out);
+        out.resize(end, 0);
+    }
+}
+
 /// Appends a run of one number.
-pub(super) fn repeat(number: u32, count: usize, width: u8, out: &mut Vec<u8>) {
+fn repeat(number: u32, count: usize, width: u8, out: &mut Vec<u8>) {
     varint(count << 1, out);
     out.extend(number.to_le_bytes().iter().take(width.div_ceil(8).into()));
 }

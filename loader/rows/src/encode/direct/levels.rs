@@ -20,12 +20,15 @@ pub(super) struct PageLevels {
     pub(super) definition: Levels,
     /// The places of the present values in the innermost array of the last part.
     present: Vec<Range<usize>>,
+    /// The repetition level of the next entry, if that begins a list.
+    list_start: Option<u32>,
 }
 
-/// One kind of levels. The numbers are not kept if only 0 is possible.
+/// One kind of levels.
 #[derive(Default)]
 pub(super) struct Levels {
-    numbers: Vec<u32>,
+    /// Each level with the number of its repetitions. Neighbours differ.
+    runs: Vec<(u32, usize)>,
     /// The occurrences of each possible level.
     counts: Vec<usize>,
 }
@@ -104,14 +107,13 @@ impl PageLevels {
                     if start == end {
                         self.push(1, defined, depth);
                     } else {
-                        let first = self.repetition.numbers.len();
+                        self.list_start.get_or_insert(depth);
                         self.visit(
                             inner,
                             start.as_usize()..end.as_usize(),
                             defined + 1,
                             depth + 1,
                         );
-                        self.repetition.lower(first);
                     }
                 }
             }
@@ -120,8 +122,16 @@ impl PageLevels {
 
     #[inline]
     fn push(&mut self, count: usize, defined: u32, depth: u32) {
+        if count == 0 {
+            return;
+        }
         self.definition.push(defined, count);
-        self.repetition.push(depth, count);
+        let first = self.list_start.take();
+        if let Some(level) = first {
+            self.repetition.push(level, 1);
+        }
+        self.repetition
+            .push(depth, count - usize::from(first.is_some()));
     }
 
     /// Copies only if the array has values below a null parent.
@@ -145,7 +155,7 @@ impl PageLevels {
 
 impl Levels {
     pub(super) fn reset(&mut self, max_level: i16) {
-        self.numbers.clear();
+        self.runs.clear();
         self.counts = vec![0; usize::from(max_level.unsigned_abs()) + 1];
     }
 
@@ -154,18 +164,10 @@ impl Levels {
         if let Some(total) = self.counts.get_mut(level as usize) {
             *total += count;
         }
-        if self.counts.len() > 1 {
-            self.numbers.extend(std::iter::repeat_n(level, count));
-        }
-    }
-
-    /// Marks the first entry of a list, which continues the list around it.
-    fn lower(&mut self, place: usize) {
-        if let Some(level @ 1..) = self.numbers.get_mut(place) {
-            *level -= 1;
-            if let Some([lower, higher, ..]) = self.counts.get_mut(*level as usize..) {
-                (*lower, *higher) = (*lower + 1, *higher - 1);
-            }
+        match self.runs.last_mut() {
+            _ if count == 0 => {}
+            Some((last, length)) if *last == level => *length += count,
+            _ => self.runs.push((level, count)),
         }
     }
 
@@ -183,18 +185,15 @@ impl Levels {
             .then(|| Vec::from_iter(self.counts.iter().copied().map(signed)).into())
     }
 
-    /// Appends the levels after their length.
+    /// Appends the levels after their length, unless only 0 is possible.
     pub(super) fn write(&self, page: &mut Vec<u8>) {
-        let Some(first) = self.numbers.first() else {
+        if self.counts.len() <= 1 {
             return;
-        };
+        }
         let width = u8::try_from(self.counts.len().next_power_of_two().ilog2()).unwrap_or(u8::MAX);
         let start = page.len();
         page.extend([0; 4]);
-        match self.counts.contains(&self.numbers.len()) {
-            true => hybrid::repeat(*first, self.numbers.len(), width, page),
-            false => hybrid::encode(&self.numbers, width, page),
-        }
+        hybrid::encode_runs(&self.runs, width, page);
         let length = u32::try_from(page.len() - start - 4).unwrap_or(u32::MAX);
         page.splice(start..start + 4, length.to_le_bytes());
     }

@@ -10,6 +10,7 @@ use parquet::basic::{Compression as Codec, GzipLevel, ZstdLevel};
 use parquet::schema::types::{Type, TypePtr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::BloomFilter;
 use crate::encode::{EncodeError, RowGroupCut, contains_type, hive3};
 use crate::partitioner::UUID_MARK;
 use crate::quantity::in_bytes;
@@ -110,7 +111,7 @@ impl<'de> Deserialize<'de> for Compression {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DictionaryRule {
-    /// Per column: if at most half of the values in the file's first 8,192 rows are distinct.
+    /// Per column: if the values in the file's first rows repeat.
     #[default]
     Auto,
     /// Every column gets a dictionary.
@@ -178,6 +179,9 @@ pub struct ParquetSettings {
     /// Default `standard`.
     #[serde(skip_serializing_if = "Compatibility::is_standard")]
     pub compatibility: Compatibility,
+    /// Default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub bloom_filters: Vec<BloomFilter>,
 }
 
 /// [`ParquetSettings`] as a file has them. The default of one key depends on another.
@@ -193,6 +197,7 @@ struct RawParquetSettings {
     dictionary: DictionaryRule,
     delta: bool,
     compatibility: Compatibility,
+    bloom_filters: Vec<BloomFilter>,
 }
 
 impl From<RawParquetSettings> for ParquetSettings {
@@ -209,6 +214,7 @@ impl From<RawParquetSettings> for ParquetSettings {
             dictionary: written.dictionary,
             delta: written.delta,
             compatibility: written.compatibility,
+            bloom_filters: written.bloom_filters,
         }
     }
 }
@@ -223,6 +229,7 @@ impl Default for ParquetSettings {
             dictionary: DictionaryRule::Auto,
             delta: false,
             compatibility: Compatibility::Standard,
+            bloom_filters: Vec::new(),
         }
     }
 }
@@ -249,6 +256,7 @@ impl ParquetSettings {
                 "Hive 3 cannot read the compression lz4; remove that key, or use gzip".to_owned(),
             );
         }
+        problems.extend(self.bloom_filters.iter().filter_map(BloomFilter::problem));
         if self.row_group_rows == 0 {
             problems.push("row_group_rows is 0".to_owned());
         }

@@ -260,7 +260,7 @@ fn the_footer_names_no_build_and_types_are_parquets_own() {
     let batch = RecordBatch::new_empty(Arc::clone(&schema));
     let (_, metadata) = read(file(&batch, &options(), &[1]));
     let footer = metadata.file_metadata();
-    assert_eq!(footer.created_by(), Some("logferry version 7"));
+    assert_eq!(footer.created_by(), Some("logferry version 8"));
     let calendar = KeyValue::new("writer.date.proleptic".to_owned(), "true".to_owned());
     assert_eq!(footer.key_value_metadata(), Some(&vec![calendar]));
     let (_, without_dates) = read(file(&batch.project(&[0, 5]).unwrap(), &options(), &[1]));
@@ -464,4 +464,17 @@ fn only_the_chunks_with_nan_lack_bounds_whatever_the_batches() {
         })
         .collect();
     assert_eq!(has_bounds, [true, true, false, false, true, true]);
+}
+
+#[test]
+fn text_that_repeats_only_after_the_first_sample_gets_a_dictionary() {
+    for (distinct, has_dictionary) in [(10_000, true), (30_000, false)] {
+        let urls =
+            StringArray::from_iter_values((0..30_000).map(|n| format!("/page/{}", n % distinct)));
+        let batch = RecordBatch::try_from_iter([("url", Arc::new(urls) as ArrayRef)]).unwrap();
+        let bytes = Bytes::from(file(&batch, &ParquetSettings::default(), &[7_000]));
+        let reader = ParquetRecordBatchReaderBuilder::try_new(bytes).unwrap();
+        let chunk = reader.metadata().row_group(0).column(0);
+        assert_eq!(chunk.dictionary_page_offset().is_some(), has_dictionary);
+    }
 }

@@ -216,7 +216,7 @@ impl<'a> TableUpdate<'a> {
                     )
                     .await?;
             }
-            let (spec_id, written) = writer.close(output, &file.live, hidden.len()).await?;
+            let (spec_id, written) = writer.close(output, &file.live, hidden.len(), None).await?;
             change
                 .added
                 .push((spec_id, written.deleting_from(file.uri())));
