@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench --bench speed -- [produce | fetch | latency | memory | documents | transactions
-//!                               | audited | audit | cluster | loads | formats | file | nested | threads | partitions
+//!                               | audited | audit | cluster | loads | formats | file | shapes | threads | partitions
 //!                               | distance | mirror | distant-mirror | sql | tables | tools] [--rounds N]
 //!
 //!                  ┌─► logferry broker ─┐
@@ -93,12 +93,9 @@ enum Part {
     },
     /// A file of JSON lines to Parquet, beside an earlier build and `convert --reshape`. Runs only by name.
     File(loads::files::Options),
-    /// Nested JSON to Parquet, beside two file readers. Runs only by name.
-    Nested {
-        /// An earlier build of logferry, to compare with.
-        #[arg(long, value_name = "FILE")]
-        earlier: Option<PathBuf>,
-    },
+    /// Flat, nested, change and sparse events to Parquet, beside three file readers. Runs only by name.
+    #[command(alias = "nested")]
+    Shapes(loads::shapes::Options),
     /// A load of 1,000 partitions at 30 ms, beside Spark and a Python script. Runs only by name.
     Partitions,
     /// A load of one partition at 30 ms, beside the same without a delay. Runs only by name.
@@ -192,7 +189,7 @@ fn main() -> Result<()> {
         Part::Audited => audit::producer(rounds),
         Part::Audit(options) => audit::report(options, rounds),
         Part::Cluster(options) => cluster::run(&options, rounds),
-        Part::Nested { earlier } => loads::nested::run(earlier.as_deref(), rounds),
+        Part::Shapes(options) => loads::shapes::run(&options, rounds),
         Part::Partitions => loads::network::many_partitions(rounds),
         Part::Distance { records } => loads::network::one_partition(records, rounds),
         Part::DistantMirror { earlier } => mirror::run_distant(earlier.as_deref(), rounds),

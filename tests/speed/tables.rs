@@ -1,6 +1,7 @@
 //! Iceberg tables: a load beside a plain one and beside Iceberg's sink for Kafka Connect, and a year of hourly loads.
 
 mod current;
+mod merge;
 mod sink;
 mod year;
 
@@ -16,7 +17,7 @@ use crate::peers::logferry;
 pub(crate) struct Options {
     /// The measurement to run; `sink` and `year` by default.
     only: Option<Measurement>,
-    /// Records in each round beside the sink.
+    /// Records in each round beside the sink, and in the smaller of the two merges.
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
     /// Keeps both tables in a bucket of `MinIO`.
@@ -34,10 +35,14 @@ pub(crate) struct Options {
 enum Measurement {
     Sink,
     Current,
+    Merge,
     Year,
 }
 
 pub(crate) fn run(options: &Options, rounds: usize) -> Result<()> {
+    if options.only == Some(Measurement::Merge) {
+        return merge::run(options.records, rounds);
+    }
     if options.only == Some(Measurement::Current) {
         return match &options.earlier {
             Some(earlier) => current::compare_builds(earlier, rounds),

@@ -6,9 +6,9 @@
 
 pub(crate) mod files;
 pub(crate) mod formats;
-pub(crate) mod nested;
 pub(crate) mod network;
 mod reshape;
+pub(crate) mod shapes;
 mod spark;
 pub(crate) mod threads;
 
@@ -27,6 +27,7 @@ use crate::{fill_page_cache, say};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/speed/loads");
 const PACKAGES: &[&str] = &[
+    "chdb==4.6.0",
     "confluent-kafka[protobuf]==2.16.1",
     "duckdb==2.0.1",
     "fastavro==1.14.0",
