@@ -492,8 +492,8 @@ impl Error {
             Self::Registry(error) => error.remedy(),
             Self::Store(error) => error.remedy(),
             Self::Spill { .. } => {
-                "free space there, change `engine.spill_dir`, or raise `engine.memory`; the next load \
-                 resumes this run"
+                "create that directory or free space there, change `engine.spill_dir`, or raise `engine.memory`; \
+                 then repeat the command"
             }
             Self::Transform(error) => return transform_remedy(error),
             Self::Encode(_) | Self::Internal { .. } => {

@@ -205,6 +205,15 @@ fn a_misspelt_column_is_named() {
     let refusal = format!("{:?}", table.job.load().expect(2));
     assert_has(&refusal, "`iceberg.sort_by` names `user`");
     assert_has(&refusal, "`output.parquet.bloom_filters` names `user_id`");
+
+    table.job.edit("['user']", "['n']");
+    table.job.edit("['user_id']", "['user.id']");
+    table.job.load().expect(0);
+    table.job.edit("['n']", "['N']");
+    assert_has(
+        &format!("{:?}", table.run("maintain", &[]).expect(0)),
+        "`iceberg.sort_by` names `N`",
+    );
 }
 
 #[test]

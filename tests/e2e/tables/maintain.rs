@@ -213,6 +213,15 @@ fn load_large_runs(table: &mut Fixture, rows: u64, text_bytes: usize) {
 fn rows_that_exceed_the_memory_are_sorted_on_disk() {
     let mut table = Fixture::new(&format!("[engine]\nmemory = '64MiB'\n{TABLE}"));
     load_large_runs(&mut table, 1_200, 16_000);
+    let spill_dir = table.job.dir.path().join("spill");
+    table
+        .job
+        .edit("[engine]", &format!("[engine]\nspill_dir = {spill_dir:?}"));
+    table
+        .run("maintain", &[])
+        .expect(69)
+        .says(&["create that directory"]);
+    fs::create_dir(spill_dir).unwrap();
     table.run("maintain", &KEEP_ONE_SNAPSHOT).expect(0);
     assert_merged(&table);
     table.prove("after merging");

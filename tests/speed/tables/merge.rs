@@ -78,7 +78,7 @@ fn load_and_merge(
         "source = {{ brokers = ['{}'], topics = ['{topic}'] }}
         output.dataset = '{}'
         grouping = {{ keys = [], event_time = ['ts'], max_past = '36500d' }}
-        engine.task_bytes = '64MiB'
+        limits.task_bytes = '64MiB'
         iceberg.min_age = '0s'
         iceberg.file_bytes = '2GiB'
         {keys}",

@@ -43,7 +43,7 @@ use crate::followers::{Access, DatasetHead, Planning};
 use crate::job::JobConfig;
 use crate::now_ms;
 use crate::quantity::Period;
-use crate::run::job_checks::shape_problems;
+use crate::run::job_checks::{missing_layout_columns, shape_problems};
 use crate::run::load::lease_timeout;
 use crate::source::snapshot::SourceSnapshot;
 use crate::transform::Regrouping;
@@ -466,6 +466,11 @@ impl<'a> Conversion<'a> {
             plan.schema = plan.schema.ordered_after(&run.schema);
         }
         require_no_problems(shape_problems(job, &plan.schema))?;
+        if newest.is_none() {
+            for problem in missing_layout_columns(job, &plan.schema) {
+                tracing::warn!("{problem}");
+            }
+        }
         if newest.is_some_and(|run| !is_same_grouping(&run.grouping, &plan.grouping)) {
             return Err(refused(
                 "`grouping` has changed since the conversion began",

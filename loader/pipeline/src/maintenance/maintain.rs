@@ -19,7 +19,7 @@ use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
 use loader_dataset::commit::run_log::require_exclusion;
 use loader_dataset::history::summary::SummaryUpdate;
-use loader_dataset::manifest::FileKind;
+use loader_dataset::manifest::{FileKind, Manifest};
 use serde::Serialize;
 
 use crate::dataset::OpenDataset;
@@ -28,6 +28,7 @@ use crate::followers::Access;
 use crate::followers::iceberg::file_layout::SetSortOrder;
 use crate::now_ms;
 use crate::quantity::Period;
+use crate::run::job_checks::missing_layout_columns;
 
 /// The maintenance of a job's tables.
 #[derive(Debug, Clone, Copy, Default)]
@@ -125,7 +126,7 @@ impl Maintenance {
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
         let progress = &*dataset.progress;
-        let reorder = SetSortOrder(newest.file_schema(FileKind::Data));
+        let reorder = wanted_order(dataset, newest);
         let merging = merge::merge_files(
             follower,
             self,
@@ -178,4 +179,14 @@ impl Maintenance {
         report.current = current.transpose()?;
         merged.map(|()| report)
     }
+}
+
+/// Returns the change to the job's sort order, and warns of the columns that the job names and its newest run lacks.
+fn wanted_order(dataset: &OpenDataset, newest: &Manifest) -> SetSortOrder {
+    if newest.pins() {
+        for problem in missing_layout_columns(dataset.session.job(), &newest.schema) {
+            tracing::warn!("{problem}");
+        }
+    }
+    SetSortOrder(newest.file_schema(FileKind::Data))
 }

@@ -79,7 +79,7 @@ pub(crate) async fn set_columns(
 }
 
 /// Describes each entry of `bloom_filters` and `sort_by` that names no column.
-fn missing_layout_columns(job: &JobConfig, schema: &TableSchema) -> Vec<String> {
+pub(crate) fn missing_layout_columns(job: &JobConfig, schema: &TableSchema) -> Vec<String> {
     let stored = job
         .table()
         .map_or_else(|| schema.to_arrow(), |_| schema.table_arrow(&[]));
@@ -102,7 +102,7 @@ fn missing_layout_columns(job: &JobConfig, schema: &TableSchema) -> Vec<String> 
     }
     let describe = |(key, path)| {
         format!(
-            "`{key}` names `{path}`, which is not a column of single values; name one, or a struct's field such as `user.id`"
+            "`{key}` names `{path}`, which is not a column of single values; check its spelling and case with `logferry schema`, and see `logferry docs lookups` for structs and lists"
         )
     };
     missing.into_iter().map(describe).collect()
