@@ -3,11 +3,13 @@
 pub(crate) mod bad_records;
 mod lost_offsets;
 
+use arrow_schema::ArrowError;
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::envelope::Damage;
 use loader_dataset::plan::Moved;
 use loader_dataset::skip::Skip;
 use loader_store::StorePath;
+use parquet::errors::ParquetError;
 
 pub use self::lost_offsets::LostOffsets;
 use self::lost_offsets::lost_remedy;
@@ -646,4 +648,18 @@ pub(crate) fn internal(
         what: what.to_owned(),
         source: Some(Box::new(source)),
     }
+}
+
+/// Distinguishes a disk error in `directory` from a bug. Spilling and encoding do no other I/O.
+pub(crate) fn spill_or_encode_error(directory: &std::path::Path, error: EncodeError) -> Error {
+    let source = match error {
+        EncodeError::Arrow(ArrowError::IoError(_, source)) => source,
+        EncodeError::Parquet(ParquetError::External(cause)) => match cause.downcast() {
+            Ok(source) => *source,
+            Err(other) => return Error::Encode(ParquetError::External(other).into()),
+        },
+        other => return Error::Encode(other),
+    };
+    let directory = directory.to_owned();
+    Error::Spill { directory, source }
 }

@@ -12,11 +12,8 @@ use arrow_ipc::reader::StreamReader;
 use arrow_ipc::writer::StreamWriter;
 use arrow_schema::ArrowError;
 use broker_common::sync::Mutex;
-use parquet::errors::ParquetError;
 
 pub(crate) use self::batches::{BatchSpill, SpilledBatch};
-use crate::encode::EncodeError;
-use crate::error::Error;
 
 /// The first append creates the file. All calls block. After a failed append, the file is of no further use.
 #[derive(Debug)]
@@ -115,20 +112,6 @@ impl SpillFile {
         let rows = StreamReader::try_new(bytes.as_slice(), None)?.next();
         rows.ok_or_else(|| ArrowError::IpcError("spilled rows are missing".to_owned()))?
     }
-}
-
-/// Distinguishes a disk error in `directory` from a bug. Spilling and encoding do no other I/O.
-pub(crate) fn classify_error(directory: &Path, error: EncodeError) -> Error {
-    let source = match error {
-        EncodeError::Arrow(ArrowError::IoError(_, source)) => source,
-        EncodeError::Parquet(ParquetError::External(cause)) => match cause.downcast() {
-            Ok(source) => *source,
-            Err(other) => return Error::Encode(ParquetError::External(other).into()),
-        },
-        other => return Error::Encode(other),
-    };
-    let directory = directory.to_owned();
-    Error::Spill { directory, source }
 }
 
 #[cfg(test)]

@@ -14,11 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::external_sort::ExternalSort;
 use crate::encode::Leaf;
-use crate::error::{Error, internal};
+use crate::error::{Error, internal, spill_or_encode_error};
 use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::rewrite::Rewriter;
 use crate::job::EngineConfig;
-use crate::spill::classify_error;
 
 /// The batches that may wait between two threads.
 const QUEUED_BATCHES: usize = 2;
@@ -50,7 +49,7 @@ pub(super) async fn write_sorted(
     let sorting = async {
         let done = spawn_blocking(move || sort_between(unsorted, sort, &sorted_sender)).await;
         done.map_err(|error| internal("a merge has panicked", error))?
-            .map_err(|error| classify_error(&directory, error.into()))
+            .map_err(|error| spill_or_encode_error(&directory, error.into()))
     };
     let writing = on_own_thread(async move {
         while let Some(rows) = sorted.recv().await {

@@ -25,12 +25,11 @@ use super::buffer::{BufferedBatch, RowBuffer, WaitingRows};
 use super::encoder::Encoder;
 use super::sink::{ClosedFile, ClosingFile, FileSink, SinkDirectory};
 use crate::encode::RowGroupCut;
-use crate::error::{Error, internal};
+use crate::error::{Error, internal, spill_or_encode_error};
 use crate::joined;
 use crate::rejected::rejected_schema;
 use crate::run::memory::{TaskMemory, UploadChunk};
 use crate::scan::ScanSink;
-use crate::spill::classify_error;
 use crate::transform::{Chunk, Counts, GroupRows, PartitionSpan, RecordTransform, TransformError};
 
 /// Reasons kept in the report.
@@ -106,7 +105,9 @@ impl TaskFiles {
             for rows in file.full.iter_mut().chain([&mut file.waiting]) {
                 self.buffer
                     .spill(rows, &file.schema, kept_bytes)
-                    .map_err(|error| classify_error(&self.context.memory.spill_dir, error))?;
+                    .map_err(|error| {
+                        spill_or_encode_error(&self.context.memory.spill_dir, error)
+                    })?;
             }
         }
         Ok(())
@@ -172,7 +173,7 @@ impl TaskFiles {
                 let written =
                     file.encoder
                         .write_full_pages(&mut file.waiting, &mut self.buffer, memory);
-                written.map_err(|error| classify_error(&memory.spill_dir, error))?;
+                written.map_err(|error| spill_or_encode_error(&memory.spill_dir, error))?;
             }
         }
         Ok(())
@@ -347,7 +348,7 @@ impl OpenFile {
             return Ok(UploadChunk::default());
         }
         let memory = &context.memory;
-        let failed = |error| classify_error(&memory.spill_dir, error);
+        let failed = |error| spill_or_encode_error(&memory.spill_dir, error);
         // Hold the permit until the reservation succeeds, so that the encoded bytes are always accounted for.
         let _permit = memory.encoder().await;
         let encoded = self
