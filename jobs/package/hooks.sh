@@ -26,13 +26,14 @@ stop_units() {
   [ -d /run/systemd/system ] || return 0
   systemctl stop 'logferry-load@*.timer' 'logferry-maintain@*.timer' || true
   systemctl stop 'logferry-load@*.service' 'logferry-maintain@*.service' 'logferry-mirror@*.service' \
-    logferry-broker.service || true
-  systemctl reset-failed 'logferry-load@*' 'logferry-maintain@*' 'logferry-mirror@*' 'logferry-broker.*' || true
+    'logferry-continuous@*.service' logferry-broker.service || true
+  systemctl reset-failed 'logferry-load@*' 'logferry-maintain@*' 'logferry-mirror@*' 'logferry-continuous@*' \
+    'logferry-broker.*' || true
 }
 
 # Disabling a template disables all of its instances.
 disable_units() {
   command -v systemctl >/dev/null || return 0
   systemctl --quiet --no-reload disable logferry-broker.service logferry-mirror@.service logferry-load@.timer \
-    logferry-maintain@.timer || true
+    logferry-maintain@.timer logferry-continuous@.service || true
 }

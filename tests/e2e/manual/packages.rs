@@ -1,12 +1,13 @@
 //! The .deb, the .rpm and the tarball: installed, used, upgraded and removed in throw-away root file systems.
+//! Also the container image and the examples.
 
 use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use test_support::Root;
+use test_support::{Python, Root};
 
-use crate::harness::{assert_has, assert_success};
+use crate::harness::{assert_has, assert_success, logferry};
 
 const UNPACK: &str = "tar -xzf /packages/*.tar.gz -C /usr/local --strip-components=1";
 
@@ -21,6 +22,45 @@ logferry topics create page_views
 echo '{"user": 1}' | logferry produce page_views
 $service_user $(unit logferry-load@.service) --create
 kill $! && wait $!
+"#;
+
+/// Unpacks the image in the working directory, and checks its digests.
+const UNPACK_IMAGE: &str = r#"
+tar -xf logferry-*.image.tar
+config=$(jq -r '.[0].Config' manifest.json)
+layer=$(jq -r '.[0].Layers[0]' manifest.json)
+echo "${config%.json} $config" | sha256sum --check
+echo "$(jq -r '.rootfs.diff_ids[0] | ltrimstr("sha256:")' $config) $layer" | sha256sum --check
+jq .config $config >settings.json
+mkdir -m 755 root
+tar -xf $layer --numeric-owner -C root
+"#;
+
+/// Runs the unpacked image as an engine does with `--read-only --tmpfs /tmp`. It needs its own namespaces.
+const RUN_IMAGE: &str = r#"
+setting() { jq -r "$1" settings.json; }
+ip link set lo up
+mount --bind root root
+mount -o remount,bind,ro root
+mount -t proc proc root/proc
+mount -t tmpfs tmpfs root/tmp
+mount -t tmpfs -o mode=755 tmpfs root/dev
+mknod -m 666 root/dev/null c 1 3
+mknod -m 666 root/dev/urandom c 1 9
+chroot --userspec="$(setting .User)" root env -i -C "$(setting .WorkingDir)" $(setting '.Env[]') \
+  ${ENTRYPOINT:-$(setting '.Entrypoint[]')} "$@"
+"#;
+
+/// Validates a Kubernetes workload, and prints the arguments of its container.
+const VALIDATE_WORKLOAD: &str = r#"
+import sys, kubernetes_validate, yaml
+workload = yaml.safe_load(open(sys.argv[1]))
+for version in ["1.33", "1.37"]:
+    kubernetes_validate.validate(workload, version, strict=True)
+pod = workload["spec"].get("jobTemplate", workload)["spec"]["template"]["spec"]
+(container,) = pod["containers"]
+assert {mount["name"] for mount in container["volumeMounts"]} == {volume["name"] for volume in pod["volumes"]}
+print(*container["args"])
 "#;
 
 #[test]
@@ -47,6 +87,68 @@ fn long_packages() {
         check_demo(&root);
         let size = run(&root, &format!("wc -c <{binary}; rm {binary}"));
         assert!(size.trim().parse::<u64>().unwrap() <= 80_000_000, "{size}");
+    }
+}
+
+#[test]
+#[ignore = "installs a minimal Debian: tests/long image"]
+fn long_image_runs_the_demo_as_its_user_on_a_read_only_root() {
+    let out = build(&[
+        "--fast",
+        "--image",
+        "--binary",
+        env!("CARGO_BIN_EXE_logferry"),
+    ]);
+    let isolated = |script: &str, entrypoint: &str, arguments: &[&str]| {
+        let output = Command::new("unshare")
+            .args(["--mount", "--net", "--pid", "--kill-child"])
+            .args(["sh", "-ec", script, "sh"])
+            .args(arguments)
+            .env("ENTRYPOINT", entrypoint)
+            .current_dir(out.path())
+            .output()
+            .unwrap();
+        assert_success(&output);
+        String::from_utf8(output.stdout).unwrap()
+    };
+    isolated(UNPACK_IMAGE, "", &[]);
+    let demo = isolated(
+        RUN_IMAGE,
+        "",
+        &["demo", "--events", "2000", "--dir", "/tmp/demo"],
+    );
+    assert_has(&demo, "2000 rows: every offset is there once");
+
+    let shell = |script: &str| isolated(RUN_IMAGE, "sh", &["-ec", script]);
+    assert_has(&shell("id"), "uid=10001(logferry) gid=10001(logferry)");
+    assert_has(&shell("! touch file 2>&1"), "Read-only file system");
+    assert_has(&shell("ldconfig -p"), "libgssapi_krb5.so.2");
+    shell("grep -q CERTIFICATE /etc/ssl/certs/ca-certificates.crt");
+    shell("test ! -s /etc/resolv.conf; test ! -s /etc/hostname");
+    assert_eq!(shell("logferry sql 'select 6 * 7 n'"), "{\"n\":42}\n");
+}
+
+#[test]
+fn kubernetes_examples_have_valid_fields_and_arguments() {
+    let python =
+        Python::with_packages("python-kubernetes", &["kubernetes-validate==1.37.0"]).unwrap();
+    let empty = TempDir::new().unwrap();
+    for kind in ["cronjob", "deployment"] {
+        let file = format!(
+            "{}/jobs/package/examples/kubernetes-{kind}.yaml",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let arguments = python.run(VALIDATE_WORKLOAD, &[&file]).unwrap();
+        let arguments = arguments
+            .replace("/etc/logferry/", "")
+            .replace("0.0.0.0:9466", "127.0.0.1:0");
+        let output = logferry()
+            .args(arguments.split_whitespace())
+            .current_dir(empty.path())
+            .output()
+            .unwrap();
+        // Only a valid command line gets as far as the missing job file.
+        assert_has(&String::from_utf8_lossy(&output.stderr), "No such file");
     }
 }
 
@@ -130,11 +232,11 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
 
     run(
         root,
-        "systemctl enable logferry-broker logferry-load@a.timer logferry-maintain@a.timer logferry-mirror@b",
+        "systemctl enable logferry-broker logferry-load@a.timer logferry-maintain@a.timer logferry-mirror@b logferry-continuous@c",
     );
     run(root, "echo '# edited' >>/etc/logferry/broker.toml");
     run(root, install);
-    assert_eq!(enabled(), 4, "an upgrade must keep units enabled");
+    assert_eq!(enabled(), 5, "an upgrade must keep units enabled");
     assert_has(&run(root, "cat /etc/logferry/broker.toml"), "# edited");
 
     let own_files = "find /var/lib/logferry /srv /etc/logferry -type f | sort | xargs md5sum";
@@ -152,7 +254,7 @@ fn check_life_cycle(root: &Root, install: &str, remove: &str) {
 fn check_contents(root: &Root, prefix: &str) {
     check_demo(root);
     assert_has(&run(root, "man logferry-load"), "--accept-gap");
-    let units = "logferry-broker.service logferry-load@a.service logferry-load@a.timer logferry-maintain@a.service logferry-maintain@a.timer logferry-mirror@b.service";
+    let units = "logferry-broker.service logferry-load@a.service logferry-load@a.timer logferry-maintain@a.service logferry-maintain@a.timer logferry-mirror@b.service logferry-continuous@c.service";
     assert_eq!(
         run(root, &format!("systemd-analyze verify {units} 2>&1")),
         ""
