@@ -35,6 +35,7 @@ const ICEBERG: &str = r#"
 [iceberg]
 # The table lies in the dataset's `_iceberg`. For a catalog, and for expiry, see `logferry docs tables`.
 maintain_every = "1d"
+maintain_runs = 100
 "#;
 
 const DRIFT: &str = "[drift]

@@ -68,10 +68,22 @@ impl JobProgress for JobBar {
     }
 
     fn maintained(&self, location: &str, report: &MaintenanceReport) {
-        if let Some(steps) = super::maintain::steps(report, false) {
-            drop(out::line(&format!("maintained {location}: {steps}")));
-        }
+        print_maintained(location, report);
     }
+}
+
+pub(super) fn print_maintained(location: &str, report: &MaintenanceReport) {
+    if let Some(steps) = super::maintain::steps(report, false) {
+        drop(out::line(&format!("maintained {location}: {steps}")));
+    }
+}
+
+/// Returns the progress of a load without a bar.
+pub(super) fn unusual_events(location: &str) -> Arc<dyn Progress> {
+    Arc::new(OneOfSeveral {
+        bar: ProgressBar::hidden(),
+        location: location.to_owned(),
+    })
 }
 
 /// A line for each unusual event in one of several loads.

@@ -1,6 +1,8 @@
 //! `logferry load`
 
+mod continuous;
 mod print;
+mod standby;
 mod task;
 
 use std::path::PathBuf;
@@ -60,6 +62,8 @@ pub(super) struct LoadCommand {
         conflicts_with = "plan_only"
     )]
     on: EngineChoice,
+    #[command(flatten)]
+    continuous: continuous::ContinuousFlags,
     /// Print the result as JSON, and no progress.
     #[arg(long)]
     json: bool,
@@ -86,7 +90,11 @@ impl LoadCommand {
             return task.run().await;
         }
 
-        let (job, bar) = JobBar::open(&self.job.clone().unwrap_or_default(), self.json)?;
+        let file = self.job.clone().unwrap_or_default();
+        if let Some(every) = self.continuous.every {
+            return Box::pin(self.continuous.run(file, self.options()?, every, self.json)).await;
+        }
+        let (job, bar) = JobBar::open(&file, self.json)?;
         let options = self.options()?;
         if self.dry_run || self.plan_only {
             self.plan(&job, options).await
@@ -141,7 +149,7 @@ impl LoadCommand {
     async fn load(&self, job: &Job, options: LoadOptions, bar: &ProgressBar) -> Outcome {
         let mut summary = LoadSummary::default();
         let print = |report: Report<LoadReport>| {
-            let printed = bar.suspend(|| self.print_report(job, &report));
+            let printed = bar.suspend(|| print::print_report(job, &report, self.json));
             bar.inc(1);
             summary.add(report);
             printed
@@ -158,33 +166,5 @@ impl LoadCommand {
         });
         stderr::line(&summary.to_string());
         Ok(exit)
-    }
-
-    fn print_report(&self, job: &Job, report: &Report<LoadReport>) -> std::io::Result<()> {
-        let Report {
-            dataset, details, ..
-        } = report;
-        let printed = if self.json {
-            out::json_of(report, report)
-        } else {
-            print::print_loaded(&job.config.of_dataset(dataset), dataset, details)
-        };
-
-        // The alert goes to standard error, even if standard output is closed.
-        if let Some(alert) = details.alert
-            && let Some(run) = &details.manifest
-            && run.raises_alert()
-        {
-            super::warn(&format!("{dataset}: {alert}"));
-            if let Some(drift) = &run.drift {
-                stderr::lines(super::drift::lines(
-                    &job.config.of_dataset(dataset),
-                    dataset,
-                    &drift.raised(),
-                    true,
-                ));
-            }
-        }
-        printed
     }
 }

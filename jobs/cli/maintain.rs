@@ -108,5 +108,8 @@ pub(super) fn steps(report: &MaintenanceReport, dry_run: bool) -> Option<String>
     add("merge", report.merged_manifests as u64, "manifest", "");
     add("expire", report.expired_snapshots as u64, "snapshot", "");
     add("delete", report.deleted_files as u64, "unused file", "");
+    if report.packed_runs > 0 {
+        done.push(format!("packed {}", counted(report.packed_runs, "run")));
+    }
     (!done.is_empty()).then(|| done.join(", "))
 }

@@ -20,6 +20,9 @@ use crate::text::{counted, time};
 /// The status whose code, 2, means CRITICAL to a monitor.
 pub(super) const CRITICAL: Exit = Exit::Usage;
 
+/// From this many snapshots on, a table is loaded so often that its history may be short.
+const MANY_SNAPSHOTS: usize = 200;
+
 /// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
 #[derive(Debug, Args)]
 pub(super) struct StatusCommand {
@@ -142,6 +145,12 @@ fn print_table(table: &TableStatus) -> std::io::Result<()> {
         counted(table.snapshots, "snapshot"),
         time(table.maintained_ms)
     ))?;
+    if table.snapshots >= MANY_SNAPSHOTS {
+        out::line(&format!(
+            "its snapshots go back to {}",
+            time(table.oldest_snapshot_ms)
+        ))?;
+    }
     if table.pending_runs > 0 {
         out::line(&format!(
             "the table lacks {}, which the next load adds unless `logferry verify` finds a problem",

@@ -2,11 +2,12 @@
 
 use loader_dataset::manifest::AcceptedGap;
 use loader_dataset::plan::Plan;
-use loader_job::{LoadOutcome, LoadReport};
+use loader_job::{Job, LoadOutcome, LoadReport, Report};
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::job::JobConfig;
 
-use crate::cli::{columns, out};
+use crate::cli::{columns, drift, out, warn};
+use crate::stderr;
 use crate::text::counted;
 
 fn gap_line(gap: &AcceptedGap) -> String {
@@ -68,11 +69,7 @@ fn print_inferred(job: &JobConfig, schema: &TableSchema) -> std::io::Result<()> 
     Ok(())
 }
 
-pub(super) fn print_loaded(
-    job: &JobConfig,
-    location: &str,
-    report: &LoadReport,
-) -> std::io::Result<()> {
+fn print_loaded(job: &JobConfig, location: &str, report: &LoadReport) -> std::io::Result<()> {
     if let Some(manifest) = &report.manifest {
         let counts = manifest.counts();
         out::line(&format!(
@@ -127,4 +124,36 @@ pub(super) fn print_loaded(
         .iter()
         .flat_map(|table| &table.findings);
     out::lines(findings.map(|finding| format!("  {finding}")))
+}
+
+pub(super) fn print_report(
+    job: &Job,
+    report: &Report<LoadReport>,
+    json: bool,
+) -> std::io::Result<()> {
+    let Report {
+        dataset, details, ..
+    } = report;
+    let printed = if json {
+        out::json_of(report, report)
+    } else {
+        print_loaded(&job.config.of_dataset(dataset), dataset, details)
+    };
+
+    // The alert goes to standard error, even if standard output is closed.
+    if let Some(alert) = details.alert
+        && let Some(run) = &details.manifest
+        && run.raises_alert()
+    {
+        warn(&format!("{dataset}: {alert}"));
+        if let Some(drift) = &run.drift {
+            stderr::lines(drift::lines(
+                &job.config.of_dataset(dataset),
+                dataset,
+                &drift.raised(),
+                true,
+            ));
+        }
+    }
+    printed
 }

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::TopicId;
 use loader_dataset::DatasetLocation;
+use loader_dataset::commit::packs;
 use loader_dataset::history::{Rejected, RunState, fold_rejected};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{
@@ -286,15 +287,12 @@ impl RunDigest {
                 numbers.compact();
             }
         }
-        let written = place
-            .store
-            .stat(&place.layout.manifest(manifest.number))
-            .await?;
+        let published_ms = packs::published_ms(place, manifest).await?;
         Ok(Self {
             number: manifest.number.0,
             uuid: manifest.uuid,
             planned_ms: manifest.planned_at_ms,
-            published_ms: written.map_or(manifest.planned_at_ms, |file| file.modified_ms),
+            published_ms: published_ms.unwrap_or(manifest.planned_at_ms),
             is_pruned: run.state == RunState::Pruned,
             cluster_id: manifest.cluster_id.clone(),
             rows: counts.rows,

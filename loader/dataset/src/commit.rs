@@ -12,6 +12,7 @@
 //! - [`run_log`]: every rename of a directory, with rebasing, fencing and lost responses;
 //! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `run_removal`: their
 //!   shared steps;
+//! - [`packs`]: the manifests of a table's old runs; [`packer`] writes them;
 //! - [`markers`], `flags`: advisory files for schedulers and `status`;
 //! - [`dataset`]: creates a dataset.
 //!
@@ -29,6 +30,8 @@ pub mod flags;
 pub mod latest;
 mod lease;
 pub mod markers;
+pub mod packer;
+pub mod packs;
 pub mod prune;
 pub mod rewind_cleanup;
 pub mod run_log;

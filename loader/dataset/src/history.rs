@@ -6,6 +6,7 @@ mod rejects;
 pub mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use futures::future::BoxFuture;
 use serde::Serialize;
@@ -17,7 +18,8 @@ pub use self::rejects::{Rejected, each_rejected, fold_rejected};
 use crate::DatasetLocation;
 use crate::commit::dataset::Dataset;
 use crate::commit::latest::{
-    checked_manifest, checked_run_numbers, read_manifest, read_manifest_file, run_numbers,
+    RunListing, checked_manifest, checked_run_numbers, read_manifest, read_manifest_files,
+    run_numbers,
 };
 use crate::commit::prune::count_pruned;
 use crate::error::Error;
@@ -37,6 +39,34 @@ pub enum RunState {
     Pruned,
     /// A rewind took it back.
     Rewound,
+}
+
+/// The runs that were taken back, by the manifests of the rewinds. A run whose name was freed has no marker that says so.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct RewoundRuns(Vec<Range<RunNumber>>);
+
+impl RewoundRuns {
+    /// Reads all manifests, and passes over damaged ones.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
+        let mut spans = Vec::new();
+        for number in RunListing::read(location).await?.numbers {
+            match read_manifest(location, number).await {
+                Ok(run) => spans.extend(run.rewind.map(|rewind| rewind.to.next()..number)),
+                Err(Error::Damaged { .. } | Error::Inconsistent { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Self(spans))
+    }
+
+    #[must_use]
+    pub fn contains(&self, run: RunNumber) -> bool {
+        self.0.iter().any(|span| span.contains(&run))
+    }
 }
 
 /// The runs of a dataset, newest first. It holds one manifest at a time.
@@ -197,17 +227,9 @@ impl<'a> Runs<'a> {
         let unpruned = self.left.split_off(first.min(self.left.len()));
         let mut decoder = ContentsDecoder::default();
         for numbers in unpruned.rchunks(MAX_CONCURRENT_READS) {
-            let paths: Vec<_> = numbers
-                .iter()
-                .map(|number| location.layout.manifest(*number))
-                .collect();
-            let files = location.store.read_each(&paths).await;
-            for ((number, path), file) in numbers.iter().copied().zip(paths).zip(files).rev() {
-                let file = match file {
-                    Ok(file) => file,
-                    // Unlike the bulk read, this one retries, and names a missing manifest.
-                    Err(_) => Box::pin(read_manifest_file(location, &path)).await?,
-                };
+            let files = Box::pin(read_manifest_files(location, numbers)).await?;
+            for (number, file) in numbers.iter().copied().zip(files).rev() {
+                let path = location.layout.manifest(number);
                 let mut run =
                     checked_manifest(path, number, decoder.decode(&file), |run| run.number)?;
                 if self.pass(number, run.rewind.as_ref(), &run.retry, false) == RunState::Published

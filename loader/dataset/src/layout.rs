@@ -101,7 +101,7 @@ impl DatasetLocation {
         ))
     }
 
-    /// Returns the path that exists exactly while a run does.
+    /// Returns the path that exists exactly while a run has its name.
     #[doc(hidden)]
     #[must_use]
     pub fn proof_of_run(&self, number: RunNumber) -> StorePath {
@@ -195,6 +195,18 @@ impl Layout {
     #[must_use]
     pub fn maintained(&self) -> StorePath {
         self.hidden().join("maintained")
+    }
+
+    /// `<dataset>/.logferry/maintained-run`: the newest run at the table's last maintenance of any kind
+    #[must_use]
+    pub fn maintained_run(&self) -> StorePath {
+        self.hidden().join("maintained-run")
+    }
+
+    /// `<dataset>/.logferry/packs`: the manifests of a table's old runs
+    #[must_use]
+    pub fn packs(&self) -> StorePath {
+        self.hidden().join("packs")
     }
 
     /// `<dataset>/.logferry/summary.json`: sums over the runs of a table, for queries
@@ -351,6 +363,11 @@ impl StagingLayout {
     #[must_use]
     pub fn accepts_expiry(&self) -> StorePath {
         self.directory.join("accepts-expiry")
+    }
+
+    /// `staging/<uuid>/repairing`: exists if loads should wait for this command
+    pub(crate) fn repairing(&self) -> StorePath {
+        self.directory.join("repairing")
     }
 
     /// `staging/<uuid>/tasks`

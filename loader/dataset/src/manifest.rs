@@ -7,6 +7,7 @@ mod alert;
 mod current;
 mod drift;
 mod kind;
+mod packing;
 mod position;
 mod retry;
 mod version;
@@ -27,6 +28,7 @@ pub use self::alert::{Alert, QuarantineConfig};
 pub use self::current::{CurrentRun, PlannedCurrent};
 pub use self::drift::{Drift, DriftKind, DriftRules, DriftSum, JudgedRun};
 pub use self::kind::RunKind;
+pub use self::packing::Packing;
 pub use self::position::{OriginalTopic, PartitionKey, PartitionState};
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
 use crate::layout::{RunNumber, TABLE};
@@ -476,6 +478,9 @@ pub struct Manifest {
     /// Set if the job has `[current]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<CurrentRun>,
+    /// Set if the manifests of old runs move into packs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packing: Option<Packing>,
 }
 
 impl Manifest {
@@ -513,6 +518,7 @@ impl Manifest {
             alert: None,
             drift: None,
             current: None,
+            packing: None,
         }
     }
 
@@ -524,6 +530,7 @@ impl Manifest {
             file_format: self.file_format,
             compatibility: self.compatibility,
             table: self.table.clone(),
+            packing: self.packing,
             ..Self::new(run, self.schema.clone(), self.grouping.clone())
         }
     }

@@ -2,7 +2,7 @@
 
 mod bounds;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use arrow_array::ArrayRef;
@@ -146,6 +146,35 @@ pub struct FileLister {
     /// The ids of the other columns whose bounds are kept.
     further_columns: Vec<i32>,
     known: Mutex<HashMap<String, Arc<[Arc<LiveFile>]>>>,
+    lists: Mutex<KnownLists>,
+}
+
+/// The manifest lists that have been read. With them, a commit that has lost against a frequent load is repeated in time.
+#[derive(Debug, Default)]
+struct KnownLists {
+    /// Consecutive lists share most of their manifests.
+    manifests: HashMap<String, Arc<ManifestFile>>,
+    lists: HashMap<String, Arc<[Arc<ManifestFile>]>>,
+}
+
+impl KnownLists {
+    /// Bounds the memory for a table that was not maintained for long.
+    const MAX_LISTS: usize = 4_000;
+
+    fn insert(&mut self, uri: &str, list: Vec<ManifestFile>) -> Arc<[Arc<ManifestFile>]> {
+        let share = |manifest: ManifestFile| {
+            Arc::clone(
+                self.manifests
+                    .entry(manifest.uri.clone())
+                    .or_insert_with(|| Arc::new(manifest)),
+            )
+        };
+        let list = list.into_iter().map(share).collect();
+        if self.lists.len() < Self::MAX_LISTS {
+            self.lists.insert(uri.to_owned(), Arc::clone(&list));
+        }
+        list
+    }
 }
 
 /// Reads the manifest list of a snapshot.
@@ -183,6 +212,7 @@ impl FileLister {
             column,
             further_columns: Vec::new(),
             known: Mutex::default(),
+            lists: Mutex::default(),
         }
     }
 
@@ -224,17 +254,26 @@ impl FileLister {
     ) -> Result<HashMap<String, String>> {
         let mut reached = HashMap::new();
         let mut add = |uri: &str| reached.insert(path_of(uri), uri.to_owned()).is_none();
+        let mut seen = HashSet::new();
         for snapshot in snapshots {
             add(&snapshot.manifest_list);
-            for listed in manifests(&self.io, Some(snapshot)).await? {
-                if add(&listed.uri) {
-                    for file in &*self.files(table, &listed).await? {
+            for listed in &*self.manifests_of(snapshot).await? {
+                if seen.insert(Arc::as_ptr(listed).addr()) && add(&listed.uri) {
+                    for file in &*self.files(table, listed).await? {
                         add(&file.uri);
                     }
                 }
             }
         }
         Ok(reached)
+    }
+
+    async fn manifests_of(&self, snapshot: &Snapshot) -> Result<Arc<[Arc<ManifestFile>]>> {
+        if let Some(list) = self.lists.lock().lists.get(&snapshot.manifest_list) {
+            return Ok(Arc::clone(list));
+        }
+        let list = manifests(&self.io, Some(snapshot)).await?;
+        Ok(self.lists.lock().insert(&snapshot.manifest_list, list))
     }
 
     async fn files(

@@ -38,6 +38,40 @@ impl TableMetadata {
             .unwrap_or(DEFAULT_MAX_AGE_MS)
     }
 
+    /// Applies the retention policy. Unless the owner has set one, `main` keeps only `max_snapshots` of those before `now_ms`,
+    /// and all that are younger than `min_age_ms`.
+    #[must_use]
+    pub fn expired_with_cap(&self, now_ms: i64, max_snapshots: usize, min_age_ms: i64) -> Expired {
+        let mut expired = self.expired(now_ms, None);
+        let has_policy = self
+            .properties
+            .keys()
+            .any(|key| key.starts_with("history.expire."))
+            || self.refs.get(MAIN).is_some_and(|main| {
+                main.max_snapshot_age_ms.is_some() || main.min_snapshots_to_keep.is_some()
+            });
+        let mut earlier = self
+            .ancestors(self.main_id())
+            .filter(|one| one.timestamp_ms <= now_ms);
+        if let Some(first_excess) = earlier.nth(max_snapshots).filter(|_| !has_policy) {
+            let age_ms = now_ms
+                .saturating_sub(first_excess.timestamp_ms)
+                .max(min_age_ms);
+            // Snapshots on no branch, such as staged ones, keep the usual age.
+            let of_main: HashSet<_> = self
+                .ancestors(self.main_id())
+                .map(|one| one.snapshot_id)
+                .collect();
+            let capped = self.expired(now_ms, Some(age_ms)).snapshots;
+            expired
+                .snapshots
+                .extend(capped.into_iter().filter(|id| of_main.contains(id)));
+            expired.snapshots.sort_unstable();
+            expired.snapshots.dedup();
+        }
+        expired
+    }
+
     /// Applies the retention policy. `main_age_ms` overrides all of the table's settings for `main`, and the age of
     /// snapshots that are on no branch.
     #[must_use]
@@ -115,6 +149,21 @@ mod tests {
             "snapshots": snapshots, "refs": refs, "properties": properties,
         });
         TableMetadata::parse(json.to_string().as_bytes(), "test").unwrap()
+    }
+
+    #[test]
+    fn a_cap_spares_young_and_staged_snapshots_and_yields_to_the_owner() {
+        let expired = |properties: Value, min_age_ms| {
+            table(&json!({}), &properties)
+                .expired_with_cap(70, 1, min_age_ms)
+                .snapshots
+        };
+        assert_eq!(expired(json!({}), 0), [1, 2, 3, 4]);
+        assert_eq!(expired(json!({}), 45), [1, 2]);
+        assert_eq!(
+            expired(json!({"history.expire.max-snapshot-age-ms": "55"}), 0),
+            [1]
+        );
     }
 
     #[test]

@@ -108,19 +108,20 @@ impl Job {
             if has_store {
                 store::directories(&session, &targets, &mut findings).await;
             }
+            let every = options.every.unwrap_or(Period::from_ms(3_600_000));
             if has_source {
-                let every = options.every.unwrap_or(Period::from_ms(3_600_000));
                 source::retention(&session, &targets, every, &mut findings).await;
             }
             if has_store && has_source && has_schemas {
                 for target in targets {
-                    let planned = match Box::pin(plan(&session, &target, &mut findings)).await {
-                        Ok(()) => continue,
-                        Err(waiting @ Error::NoRecords { .. }) => {
-                            Ok(CheckResult::Fine(waiting.to_string()))
-                        }
-                        Err(error) => Err(Failure::from(error).concerning(target.location)),
-                    };
+                    let planned =
+                        match Box::pin(plan(&session, &target, every, &mut findings)).await {
+                            Ok(()) => continue,
+                            Err(waiting @ Error::NoRecords { .. }) => {
+                                Ok(CheckResult::Fine(waiting.to_string()))
+                            }
+                            Err(error) => Err(Failure::from(error).concerning(target.location)),
+                        };
                     findings.add("plan", planned);
                 }
             }
@@ -158,6 +159,7 @@ async fn targets(session: &Session, findings: &mut Findings<'_>, has_source: boo
 async fn plan(
     session: &Session,
     target: &Target,
+    every: Period,
     findings: &mut Findings<'_>,
 ) -> Result<(), Error> {
     let (job, location) = (
@@ -185,10 +187,12 @@ async fn plan(
         .await
         .1
         .map(|failure| failure.to_string());
+    let forecast = RunLimit::forecast(&dataset, every).await;
     let limit = RunLimit::if_near(&dataset, newest.as_ref()).await;
     for text in failure
         .into_iter()
         .chain(limit.map(|limit| limit.to_string()))
+        .chain(forecast)
         .chain(newest.and_then(|run| Some(run.alert?.to_string())))
     {
         findings.add(

@@ -28,6 +28,8 @@ pub use check::{CheckOptions, Finding};
 pub use failure::{Failure, Worst};
 pub use jiff::civil::Date;
 pub use job::{Job, JobProgress, unmatched};
+#[doc(hidden)]
+pub use load::continuous::{ContinuousLoad, LoadHealth, LoadListener};
 pub use load::{LoadOptions, LoadOutcome, LoadReport, LoadSummary};
 pub use loader_dataset::commit::prune::{Keep, PruneReport};
 pub use loader_dataset::{

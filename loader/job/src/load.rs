@@ -1,5 +1,6 @@
 //! Loads a job's datasets side by side, then maintains the tables that are due, writes the metrics and runs the hook.
 
+pub(crate) mod continuous;
 mod hooks;
 pub(crate) mod metrics;
 mod report;
@@ -121,7 +122,11 @@ impl Job {
 
             if let Some(config) = &job.metrics {
                 let took = started.elapsed();
-                let whole = options.topic.is_none().then(|| (worst.exit(), took));
+                let whole = options.topic.is_none().then(|| metrics::JobResult {
+                    exit: worst.exit(),
+                    took,
+                    ended_ms: now_ms(),
+                });
                 worst.add_aside(metrics::write(&config.file, &job.name, &summary, whole));
             }
             if let Some(config) = &job.hooks {
@@ -198,24 +203,44 @@ impl Job {
         summary
     }
 
-    /// Maintains the tables for which `iceberg.maintain_every` has passed.
     async fn maintain_due(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
         for loaded in &summary.datasets {
-            let location = &loaded.dataset;
-            let maintained = async {
-                let dataset = self.dataset(session, location).await?;
-                if Maintenance::is_due(&dataset).await {
-                    let report = Maintenance::default().run(&dataset).await;
-                    self.progress.end_steps();
-                    self.progress.maintained(location, &report?);
-                }
-                Ok::<_, Failure>(())
-            };
-            if loaded.details.tables.iceberg.is_some() {
-                let what = format!("cannot maintain the table of {location}");
-                worst.add_aside(maintained.await.map_err(|failure| failure.concerning(what)));
+            if let Some((maintenance, dataset)) = self.due_maintenance(session, loaded).await {
+                worst.add_aside(
+                    self.maintain_after_load(maintenance, &dataset, &loaded.dataset)
+                        .await,
+                );
             }
         }
+    }
+
+    async fn due_maintenance(
+        &self,
+        session: &Session,
+        loaded: &Report<LoadReport>,
+    ) -> Option<(Maintenance, OpenDataset)> {
+        loaded.details.tables.iceberg.as_ref()?;
+        // The load has just opened the same store.
+        let dataset = self.dataset(session, &loaded.dataset).await.ok()?;
+        Some((
+            Maintenance::due(&dataset, loaded.details.run).await?,
+            dataset,
+        ))
+    }
+
+    async fn maintain_after_load(
+        &self,
+        maintenance: Maintenance,
+        dataset: &OpenDataset,
+        location: &str,
+    ) -> Result<(), Failure> {
+        let report = maintenance.run(dataset).await;
+        self.progress.end_steps();
+        let report = report.map_err(|error| {
+            Failure::from(error).concerning(format!("cannot maintain the table of {location}"))
+        })?;
+        self.progress.maintained(location, &report);
+        Ok(())
     }
 }
 
@@ -227,12 +252,21 @@ async fn load_in_turn(
     let _permit = permits.acquire().await;
     // The wait may have been long, and the plan's time decides which event times are plausible.
     load.now_ms = now_ms();
+    let has_metrics = load.job.metrics.is_some();
+    let (mut report, outcome) = load_dataset(&session, &load, has_metrics).await;
+    if has_metrics && outcome.is_ok() {
+        report.stale_copies = load.log_ends(&session).await.map(|ends| ends.stale_copies);
+    }
+    (report, outcome)
+}
+
+async fn load_dataset(session: &Session, load: &Load, has_metrics: bool) -> (LoadReport, Outcome) {
     let loaded = match load.stop.is_cancelled() {
         true => Err(Error::Stopped),
-        false => load.run_without_tables(&session).await,
+        false => load.run_without_tables(session).await,
     };
 
-    let updated = load.update_tables(&session, &loaded).await;
+    let updated = load.update_tables(session, &loaded).await;
     let (mut report, outcome) = LoadReport::new(loaded, updated);
 
     let mut newest_run = report.manifest.as_ref().map(|run| run.number);
@@ -244,7 +278,7 @@ async fn load_in_turn(
 
     // Without a new run, the newest one says whether an alert is still open.
     if report.outcome == LoadOutcome::Nothing
-        && (load.job.quarantine.is_some() || load.job.drift.is_some() || load.job.metrics.is_some())
+        && (load.job.quarantine.is_some() || load.job.drift.is_some() || has_metrics)
         && let Ok(place) = session.locate(&load.location).await
         && let Ok(newest) = latest_if_any(&place).await
     {
@@ -252,9 +286,9 @@ async fn load_in_turn(
         report.alert = newest.and_then(|run| run.alert);
         report.knows_alert = true;
     }
-    if load.job.metrics.is_some()
+    if has_metrics
         && let Some(newest) = newest_run
-        && let Ok(dataset) = OpenDataset::open(&session, &load.location).await
+        && let Ok(dataset) = OpenDataset::open(session, &load.location).await
     {
         report.drift_values = Some(
             dataset
@@ -267,7 +301,7 @@ async fn load_in_turn(
     }
     (
         report,
-        outcome.map_err(|failure| with_dataset_name(&load, failure)),
+        outcome.map_err(|failure| with_dataset_name(load, failure)),
     )
 }
 

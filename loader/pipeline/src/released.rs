@@ -829,7 +829,7 @@ pub mod commit {
         ) -> Result<Manifest, Error> {
             let (plan, completed) = (plan.successor(), selection.successor());
             let published =
-                new::publish(place, &staging.0, &plan, &completed, base.successor()).await?;
+                new::publish(place, &staging.0, &plan, &completed, base.successor(), None).await?;
             Ok(Manifest::approximate(&published))
         }
     }

@@ -16,6 +16,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     path: &StorePath,
     call: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
+    tracing::trace!(?operation, %path, "calling the local store");
     if MAY_BLOCK.try_with(|()| ()).is_ok() {
         return call();
     }

@@ -531,6 +531,27 @@ print(json.dumps(duckdb.sql(f'select {sys.argv[2]} from {files} order by _partit
         }
     }
 
+    /// Lets loads pass the paused repairs, as loads of earlier releases do.
+    pub(crate) fn hide_repairs(&self) {
+        for run in self.staging() {
+            drop(fs::remove_dir(format!(
+                "{}/.logferry/staging/{run}/repairing",
+                self.dataset
+            )));
+        }
+    }
+
+    /// Makes it look as if the paused commands had slept beyond their leases.
+    pub(crate) fn expire_leases(&self) {
+        for run in self.staging() {
+            fs::write(
+                format!("{}/.logferry/staging/{run}/lease", self.dataset),
+                r#"{"pid":0,"timeout_ms":0}"#,
+            )
+            .unwrap();
+        }
+    }
+
     /// Reads a local dataset with pyarrow. Returns the row count and the distinct `(partition, offset)`
     /// pairs, which differ in number if there are duplicates.
     pub(crate) fn coordinates(&self) -> (usize, BTreeSet<(i64, i64)>) {

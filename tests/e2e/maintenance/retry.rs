@@ -245,11 +245,13 @@ fn a_load_rebases_on_a_retry_and_a_retry_on_nothing() {
     for kind in KINDS {
         let mut fixture = Fixture::new(kind);
         let load = asleep_at(fixture.add().load_command(&[]), "publish.before");
+        fixture.job.expire_leases();
         let twin = asleep_at(fixture.command(&[]), "publish.before");
         fixture.retry();
         wake(twin).expect(75).says(&["retry again"]);
         wake(load).expect(0);
         let retry = asleep_at(fixture.command(&[]), "retry.written");
+        fixture.job.hide_repairs();
         fixture.add().load().expect(0);
         wake(retry).expect(75);
         fixture.retry();

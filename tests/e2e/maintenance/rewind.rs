@@ -137,6 +137,7 @@ fn a_rewind_that_sleeps_at_any_step_harms_no_later_run() {
     for step in STEPS {
         let job = three_runs(Job::new(&broker.address, "t", TEN_A_RUN));
         let sleeper = asleep_at(command(&job, "--to 1"), step);
+        job.hide_repairs();
         is_published |= *step == "publish.after";
         job.load().expect(0);
         rewind(&job, "--to 1").expect(0);
@@ -151,6 +152,7 @@ fn a_load_planned_before_a_rewind_is_fenced_even_if_its_offsets_fit_again() {
     let (_broker, job) = loaded();
     let sleeper = asleep_at(job.load_command(&[]), "publish.before");
     job.load().expect(0);
+    job.expire_leases();
     rewind(&job, "--to 3").expect(0);
     wake(sleeper).expect(75).says(&["rewound"]);
     job.prove(30, "after the rewind");
@@ -166,6 +168,7 @@ fn claims_of_rewound_runs_are_withdrawn_even_for_a_suspended_load() {
     rewind(&job, "--to 0").expect(0);
     assert_eq!(claims(), 0);
     let sleeper = asleep_at(job.load_command(&[]), "publish.after");
+    job.expire_leases();
     rewind(&job, "--to 0").expect(0);
     wake(sleeper).expect(0);
     assert_eq!(claims(), 0);

@@ -407,3 +407,11 @@ fn a_reshaped_dataset_with_sums_of_drift_opens() {
     assert_eq!(job.verify()["counts"]["rows"], 40);
     assert_eq!(job.status()["drift"][0]["edit"]["type"], "float64");
 }
+
+#[test]
+fn a_table_with_packs_opens() {
+    with_table("packs-1", &OurBroker::start(), |job| {
+        let report = job.verify();
+        assert_eq!([&report["runs"], &report["table"]["rows"]], [6, 6]);
+    });
+}

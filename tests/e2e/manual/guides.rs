@@ -23,7 +23,7 @@ use tempfile::TempDir;
 use crate::harness::{OurBroker, catching, list, logferry};
 
 /// The guides that need no `console` block, and the files that test them.
-const TESTED_ELSEWHERE: [(&str, &str); 10] = [
+const TESTED_ELSEWHERE: [(&str, &str); 11] = [
     ("connect-to-your-cluster.md", "source/client_files.rs"),
     ("data-frames.md", "sql/exports.rs"),
     ("change-events.md", "formats/envelopes.rs"),
@@ -31,6 +31,7 @@ const TESTED_ELSEWHERE: [(&str, &str); 10] = [
     ("install.md", "manual/packages.rs"),
     ("leave-mirrormaker.md", "../cli/cluster/mirror_maker.rs"),
     ("library.md", "tables/library.rs"),
+    ("monitor-with-prometheus.md", "scheduled/monitoring.rs"),
     ("questions.md", "sql/examples.rs"),
     ("takeover.md", "source/takeover.rs"),
     ("walkthrough.md", "manual/walkthrough.rs"),

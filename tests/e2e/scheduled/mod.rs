@@ -2,5 +2,6 @@
 
 mod daily_jobs;
 mod day_of_cron;
+mod monitoring;
 pub(crate) mod unattended;
 mod year;

@@ -205,7 +205,8 @@ fn a_killed_load_is_resumed_and_a_paused_one_publishes_nothing_twice() {
 #[test]
 fn a_load_whose_number_or_files_are_taken_begins_again() {
     let server = minio();
-    let mut fixture = Fixture::new("").in_bucket(&server, "views");
+    // The erasure waits for the paused load until its lease has expired.
+    let mut fixture = Fixture::new("[engine]\nlease_timeout = '3s'\n").in_bucket(&server, "views");
     fixture.load_runs(1);
     let sleeper = asleep_at(fixture.add().load_command(&[]), "publish.before");
     fixture.run("erase", &["--field", "n", "--value", "999", "--execute"]);

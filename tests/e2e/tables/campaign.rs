@@ -1,6 +1,7 @@
 //! Loads, rewinds, maintenance and erasures are killed and paused at random steps, while Spark compacts and expires.
 //!
 //! After each action Spark reads every new snapshot: no offset twice, and none missing unless its record was to be erased.
+//! Odd seeds have packs of two runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Child, Command};
@@ -14,8 +15,8 @@ use test_support::{HttpRequest, RestCatalog, S3Kind, S3Server, jars, probe, wait
 use super::buckets::download;
 use super::clients::{LineClient, program};
 use super::{
-    COMMIT_STEPS, ERASE_STEPS, Fixture, KEEP_ONE_SNAPSHOT, LOAD_STEPS, MAINTAIN_STEPS, SHORT_LEASE,
-    TABLE,
+    COMMIT_STEPS, ERASE_STEPS, Fixture, KEEP_ONE_SNAPSHOT, LOAD_STEPS, MAINTAIN_STEPS, PACK_STEPS,
+    SHORT_LEASE, TABLE,
 };
 use crate::harness::{Job, Loaded, pause, seeds, spawn, wait};
 use crate::rng::Rng;
@@ -32,6 +33,7 @@ struct Campaign<'a> {
     /// The table's name in Spark's catalog.
     name: String,
     random: Rng,
+    has_packs: bool,
     sleepers: Vec<Child>,
     /// The offsets that an erasure was started for.
     erased: BTreeSet<u64>,
@@ -56,7 +58,11 @@ impl Campaign<'_> {
             ),
             5..7 => (
                 self.fixture.command("maintain", &[]),
-                MAINTAIN_STEPS.to_vec(),
+                [
+                    MAINTAIN_STEPS,
+                    if self.has_packs { PACK_STEPS } else { &[] },
+                ]
+                .concat(),
             ),
             7..9 => {
                 let number = random.below(self.fixture.records);
@@ -174,6 +180,30 @@ impl Campaign<'_> {
         }
     }
 
+    /// Repeats all commands without faults, and returns the number of rows.
+    fn settle(&self, seed: u64) -> u64 {
+        pause(Duration::from_millis(1_100));
+        let fixture = &self.fixture;
+        let erased = self.erased.iter().map(|number| format!("--value={number}"));
+        fixture.job.load().expect(0);
+        crate::harness::assert_success(
+            &fixture
+                .command("erase", &["--field", "n", "--execute"])
+                .args(erased)
+                .output()
+                .unwrap(),
+        );
+        fixture.run("maintain", &[]).expect(0);
+        let left = fixture.records - self.erased.len() as u64;
+        let report = fixture.job.verify();
+        assert_eq!(
+            [&report["table"]["rows"], &report["table"]["deleted_rows"]],
+            [left, 0],
+            "seed {seed}"
+        );
+        left
+    }
+
     /// Expires all snapshots but one, and searches the table's objects for the erased records.
     fn search_bucket(&self, server: &S3Server) {
         self.fixture
@@ -204,7 +234,7 @@ impl Campaign<'_> {
 #[expect(clippy::print_stdout, reason = "a long test prints its results")]
 fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> (Fixture, String)) {
     let mut spark = (!catalog.is_empty()).then(|| LineClient::spark(catalog));
-    for seed in seeds(0..1) {
+    for seed in seeds(0..2) {
         let (mut fixture, name) = fixture(&format!("seed{seed}"));
         let retention = format!(
             "'history.expire.max-snapshot-age-ms' = '1', 'history.expire.min-snapshots-to-keep' = '{KEPT_SNAPSHOTS}'"
@@ -213,6 +243,10 @@ fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> 
             "[iceberg]",
             &format!("[iceberg]\nproperties = {{ {retention} }}"),
         );
+        let has_packs = seed % 2 == 1;
+        if has_packs {
+            fixture.job.edit("[iceberg]", "[iceberg]\npack_runs = 2");
+        }
         let _proxy = bucket.map(|server| fixture.behind(server, unreliable_network(seed)));
         fixture.load_runs(1);
         let mut campaign = Campaign {
@@ -220,6 +254,7 @@ fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> 
             spark: spark.as_mut(),
             name,
             random: Rng(seed),
+            has_packs,
             sleepers: Vec::new(),
             erased: BTreeSet::new(),
             ends: BTreeMap::new(),
@@ -233,33 +268,7 @@ fn run(catalog: &[String], bucket: Option<&S3Server>, fixture: impl Fn(&str) -> 
             campaign.finish(sleeper);
             campaign.check_snapshots();
         }
-        pause(Duration::from_millis(1_100));
-        let (fixture, erased) = (
-            &campaign.fixture,
-            campaign
-                .erased
-                .iter()
-                .map(|number| format!("--value={number}"))
-                .collect::<Vec<_>>(),
-        );
-        fixture.job.load().expect(0);
-        crate::harness::assert_success(
-            &fixture
-                .command("erase", &["--field", "n", "--execute"])
-                .args(erased)
-                .output()
-                .unwrap(),
-        );
-        fixture.run("maintain", &[]).expect(0);
-        let (left, report) = (
-            fixture.records - campaign.erased.len() as u64,
-            fixture.job.verify(),
-        );
-        assert_eq!(
-            [&report["table"]["rows"], &report["table"]["deleted_rows"]],
-            [left, 0],
-            "seed {seed}"
-        );
+        let left = campaign.settle(seed);
         campaign.check_snapshots();
         let Campaign {
             ref ends,

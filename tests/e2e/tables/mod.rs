@@ -4,6 +4,7 @@ mod buckets;
 mod campaign;
 pub(crate) mod catalogs;
 pub(crate) mod clients;
+mod continuous;
 mod convert;
 mod current;
 mod erase;
@@ -16,6 +17,7 @@ mod library;
 mod maintain;
 mod missing_runs;
 mod owner;
+mod packs;
 mod readers;
 mod rewind;
 mod skipping;
@@ -48,9 +50,13 @@ const MAINTAIN_STEPS: &[&str] = &[
 const ERASE_STEPS: &[&str] = &["erase.alone", "erase.recorded"];
 const REPLACE_STEPS: &[&str] = &["erase.written", "erase.replaced"];
 const CONVERT_STEPS: &[&str] = &["convert.written", "convert.published"];
+const PACK_STEPS: &[&str] = &["pack.collected", "pack.claimed", "pack.name_freed"];
+const CONFIRM_STEP: &str = "pack.before_confirm";
 const PRUNE_STEPS: &[&str] = &["prune.days_recorded"];
 const PLACEHOLDER_STEP: &str = "prune.placeholder";
-pub(crate) const STEPS: [&[&str]; 8] = [
+pub(crate) const STEPS: [&[&str]; 10] = [
+    PACK_STEPS,
+    &[CONFIRM_STEP],
     COMMIT_STEPS,
     LOAD_STEPS,
     MAINTAIN_STEPS,

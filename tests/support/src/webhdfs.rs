@@ -27,6 +27,12 @@ impl WebHdfs {
         Self { port }
     }
 
+    /// The address to which a path is appended.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("http://127.0.0.1:{}/webhdfs/v1", self.port)
+    }
+
     /// The entries of a directory; none if there is no such path.
     ///
     /// # Errors

@@ -48,6 +48,9 @@ pub(super) fn observe(metrics: &MirrorMetrics, reports: &[MirrorReport], per_par
             observe_partition(metrics, status);
         }
     }
+    metrics
+        .active
+        .set(i64::try_from(reports.len()).unwrap_or(i64::MAX));
     let failing = reports
         .iter()
         .filter(|report| report.source_error.is_some());

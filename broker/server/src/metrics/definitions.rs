@@ -105,6 +105,8 @@ metric_set! {
             "Mirrored partitions, by state";
         lag_records: IntGauge = "broker_mirror_lag_records",
             "Mirror lag in offsets, summed over all partitions";
+        active: IntGauge = "broker_mirror_active",
+            "Mirrors that this process runs, without those that stand by";
         failing_sources: IntGauge = "broker_mirror_failing_sources",
             "Mirrors whose source does not respond or denies access";
         lag_bytes: IntGauge = "broker_mirror_lag_bytes",

@@ -182,6 +182,7 @@ pub fn compose(
         retry: None,
         alert: None,
         drift: None,
+        packing: base.and_then(|run| run.packing),
         current: plan
             .current
             .as_ref()

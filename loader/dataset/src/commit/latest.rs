@@ -12,11 +12,12 @@ use loader_store::Entry;
 use loader_store::{EntryKind, StorePath, ops};
 
 use super::dataset::Dataset;
+use super::packs::{self, StoredPack};
 use crate::DatasetLocation;
 use crate::envelope::{self, Damage};
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Packing};
 
 /// The advice for a run that is missing, or has lost its manifest.
 pub const WITHOUT_BACKUP: &str = "Without a backup, move the rest of the run out of the dataset, then see `logferry prune JOB --missing`";
@@ -33,11 +34,31 @@ pub struct RunListing {
 }
 
 impl RunListing {
-    /// Lists the dataset's directory.
+    /// Lists the dataset's directory, and then its packs.
     ///
     /// # Errors
     /// Any store error.
     pub async fn read(location: &DatasetLocation) -> Result<Self, Error> {
+        let mut listing = Self::of_names(location).await?;
+        let numbers = &mut listing.numbers;
+        // Without a gap, no name was freed.
+        if numbers
+            .last()
+            .is_some_and(|newest| newest.0 > numbers.len() as u64)
+        {
+            let packs = packs::list(location).await?;
+            numbers.extend(packs.iter().flat_map(packs::numbers));
+            numbers.sort();
+            numbers.dedup();
+        }
+        Ok(listing)
+    }
+
+    /// Lists only the dataset's directory.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn of_names(location: &DatasetLocation) -> Result<Self, Error> {
         let mut listing = Self::default();
         if location.is_in_bucket() {
             listing.numbers = run_entries(location, None).await?.into_keys().collect();
@@ -57,6 +78,19 @@ impl RunListing {
         listing.foreign.sort_unstable();
         listing.numbers.sort_unstable();
         Ok(listing)
+    }
+
+    /// Fails on a misspelt name, and if the newest run is below `last`.
+    fn into_checked(
+        self,
+        location: &DatasetLocation,
+        last: Option<RunNumber>,
+    ) -> Result<Vec<RunNumber>, Error> {
+        let misspelt = self.misspelt.into_iter().next().map(invalid_run_name);
+        match misspelt.or_else(|| missing_run_error(location, &self.numbers, last)) {
+            Some(error) => Err(error),
+            None => Ok(self.numbers),
+        }
     }
 }
 
@@ -92,11 +126,9 @@ pub(super) async fn run_entries(
 /// Fails on a `run=` entry that is misspelled or is a file. It may be a renamed run, and treating the
 /// previous run as the newest would load its records again.
 pub async fn run_numbers(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
-    let listing = RunListing::read(location).await?;
-    match listing.misspelt.into_iter().next() {
-        Some(path) => Err(invalid_run_name(path)),
-        None => Ok(listing.numbers),
-    }
+    RunListing::read(location)
+        .await?
+        .into_checked(location, None)
 }
 
 /// Returns the error for an entry that looks like a run but is none.
@@ -119,11 +151,9 @@ pub fn invalid_run_name(path: StorePath) -> Error {
 pub async fn checked_run_numbers(location: &DatasetLocation) -> Result<Vec<RunNumber>, Error> {
     // Read `last` before listing, or a run published in between would appear to be missing.
     let last = read_last(location).await?;
-    let numbers = run_numbers(location).await?;
-    match missing_run_error(location, &numbers, last) {
-        Some(error) => Err(error),
-        None => Ok(numbers),
-    }
+    RunListing::read(location)
+        .await?
+        .into_checked(location, last)
 }
 
 /// Checks `last` against the existing runs.
@@ -151,14 +181,31 @@ pub fn missing_run_error(
 /// # Errors
 /// See [`checked_run_numbers`].
 pub async fn latest_number(location: &DatasetLocation) -> Result<Option<RunNumber>, Error> {
+    let last = read_last(location).await?;
     if location.is_in_bucket() {
-        let last = read_last(location).await?;
         let newest = run_entries(location, last).await?.into_keys().next_back();
         if newest >= last {
             return Ok(newest);
         }
     }
-    Ok(checked_run_numbers(location).await?.last().copied())
+    // The newest run is never packed.
+    Ok(RunListing::of_names(location)
+        .await?
+        .into_checked(location, last)?
+        .pop())
+}
+
+/// Returns true if the run has its name, or is in a pack.
+///
+/// # Errors
+/// Any store error, or a damaged pack.
+pub async fn has_run(
+    location: &DatasetLocation,
+    packing: Option<Packing>,
+    number: RunNumber,
+) -> Result<bool, Error> {
+    Ok(exists(location, &location.proof_of_run(number)).await?
+        || packs::is_packed(location, packing, number).await?)
 }
 
 /// Returns true if the run that a listing has shown as the newest still is. Runs are numbered without gaps.
@@ -213,7 +260,7 @@ pub fn read_manifest(
 ) -> BoxFuture<'_, Result<Manifest, Error>> {
     Box::pin(async move {
         let path = location.layout.manifest(number);
-        let file = read_manifest_file(location, &path).await?;
+        let file = read_manifest_file(location, number).await?;
         checked_manifest(
             path,
             number,
@@ -224,16 +271,62 @@ pub fn read_manifest(
 }
 
 /// Reads the bytes of a manifest, with retries.
-pub(crate) async fn read_manifest_file(
+pub(super) fn read_manifest_file(
     location: &DatasetLocation,
-    path: &StorePath,
+    number: RunNumber,
+) -> BoxFuture<'_, Result<Bytes, Error>> {
+    Box::pin(async move {
+        if let Some(pack) = StoredPack::cached(location, number) {
+            return pack.manifest(number);
+        }
+        let path = location.layout.manifest(number);
+        let named = match ops::with_retries(&*location.store, || location.store.read(&path)).await {
+            Err(loader_store::Error::NotFound { .. }) => None,
+            read => Some(read?),
+        };
+        prefer_pack(location, number, named).await
+    })
+}
+
+/// Reads the bytes of several manifests at once.
+pub(crate) async fn read_manifest_files(
+    location: &DatasetLocation,
+    numbers: &[RunNumber],
+) -> Result<Vec<Bytes>, Error> {
+    let cached = numbers
+        .iter()
+        .map(|number| Some(StoredPack::cached(location, *number)?.manifest(*number)));
+    if let Some(files) = cached.collect::<Option<_>>() {
+        return files;
+    }
+    let paths = Vec::from_iter(
+        numbers
+            .iter()
+            .map(|number| location.layout.manifest(*number)),
+    );
+    let mut files = Vec::new();
+    for (number, named) in numbers.iter().zip(location.store.read_each(&paths).await) {
+        files.push(match named {
+            Ok(named) => prefer_pack(location, *number, Some(named)).await?,
+            // Unlike the bulk read, this one retries.
+            Err(_) => read_manifest_file(location, *number).await?,
+        });
+    }
+    Ok(files)
+}
+
+/// Returns the manifest in the run's pack, or else the one that was read under its name.
+async fn prefer_pack(
+    location: &DatasetLocation,
+    number: RunNumber,
+    named: Option<Bytes>,
 ) -> Result<Bytes, Error> {
-    match ops::with_retries(&*location.store, || location.store.read(path)).await {
-        Err(loader_store::Error::NotFound { .. }) => Err(Error::Inconsistent {
-            path: path.clone(),
+    match StoredPack::outranking(location, number, named.as_deref()).await? {
+        Some(pack) => pack.manifest(number),
+        None => named.ok_or_else(|| Error::Inconsistent {
+            path: location.layout.manifest(number),
             problem: format!("the run has no manifest. {WITHOUT_BACKUP}"),
         }),
-        read => Ok(read?),
     }
 }
 

@@ -7,14 +7,14 @@ use loader_store::{Entry, StorePath, ops};
 use serde::{Deserialize, Serialize};
 
 use super::flags;
-use super::latest::read_manifest;
+use super::latest::{RunListing, read_manifest};
 use super::rewind_cleanup::is_rewound;
 use super::run_log::trash::trash;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::{Manifest, RunRef};
+use crate::manifest::{Manifest, Packing, RunRef};
 
 /// Marks the complete hours of a published run. For an Iceberg table, the loader marks them after the table's commit.
 pub async fn mark_published(location: &DatasetLocation, manifest: &Manifest) {
@@ -160,13 +160,28 @@ pub async fn write_cache<D: Document + Sync>(
 pub struct CoveredRuns {
     /// The newest one.
     pub last: RunRef,
-    /// Of the names and times of their directories. It changes if a run or its manifest is lost or restored.
+    /// Of the names and times of their directories, or with packs, of their number. It changes if a run is lost or restored.
     checksum: u32,
 }
 
 impl CoveredRuns {
     /// Lists the runs up to `last`, and opens none.
-    pub async fn list(location: &DatasetLocation, last: RunRef) -> Result<Self, Error> {
+    pub async fn list(
+        location: &DatasetLocation,
+        last: RunRef,
+        packing: Option<Packing>,
+    ) -> Result<Self, Error> {
+        if packing.is_some() {
+            // Such directories change every few minutes, and a query must not read all packs each time.
+            let runs = RunListing::read(location)
+                .await?
+                .numbers
+                .partition_point(|run| *run <= last.number);
+            return Ok(Self {
+                last,
+                checksum: crc32c::crc32c(&(runs as u64).to_le_bytes()),
+            });
+        }
         let runs = super::latest::run_entries(location, None).await?;
         let checksum = runs
             .range(..=last.number)
@@ -189,11 +204,12 @@ pub async fn read_cache<D: Document>(
 ) -> Option<D> {
     let document = envelope::read_once(&*location.store, file).await.ok()??;
     let covered = covered(&document);
-    let last = read_manifest(location, covered.last.number)
+    let last = read_manifest(location, covered.last.number).await.ok()?;
+    (CoveredRuns::list(location, last.run_ref(), last.packing)
         .await
         .ok()?
-        .run_ref();
-    (CoveredRuns::list(location, last).await.ok()? == covered).then_some(document)
+        == covered)
+        .then_some(document)
 }
 
 /// Returns the last run that the dataset's table is known to have.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::latest::{exists, read_manifest};
 use super::markers::unmark_complete_hours;
+use super::packer::is_freed;
 use super::run_log::trash::empty_trash;
 use super::run_removal::RemovableRun;
 use crate::envelope::{self, Document};
@@ -49,11 +50,26 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
     super::flags::retract(location).await?;
     for &run in &rewind.taken_back {
         let manifest = read_run(location, run).await?;
-        let old = RemovableRun::look(location, run.number).await?;
-        old.mark(REWOUND, envelope::encode(&RewoundRun { run, by })?)
-            .await?;
+        let removed = async {
+            let old = RemovableRun::look(location, run.number).await?;
+            old.mark(REWOUND, envelope::encode(&RewoundRun { run, by })?)
+                .await?;
+            unmark_complete_hours(location, &manifest).await?;
+            old.delete_data().await
+        };
+        if !is_freed(location, &manifest).await? {
+            match removed.await {
+                Ok(()) => continue,
+                Err(_) if is_freed(location, &manifest).await? => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // A run that is only in its pack has no data, and needs no marker.
         unmark_complete_hours(location, &manifest).await?;
-        old.delete_data().await?;
+    }
+    if newest.packing.is_some() {
+        // The next sweep then finds the runs that no longer have rejected records.
+        ops::delete(&*location.store, &location.layout.swept()).await?;
     }
     empty_trash(location).await;
     Ok(())

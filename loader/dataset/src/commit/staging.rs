@@ -4,6 +4,8 @@
 //! because nothing inside staging creates missing parents. The lease only detects dead runs; correctness does
 //! not depend on it.
 
+mod waiting;
+
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -390,37 +392,6 @@ impl Staging {
         }
         if !self.location.is_in_bucket() {
             self.clear_leftovers().await;
-        }
-        Ok(())
-    }
-
-    /// Waits while another job executes a plan that cannot rebase, or a slow job would always lose to a fast one.
-    pub async fn wait_for_other_jobs(&self, job: &str) -> Result<(), Error> {
-        let store = &*self.location.store;
-        for other in self.others().await?.into_iter().map(StagingLayout::at) {
-            let StoredPlan::Valid(plan) = stored_plan(&self.location, &other).await else {
-                continue;
-            };
-            let mut renewed = None;
-            let mut has_warned = false;
-            while plan.writes_in_place()
-                && plan.job != job
-                && let Some(lease) = store.stat(&other.lease()).await?
-            {
-                renewed.take_if(|(ms, _)| *ms != lease.modified_ms);
-                let (_, seen) =
-                    renewed.get_or_insert_with(|| (lease.modified_ms, tokio::time::Instant::now()));
-                if lease::timeout_of(store, &lease, self.lease_timeout)
-                    .await
-                    .is_none_or(|timeout| self.age(&lease) + seen.elapsed() >= timeout)
-                {
-                    break;
-                }
-                if !std::mem::replace(&mut has_warned, true) {
-                    tracing::info!(job = plan.job, "waiting for the load of another job");
-                }
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
         }
         Ok(())
     }

@@ -80,6 +80,7 @@ impl Bench {
             plan,
             &CompletedTasks::default(),
             base.clone(),
+            None,
         )
         .await
     }

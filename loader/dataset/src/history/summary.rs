@@ -15,7 +15,7 @@ use crate::commit::markers::{CoveredRuns, read_cache, write_cache};
 use crate::envelope::Document;
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::{FileKind, RunRef};
+use crate::manifest::{FileKind, Packing, RunRef};
 
 /// Sums over the runs that readers see.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -160,6 +160,7 @@ impl RunSummary {
 #[derive(Debug)]
 pub struct SummaryUpdate {
     last: RunRef,
+    packing: Option<Packing>,
     runs: usize,
     summary: RunSummary,
 }
@@ -174,6 +175,7 @@ impl SummaryUpdate {
             };
             Ok(Some(Self {
                 last: newest.run_ref(),
+                packing: newest.packing,
                 runs: all.unpruned_through(newest.number),
                 summary: RunSummary::of(all).await?,
             }))
@@ -182,7 +184,7 @@ impl SummaryUpdate {
 
     pub async fn store(self, location: &DatasetLocation) -> Result<(), Error> {
         let stored = StoredSummary {
-            covered: CoveredRuns::list(location, self.last).await?,
+            covered: CoveredRuns::list(location, self.last, self.packing).await?,
             runs: self.runs,
             summary: self.summary,
         };

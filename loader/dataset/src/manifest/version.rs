@@ -12,6 +12,7 @@ impl Document for Manifest {
 
     fn features() -> Vec<Feature<Self>> {
         vec![
+            ("packs", |run| run.packing.is_some()),
             ("data-in-location", |run| {
                 run.table.as_ref().is_some_and(|pin| pin.data.is_some())
             }),

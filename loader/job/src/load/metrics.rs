@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use loader_dataset::manifest::Alert;
 use loader_pipeline::error::Exit;
-use loader_pipeline::now_ms;
 
 use super::report::LoadSummary;
 use crate::atomic_write;
@@ -69,13 +68,27 @@ const ALERT: Gauge = (
     "The bad records of the runs beyond the limits of [quarantine], until they are retried or acknowledged.",
 );
 
-/// Replaces the file atomically. The times of earlier successes are taken over from it. Without the exit status and the duration
+const STALE_COPIES: Gauge = (
+    "logferry_dataset_stale_copies",
+    "The dataset's topics whose mirror had not reported for a minute at the last load.",
+);
+
+/// The end of a load of all of a job's datasets.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct JobResult {
+    pub(super) exit: Option<Exit>,
+    pub(super) took: Duration,
+    /// It is 0 until each dataset of a continuous load has had a turn.
+    pub(super) ended_ms: i64,
+}
+
+/// Replaces the file atomically. The times of earlier successes are taken over from it. Without the result
 /// of a load of the `whole` job, only the samples of the summary's datasets change.
 pub(super) fn write(
     file: &Path,
     job: &str,
     summary: &LoadSummary,
-    whole: Option<(Option<Exit>, Duration)>,
+    whole: Option<JobResult>,
 ) -> Result<(), Failure> {
     let before = std::fs::read_to_string(file).unwrap_or_default();
     let text = render(&before, job, summary, whole);
@@ -119,55 +132,78 @@ pub(crate) fn probe(file: &Path) -> Result<(), Failure> {
     atomic_write::probe(file).map_err(|error| unwritable(file, error))
 }
 
-fn unwritable(file: &Path, error: std::io::Error) -> Failure {
+pub(super) fn unwritable(file: &Path, error: std::io::Error) -> Failure {
     Failure::new(Exit::Usage, error)
         .concerning(format!("cannot write the metrics to {}", file.display()))
         .try_this("set `metrics.file` to a file in a directory that this user may write to")
 }
 
-fn render(
+/// Returns the gauges. Those whose values are unknown keep the ones from `before`.
+pub(super) fn render(
     before: &str,
     job: &str,
     summary: &LoadSummary,
-    whole: Option<(Option<Exit>, Duration)>,
+    whole: Option<JobResult>,
 ) -> String {
     let earlier = BTreeMap::from_iter(samples(before));
     let mut file = Textfile::default();
-    let now = (now_ms() / 1000) as f64;
+    let seconds = |ms: i64| (ms / 1000) as f64;
     // A gauge after the last value gets the time if the load has succeeded, and otherwise keeps its value.
-    let mut add = |gauges: &[Gauge], labels: &[(&str, &str)], values: &[f64], succeeded: bool| {
-        for (index, &gauge) in gauges.iter().enumerate() {
-            let value = values
-                .get(index)
-                .copied()
-                .or_else(|| succeeded.then_some(now));
-            let value = value.or_else(|| earlier.get(&*series(gauge, labels))?.parse().ok());
-            file.add(gauge, labels, value.unwrap_or(0.0));
-        }
-    };
-    if let Some((exit, took)) = whole {
+    let mut add =
+        |gauges: &[Gauge], labels: &[(&str, &str)], values: &[f64], success_ms: Option<i64>| {
+            for (index, &gauge) in gauges.iter().enumerate() {
+                let value = values
+                    .get(index)
+                    .copied()
+                    .or_else(|| success_ms.map(seconds));
+                let value = value.or_else(|| earlier.get(&*series(gauge, labels))?.parse().ok());
+                file.add(gauge, labels, value.unwrap_or(0.0));
+            }
+        };
+    if let Some(JobResult {
+        exit,
+        took,
+        ended_ms,
+    }) = whole
+    {
         let code = exit.map_or(0, Exit::code);
-        let values = [code.into(), now, took.as_millis() as f64 / 1000.0];
+        let values = [
+            code.into(),
+            seconds(ended_ms),
+            took.as_millis() as f64 / 1000.0,
+        ];
         // Prometheus sets the label `job` itself.
-        add(&LOAD_GAUGES, &[("load", job)], &values, exit.is_none());
+        add(
+            &LOAD_GAUGES,
+            &[("load", job)],
+            &values,
+            (exit.is_none() && ended_ms > 0).then_some(ended_ms),
+        );
     }
     for report in &summary.datasets {
         let one = &report.details;
         let labels = [("load", job), ("dataset", &report.dataset)];
         let values = [one.exit.into(), one.rows, one.rejected, one.bytes].map(|n| n as f64);
-        add(&DATASET_GAUGES, &labels, &values, one.exit == 0);
         add(
-            &[DRIFT],
+            &DATASET_GAUGES,
             &labels,
-            one.drift_values.map(|count| count as f64).as_slice(),
-            false,
+            &values,
+            (one.exit == 0).then_some(one.ended_ms),
         );
+        for (gauge, count) in [(DRIFT, one.drift_values), (STALE_COPIES, one.stale_copies)] {
+            add(
+                &[gauge],
+                &labels,
+                count.map(|count| count as f64).as_slice(),
+                None,
+            );
+        }
         let alert = one.alert.map_or(0.0, |alert| alert.records() as f64);
         add(
             &[ALERT],
             &labels,
             one.knows_alert.then_some(alert).as_slice(),
-            false,
+            None,
         );
     }
     let mut text = file.into_text();

@@ -3,6 +3,7 @@
 use loader_dataset::manifest::{Alert, LeftOut, Manifest, bytes_in};
 use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::followers::TableUpdates;
+use loader_pipeline::now_ms;
 use loader_pipeline::run::load::Outcome as Loaded;
 use serde::Serialize;
 
@@ -51,6 +52,11 @@ pub struct LoadReport {
     /// The records and values beyond the limits of the alert, even if the job has none. Only for metrics.
     #[serde(skip)]
     pub(super) drift_values: Option<u64>,
+    /// The topics whose mirror is silent. Only for metrics.
+    #[serde(skip)]
+    pub(super) stale_copies: Option<u64>,
+    #[serde(skip)]
+    pub(super) ended_ms: i64,
     /// The days that had their `_SUCCESS` before this run added rows to them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changed_days: Vec<String>,
@@ -73,7 +79,10 @@ impl LoadReport {
         loaded: Result<Loaded, Error>,
         updated: Result<TableUpdates, Error>,
     ) -> (Self, Outcome) {
-        let mut report = Self::default();
+        let mut report = Self {
+            ended_ms: now_ms(),
+            ..Self::default()
+        };
         let updated = updated.map(|tables| report.tables = tables);
         let outcome = loaded.and_then(|loaded| {
             let has_alert = report.tables.current.iter().any(|table| table.alert);

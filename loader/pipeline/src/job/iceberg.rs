@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use broker_client::TlsConfig;
 use bytesize::ByteSize;
+use loader_dataset::commit::packs;
 use loader_store::s3::is_bucket_uri;
 use serde::{Deserialize, Serialize};
 
@@ -64,6 +65,12 @@ pub struct IcebergConfig {
     pub file_bytes: ByteSize,
     /// Makes a load maintain the table if that was last done longer ago than this. Default: never.
     pub maintain_every: Option<Period>,
+    /// Makes a load merge the table's files and expire its snapshots after this many runs. Default: 100 under `--every`, else never.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maintain_runs: Option<u32>,
+    /// The number of old manifests that become one file, or 0 for none. Default: 1,000 under `--every`, else 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pack_runs: Option<u32>,
     /// The table's sort order: columns or paths, each optionally followed by `desc`. Default: the order that the table has.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sort_by: Option<Vec<String>>,
@@ -109,12 +116,25 @@ impl Default for IcebergConfig {
             min_age: Period::days(1),
             file_bytes: ByteSize::mib(128),
             maintain_every: None,
+            maintain_runs: None,
+            pack_runs: None,
             sort_by: None,
         }
     }
 }
 
 impl JobConfig {
+    /// Gives a table the defaults of `load --every`.
+    #[doc(hidden)]
+    pub fn use_continuous_defaults(&mut self) {
+        self.iceberg = self.table().cloned();
+        if let Some(table) = &mut self.iceberg {
+            table.maintain_every.get_or_insert(Period::days(1));
+            table.maintain_runs.get_or_insert(100);
+            table.pack_runs.get_or_insert(1_000);
+        }
+    }
+
     /// Returns `[iceberg]`. In a bucket, a missing one counts as an empty one.
     #[must_use]
     pub fn table(&self) -> Option<&IcebergConfig> {
@@ -309,6 +329,14 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
                 .keep
                 .is_some_and(|keep| keep < job.grouping.max_past),
             "`iceberg.keep` is shorter than `grouping.max_past`, so rows could expire as soon as they are loaded; raise the one or lower the other",
+        ),
+        (
+            iceberg.maintain_runs == Some(0),
+            "`iceberg.maintain_runs` is 0",
+        ),
+        (
+            iceberg.pack_runs > Some(packs::MAX_RUNS),
+            "`iceberg.pack_runs` is above 10000",
         ),
         (iceberg.timeout.as_ms() == 0, "`iceberg.timeout` is 0"),
         (

@@ -22,7 +22,7 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::commit::{rewind_cleanup, staging};
+use loader_dataset::commit::{packer, rewind_cleanup, staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{Manifest, Rewound};
 use loader_dataset::{DatasetLocation, failpoint};
@@ -174,6 +174,7 @@ impl Erasure {
         let place = &dataset.place;
         // The finished tasks of a load may have the values, and so may its error message.
         if let Some(staging) = staging {
+            staging.exclude_loads().await?;
             staging.remove_dead_runs().await?;
             LoadFailure::withhold_message(place).await?;
         }
@@ -217,8 +218,7 @@ impl Erasure {
         search.report.unfinished_loads = unfinished_loads;
         if let Some(staging) = staging {
             Box::pin(close_next_number(dataset, staging, &newest)).await?;
-            // The next sweep then opens every run, also one to which a backup has returned deleted files.
-            ops::delete(&*dataset.place.store, &dataset.place.layout.swept()).await?;
+            Box::pin(prepare_sweep(place, &newest)).await?;
         }
         let position = Box::pin(table::erase(dataset, follower, &mut search, staging)).await?;
         // A count also searches the runs that the table lacks. Otherwise those are loads after the erasure.
@@ -279,6 +279,15 @@ async fn close_next_number(
             publish_as(place, staging, &CompletedTasks::default(), run).await?;
             break;
         }
+    }
+    Ok(())
+}
+
+/// Deletes strays, and makes the next sweep open every run, also one to which a backup has returned deleted files.
+async fn prepare_sweep(place: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
+    ops::delete(&*place.store, &place.layout.swept()).await?;
+    if let Some(packing) = newest.packing {
+        packer::free_names(place, packing, &|_| false).await?;
     }
     Ok(())
 }

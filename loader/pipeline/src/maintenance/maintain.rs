@@ -1,7 +1,7 @@
 //! `logferry maintain`: keeps a dataset's table small and quick to read.
 //!
 //! ```text
-//! catch up ─► expire rows ─► merge files ─► merge manifests ─► expire snapshots ─► sweep ─► sum up the runs
+//! catch up ─► expire rows ─► merge files ─► merge manifests ─► expire snapshots ─► sweep ─► sum up and pack the runs
 //! ```
 //! Each step is one or more commits that stand by themselves, so it can be killed, repeated and run twice at once.
 
@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
+use loader_dataset::commit::packer::write_packs;
 use loader_dataset::commit::run_log::require_exclusion;
 use loader_dataset::history::summary::SummaryUpdate;
 use loader_dataset::manifest::{FileKind, Manifest};
@@ -26,6 +27,7 @@ use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit, refused};
 use crate::followers::Access;
 use crate::followers::iceberg::file_layout::SetSortOrder;
+use crate::followers::iceberg::follower::TableFollower;
 use crate::now_ms;
 use crate::quantity::Period;
 use crate::run::job_checks::missing_layout_columns;
@@ -49,6 +51,18 @@ pub struct Maintenance {
     pub drops_stale_rows: bool,
     /// Accepts that table with its present findings.
     pub accepts_current: bool,
+    pub(super) extent: Extent,
+}
+
+/// The steps of a maintenance.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Extent {
+    #[default]
+    Full,
+    /// The steps that keep frequent loads cheap. It expires no rows, and leaves the large files of a current-state table.
+    Light,
+    /// Only the merge of a current-state table's small files.
+    SmallCurrentFiles,
 }
 
 /// The effect of a maintenance.
@@ -73,6 +87,8 @@ pub struct MaintenanceReport {
     pub expired_snapshots: usize,
     /// The files that were deleted because no snapshot has them. A dry run does not count them.
     pub deleted_files: usize,
+    /// The runs whose manifests were packed. A dry run does not count them.
+    pub packed_runs: u64,
     /// The rows that were removed for [`Maintenance::drops_stale_rows`].
     pub stale_rows: u64,
     /// The same for the current-state table.
@@ -81,15 +97,38 @@ pub struct MaintenanceReport {
 }
 
 impl Maintenance {
-    /// Returns true if `iceberg.maintain_every` asks a load to maintain the dataset now.
+    /// Returns the maintenance that the job asks of a load, which may have `published` a run.
     #[doc(hidden)]
-    pub async fn is_due(OpenDataset { session, place, .. }: &OpenDataset) -> bool {
-        let config = session.job().table();
-        let Some(every) = config.and_then(|config| config.maintain_every) else {
-            return false;
+    pub async fn due(
+        OpenDataset { session, place, .. }: &OpenDataset,
+        published: Option<u64>,
+    ) -> Option<Self> {
+        let config = session.job().table()?;
+        if let Some(every) = config.maintain_every {
+            let last_ms = read_number(place, &place.layout.maintained()).await;
+            if last_ms
+                .is_none_or(|last_ms| now_ms().abs_diff(last_ms) >= every.as_ms().unsigned_abs())
+            {
+                return Some(Self::default());
+            }
+        }
+        let newest = published?;
+        let max_runs = config.maintain_runs?;
+        let last = read_number(place, &place.layout.maintained_run())
+            .await
+            .unwrap_or(0);
+        let extent = match newest.abs_diff(last.unsigned_abs()) >= max_runs.into() {
+            true => Extent::Light,
+            false => session
+                .job()
+                .current
+                .as_ref()
+                .map(|_| Extent::SmallCurrentFiles)?,
         };
-        let last_ms = read_number(place, &place.layout.maintained()).await;
-        last_ms.is_none_or(|last_ms| now_ms().abs_diff(last_ms) >= every.as_ms().unsigned_abs())
+        Some(Self {
+            extent,
+            ..Self::default()
+        })
     }
 
     /// Maintains the table of one dataset.
@@ -118,6 +157,10 @@ impl Maintenance {
             table: Some(follower.name()),
             ..MaintenanceReport::default()
         };
+        if self.extent == Extent::SmallCurrentFiles {
+            report.current = Box::pin(self.maintain_current(dataset, follower)).await?;
+            return Ok(report);
+        }
         if !self.dry_run {
             require_exclusion(place).await?;
             follower.catch_up().await?;
@@ -144,28 +187,14 @@ impl Maintenance {
         follower.apply(&mut manifests).await?;
         report.merged_manifests = manifests.merged;
         // That table must pass the snapshots of its log before they expire.
-        let current = match dataset.session.iceberg().current(follower)? {
-            Some(table) => Some(
-                Box::pin(current::maintain(&table, self))
-                    .await
-                    .map(Box::new),
-            ),
-            None if dataset.session.job().current.is_some() => None,
-            None => (self.rebuilds_current || self.drops_stale_rows || self.accepts_current).then(
-                || {
-                    Err(refused(
-                        "the job has no `[current]`",
-                        "leave out --rebuild-current, --drop-stale-rows and --accept-current",
-                    ))
-                },
-            ),
-        };
+        let current = Box::pin(self.maintain_current(dataset, follower)).await;
         let mut snapshots = expiry::ExpireSnapshots::new(self);
         follower.apply(&mut snapshots).await?;
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             let summary = SummaryUpdate::read(place).await;
-            report.deleted_files = Box::pin(sweep::sweep(follower, rows.before_ms)).await?;
+            report.deleted_files =
+                Box::pin(sweep::sweep(follower, self.extent, rows.before_ms)).await?;
             match summary {
                 Ok(Some(summary)) => summary.store(place).await?,
                 Ok(None) => {}
@@ -174,10 +203,45 @@ impl Maintenance {
                     "cannot sum up the runs for queries; `logferry verify` checks them"
                 ),
             }
+            if let Some(packing) = newest.packing {
+                report.packed_runs = Box::pin(write_packs(place, packing, newest.number)).await?;
+            }
+            self.record(follower, newest, started_ms).await;
+        }
+        report.current = current?;
+        merged.map(|()| report)
+    }
+
+    /// Writes the notes from which [`Self::due`] counts.
+    async fn record(self, follower: &TableFollower, newest: &Manifest, started_ms: i64) {
+        let place = &follower.place;
+        if self.extent == Extent::Full {
             write_number(place, &place.layout.maintained(), started_ms).await;
         }
-        report.current = current.transpose()?;
-        merged.map(|()| report)
+        if follower.config.maintain_runs.is_some() {
+            write_number(
+                place,
+                &place.layout.maintained_run(),
+                newest.number.0.cast_signed(),
+            )
+            .await;
+        }
+    }
+
+    async fn maintain_current(
+        self,
+        dataset: &OpenDataset,
+        log: &TableFollower,
+    ) -> Result<Option<Box<MaintenanceReport>>, Error> {
+        let needs_table = self.rebuilds_current || self.drops_stale_rows || self.accepts_current;
+        match dataset.session.iceberg().current(log)? {
+            Some(table) => Ok(Some(Box::new(current::maintain(&table, self).await?))),
+            None if needs_table && dataset.session.job().current.is_none() => Err(refused(
+                "the job has no `[current]`",
+                "leave out --rebuild-current, --drop-stale-rows and --accept-current",
+            )),
+            None => Ok(None),
+        }
     }
 }
 

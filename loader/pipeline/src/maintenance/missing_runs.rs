@@ -17,6 +17,7 @@ use loader_dataset::commit::prune::{PrunedRun, mark_pruned};
 use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
+use loader_store::ops;
 use serde::Serialize;
 
 use self::placeholders::RunReferences;
@@ -231,6 +232,8 @@ async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
         follower.before_removal(at, &lost).await?;
     }
     unmark_runs(place, &placeholders).await?;
+    // With packs, the summary would not notice that placeholders have replaced its runs.
+    ops::delete(&*place.store, &place.layout.summary()).await?;
     for span in rewinds {
         if placeholders.range(span.clone()).next().is_some() {
             rewind_cleanup::finish(place, &read_manifest(place, *span.end()).await?).await?;

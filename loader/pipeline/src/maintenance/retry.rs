@@ -130,6 +130,7 @@ impl RetryOptions {
     ) -> Result<(RetryReport, Option<Manifest>), Error> {
         if let Some(staging) = staging {
             announce(dataset, staging).await?;
+            staging.exclude_loads().await?;
         }
         let mut snapshot = dataset.snapshot().await?;
         let Some(newest) = snapshot.newest.clone() else {

@@ -121,29 +121,56 @@ impl Rewind {
         dataset: &'a OpenDataset,
     ) -> BoxFuture<'a, Result<(RewindReport, Option<Error>), Error>> {
         Box::pin(async move {
-            let OpenDataset { session, place, .. } = dataset;
+            let place = &dataset.place;
             Dataset::require(place).await?;
-            let newest = latest_manifest(place).await?;
-            let at = |usual: Access| {
-                let access = usual.or_if(self.accept_table, Access::AcceptUntraceable);
-                DatasetHead::new(place, newest.as_ref(), access)
-            };
-            let report = Box::pin(self.undo(session, at(Access::Read))).await;
-            let (at, mut lag) = (at(Access::Write), None);
-            // Even with nothing to undo, an earlier rewind may have left a table behind.
-            for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
-                if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {
-                    lag = Some(error.after_commit(
-                        &format!("the {} table still has the rewound rows", follower.kind()),
-                        "the next load tries again to remove the rewound rows",
-                    ));
-                }
+            if self.dry_run {
+                return Box::pin(self.steps(dataset, None)).await;
             }
-            Ok((report?, lag))
+            make_directories(place).await?;
+            let mut staging =
+                Staging::create(place, &self.job.name, lease_timeout(&self.job)).await?;
+            drop(staging.keep_lease());
+            let done = Box::pin(self.steps(dataset, Some(&staging))).await;
+            staging.discard().await;
+            done
         })
     }
 
-    async fn undo(&self, session: &Session, at: DatasetHead<'_>) -> Result<RewindReport, Error> {
+    /// Without `staging` it only checks.
+    async fn steps(
+        &self,
+        dataset: &OpenDataset,
+        staging: Option<&Staging>,
+    ) -> Result<(RewindReport, Option<Error>), Error> {
+        let OpenDataset { session, place, .. } = dataset;
+        if let Some(staging) = staging {
+            staging.exclude_loads().await?;
+        }
+        let newest = latest_manifest(place).await?;
+        let at = |usual: Access| {
+            let access = usual.or_if(self.accept_table, Access::AcceptUntraceable);
+            DatasetHead::new(place, newest.as_ref(), access)
+        };
+        let report = Box::pin(self.undo(session, at(Access::Read), staging)).await;
+        let (at, mut lag) = (at(Access::Write), None);
+        // Even with nothing to undo, an earlier rewind may have left a table behind.
+        for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
+            if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {
+                lag = Some(error.after_commit(
+                    &format!("the {} table still has the rewound rows", follower.kind()),
+                    "the next load tries again to remove the rewound rows",
+                ));
+            }
+        }
+        Ok((report?, lag))
+    }
+
+    async fn undo(
+        &self,
+        session: &Session,
+        at: DatasetHead<'_>,
+        staging: Option<&Staging>,
+    ) -> Result<RewindReport, Error> {
         let DatasetHead { place, newest, .. } = at;
         let last = newest.map_or(RunNumber(0), |run| run.number);
         let history = RewindHistory::read(place, last, self.to).await?;
@@ -151,7 +178,6 @@ impl Rewind {
             return Ok(RewindReport::default());
         };
         if !self.dry_run {
-            make_directories(place).await?;
             rewind_cleanup::finish(place, newest).await?;
         }
         let mut manifest = history.manifest(newest, self.forget);
@@ -173,15 +199,15 @@ impl Rewind {
             follower.check_rewind(at, &manifest).await?;
         }
         self.warn_of_old_rows(&history);
-        if self.dry_run {
+        let Some(staging) = staging else {
             return Ok(report);
-        }
+        };
         failpoint!("rewind.checked");
         for follower in session.followers(at) {
             follower.before_removal(at, &report.taken_back).await?;
         }
         manifest.cluster_id.clone_from(&own.cluster_id);
-        let manifest = self.publish(place, manifest).await?;
+        let manifest = publish(place, staging, manifest).await?;
         rewind_cleanup::finish(place, &manifest).await?;
         let topics = own.topics(&manifest.partitions);
         export_offsets(&own.client, &self.job, &topics, &manifest).await;
@@ -200,32 +226,29 @@ impl Rewind {
             );
         }
     }
+}
 
-    async fn publish(
-        &self,
-        place: &DatasetLocation,
-        mut manifest: Manifest,
-    ) -> Result<Manifest, Error> {
-        let mut staging = Staging::create(place, &self.job.name, lease_timeout(&self.job)).await?;
-        drop(staging.keep_lease());
-        manifest.uuid = staging.run();
-        let published = async {
-            if latest_number(place).await? != manifest.previous.map(|run| run.number) {
-                return Ok(None);
-            }
-            publish_as(place, &staging, &CompletedTasks::default(), manifest).await
-        };
-        let published = match published.await {
-            Err(loader_dataset::Error::Store(error)) if staging.was_taken_over(&error).await => {
-                Err(staging.gone())
-            }
-            outcome => outcome,
-        };
-        staging.discard().await;
-        published?.ok_or_else(|| Error::Fenced {
-            what: "it was published first, and nothing was rewound".to_owned(),
-        })
-    }
+async fn publish(
+    place: &DatasetLocation,
+    staging: &Staging,
+    mut manifest: Manifest,
+) -> Result<Manifest, Error> {
+    manifest.uuid = staging.run();
+    let published = async {
+        if latest_number(place).await? != manifest.previous.map(|run| run.number) {
+            return Ok(None);
+        }
+        publish_as(place, staging, &CompletedTasks::default(), manifest).await
+    };
+    let published = match published.await {
+        Err(loader_dataset::Error::Store(error)) if staging.was_taken_over(&error).await => {
+            Err(staging.gone())
+        }
+        outcome => outcome,
+    };
+    published?.ok_or_else(|| Error::Fenced {
+        what: "it was published first, and nothing was rewound".to_owned(),
+    })
 }
 
 fn report(history: &RewindHistory, before: &Manifest, after: &Manifest) -> RewindReport {

@@ -46,7 +46,7 @@ impl Bench {
                 .await
                 .unwrap();
             base = Some(
-                publish(&place, &staging, &plan, &no_tasks, base)
+                publish(&place, &staging, &plan, &no_tasks, base, None)
                     .await
                     .unwrap(),
             );

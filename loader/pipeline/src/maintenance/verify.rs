@@ -14,6 +14,7 @@ mod avro;
 mod chain;
 mod files;
 mod offsets;
+mod packed;
 mod retries;
 mod rewinds;
 mod run;
@@ -36,6 +37,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::chain::check_chain;
+use self::packed::PackedRuns;
 use self::run::{RunRemovals, RunState};
 pub use self::table::TableReport;
 use crate::error::Error;
@@ -183,6 +185,7 @@ pub fn verify_with<'a>(
             options,
             removals: RunRemovals::default(),
             superseded: BTreeSet::new(),
+            packed: PackedRuns::default(),
             report: VerifyReport {
                 offsets_proved: !options.without_data,
                 ..VerifyReport::default()
@@ -240,6 +243,7 @@ struct Verifier<'a> {
     place: &'a DatasetLocation,
     options: VerifyOptions,
     removals: RunRemovals,
+    packed: PackedRuns,
     /// The files that the checked retries supersede.
     superseded: BTreeSet<(Uuid, String)>,
     report: VerifyReport,
@@ -247,10 +251,14 @@ struct Verifier<'a> {
 
 impl Verifier<'_> {
     fn add(&mut self, path: &StorePath, problem: impl Into<String>) {
-        self.report.problems.push(Problem {
+        let problem = Problem {
             path: self.place.store.uri(path),
             problem: problem.into(),
-        });
+        };
+        // Each run of a damaged pack has the same problem.
+        if self.report.problems.last() != Some(&problem) {
+            self.report.problems.push(problem);
+        }
     }
 
     /// Records corruption as a problem, but returns an unusable store as an error.
@@ -316,7 +324,7 @@ impl Verifier<'_> {
         }
     }
 
-    /// Reports missing runs. Run numbers are consecutive and never freed, so all up to the newest must exist.
+    /// Reports missing runs. Run numbers are consecutive, so all up to the newest must exist.
     fn missing_numbers(&mut self, numbers: &[RunNumber]) {
         let mut expected = RunNumber(1);
         for number in numbers {

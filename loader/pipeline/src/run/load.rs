@@ -7,6 +7,7 @@
 
 mod change_log;
 mod failure;
+mod idle;
 mod new_cluster;
 mod planning;
 mod same_topics;
@@ -32,6 +33,8 @@ use loader_store::Patience;
 use tokio_util::sync::CancellationToken;
 
 pub use self::failure::LoadFailure;
+#[doc(hidden)]
+pub use self::idle::LogEnds;
 use self::planning::PlannedRun;
 pub use self::single_task::SingleTask;
 use crate::error::{Error, config, refused};

@@ -60,14 +60,22 @@ impl Session {
             job.engine.thread_count(),
             job.output.parquet.row_group_bytes,
         );
+        let slots = Semaphore::new(job.engine.thread_count().min(memory.max_tasks));
+        Self::sharing(job, patience, Arc::new(slots), memory)
+    }
+
+    fn sharing(
+        job: &JobConfig,
+        patience: Patience,
+        slots: Arc<Semaphore>,
+        memory: TaskMemory,
+    ) -> Self {
         let stores = Arc::new(crate::job::clients::stores(job, patience));
         let shared = SessionResources {
             iceberg: IcebergContext::new(Some(job), Arc::clone(&stores)),
             stores,
             client: OnceCell::new(),
-            slots: Arc::new(Semaphore::new(
-                job.engine.thread_count().min(memory.max_tasks),
-            )),
+            slots,
             memory,
             metastore: metastore(job),
         };
@@ -76,6 +84,18 @@ impl Session {
             shared: Arc::new(shared),
             is_on_yarn: false,
         }
+    }
+
+    /// Returns a session that connects and reads its secrets again, but shares the threads and the memory of this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reconnected(&self, patience: Patience) -> Self {
+        Self::sharing(
+            &self.job,
+            patience,
+            self.slots(),
+            self.shared.memory.clone(),
+        )
     }
 
     /// Sends the tasks of this session's loads to YARN.

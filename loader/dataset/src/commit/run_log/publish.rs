@@ -10,20 +10,23 @@
 //!            source still there and target free ──────────────► the same rename again
 //! ```
 
+use std::num::NonZeroU32;
+
 use loader_rows::columns::{SchemaChange, check_change_ignoring_case};
 use loader_store::ops;
 use uuid::Uuid;
 
 use super::assemble::assemble;
+use super::trash::trash_or_warn;
 use crate::commit::compose::{CompletedTasks, compose};
 use crate::commit::dataset::is_same_grouping;
-use crate::commit::latest::{exists, latest_manifest, read_manifest, write_last};
+use crate::commit::latest::{exists, has_run, latest_manifest, read_manifest, write_last};
 use crate::commit::markers::mark_published;
-use crate::commit::rewind_cleanup;
 use crate::commit::staging::Staging;
+use crate::commit::{packs, rewind_cleanup};
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Packing};
 use crate::plan::Plan;
 use crate::{DatasetLocation, failpoint};
 
@@ -34,8 +37,9 @@ const RETRY_BACKOFF: std::time::Duration = std::time::Duration::from_millis(100)
 
 /// Assembles and publishes the selected tasks, and rebases whenever another run publishes first.
 ///
-/// `base` is the newest manifest as last read. Cancel safety: dropping the future publishes either nothing or
-/// the whole run, and only the dataset shows which.
+/// `base` is the newest manifest as last read. With `pack_runs`, a table begins to pack its runs.
+///
+/// Cancel safety: dropping the future publishes either nothing or the whole run, and only the dataset shows which.
 ///
 /// # Errors
 /// [`Error::Fenced`] or [`Error::Moved`] if another run superseded this one. Nothing was published then.
@@ -45,6 +49,7 @@ pub async fn publish(
     plan: &Plan,
     completed: &CompletedTasks,
     mut base: Option<Manifest>,
+    pack_runs: Option<NonZeroU32>,
 ) -> Result<Manifest, Error> {
     for _ in 0..MAX_RENAMES {
         // A load that was paused ends here if another one has published its offsets meanwhile.
@@ -54,8 +59,13 @@ pub async fn publish(
         }
 
         // The number is the one after `base`, so it is free only while `base` is the newest run.
-        let manifest = compose(plan, completed, staging.run(), base.as_ref());
+        let mut manifest = compose(plan, completed, staging.run(), base.as_ref());
         let number = manifest.number;
+        if let Some(packing) = &mut manifest.packing {
+            packs::record_new_packs(location, packing, number).await?;
+        } else if manifest.table.is_some() {
+            manifest.packing = pack_runs.map(|runs| Packing::new(number, runs));
+        }
         if let Some(published) = publish_as(location, staging, completed, manifest).await? {
             return Ok(published);
         }
@@ -77,12 +87,12 @@ pub async fn publish_as(
 ) -> Result<Option<Manifest>, Error> {
     require_placed_files(location, &manifest).await?;
 
-    let is_published = if location.is_in_bucket() {
+    let is_claimed = if location.is_in_bucket() {
         super::claims::publish(location, &manifest).await?
     } else {
         rename_into_place(location, staging, completed, &manifest).await?
     };
-    if !is_published {
+    if !confirm(location, &manifest, is_claimed).await? {
         return Ok(None);
     }
 
@@ -92,6 +102,50 @@ pub async fn publish_as(
     failpoint!("publish.last_written");
     mark_published(location, &manifest).await;
     Ok(Some(manifest))
+}
+
+/// Returns true if the run is published. With packs, the answer to a claim proves nothing, because the name may have been freed.
+async fn confirm(
+    location: &DatasetLocation,
+    run: &Manifest,
+    is_claimed: bool,
+) -> Result<bool, Error> {
+    let number = run.number;
+    // A placeholder is meant to take the name of a run whose pack is lost.
+    if run.given_up || run.packing.is_none_or(|packing| number <= packing.after) {
+        return Ok(is_claimed);
+    }
+    failpoint!("pack.before_confirm");
+    let is_published = holds_number(location, run)
+        .await
+        .map_err(|error| match error {
+            Error::Store(source) => Error::PublishUnknown { number, source },
+            other => other,
+        })?;
+    if is_claimed && !is_published {
+        trash_or_warn(location, &location.layout.run(number)).await;
+        return Err(Error::Fenced {
+            what: format!("{} was published and packed meanwhile", number.directory()),
+        });
+    }
+    Ok(is_published)
+}
+
+async fn holds_number(location: &DatasetLocation, run: &Manifest) -> Result<bool, Error> {
+    let holder = read_manifest(location, run.number).await?.uuid;
+    // This check comes second, or the pack could be lost between the two.
+    let newest = latest_manifest(location)
+        .await?
+        .and_then(|newest| newest.packing);
+    if newest.is_some_and(|packing| packing.has_packed(run.number))
+        && !packs::is_packed(location, newest, run.number).await?
+    {
+        return Err(Error::Inconsistent {
+            path: location.layout.run(run.number),
+            problem: "the pack of this run is missing, so it is unknown whether this command has published it".to_owned(),
+        });
+    }
+    Ok(holder == run.uuid)
 }
 
 /// Checks that the files outside the run still exist. A sweep, or another engine's removal of orphans, may have taken them.
@@ -131,6 +185,7 @@ async fn rename_into_place(
         location,
         staging,
         uuid: manifest.uuid,
+        packing: manifest.packing,
     };
     for round in 0..MAX_RENAMES {
         match publisher.rename(manifest.number).await? {
@@ -181,6 +236,7 @@ struct Publisher<'a> {
     location: &'a DatasetLocation,
     staging: &'a Staging,
     uuid: Uuid,
+    packing: Option<Packing>,
 }
 
 /// The result of one rename.
@@ -230,7 +286,7 @@ impl Publisher<'_> {
         }
         failpoint!("publish.settled");
 
-        if exists(self.location, &self.location.layout.run(number)).await? {
+        if has_run(self.location, self.packing, number).await? {
             return self.check_target_owner(number).await;
         }
         if exists(self.location, &self.staging.paths().out(number)).await? {
@@ -253,7 +309,7 @@ impl Publisher<'_> {
     /// Handles a missing rename source: the run was either published or taken over. Checking `run=N` is
     /// enough, because `out-N` is only ever renamed to it and earlier numbers belong to other runs.
     async fn check_published(&self, number: RunNumber) -> Result<RenameOutcome, Error> {
-        if exists(self.location, &self.location.layout.run(number)).await?
+        if has_run(self.location, self.packing, number).await?
             && let RenameOutcome::Published = self.check_target_owner(number).await?
         {
             return Ok(RenameOutcome::Published);

@@ -35,7 +35,12 @@ impl TableFollower {
         let state = self.apply(&mut CatchUp::default()).await?;
         let (place, run) = (&self.place, state.position.run);
         let followed = read_followed(place).await;
-        for number in (followed.0 + 1..=run.0).map(RunNumber) {
+        // The hours of packed runs were marked long ago, even if the note of that is unreadable.
+        let marked = self
+            .packing
+            .filter(|packing| packing.through > packing.after)
+            .map_or(followed, |packing| packing.through.max(followed));
+        for number in (marked.0 + 1..=run.0).map(RunNumber) {
             let manifest = read_manifest(place, number).await?;
             if !manifest.complete_hours.is_empty()
                 && !is_rewound(place, number).await?

@@ -187,6 +187,7 @@ impl IcebergContext {
             place: place.clone(),
             dataset,
             pinned: pin.cloned(),
+            packing: at.newest.and_then(|run| run.packing),
             is_original: OnceCell::new(),
             dataset_as_named: job
                 .map(|job| job.output.dataset.clone())

@@ -219,7 +219,13 @@ impl TableChange for FollowLog<'_> {
             false => RunNumber(0),
         };
 
-        let steps = Steps::read(&follower.place, after, log.state.position.run).await?;
+        let steps = Steps::read(
+            &follower.place,
+            after,
+            log.state.position.run,
+            log.state.position.rewritten_through,
+        )
+        .await?;
         if steps.is_rebuild() {
             if position.run > RunNumber(0)
                 && !table.follows_only_by(position.snapshot_id, &["replace"])

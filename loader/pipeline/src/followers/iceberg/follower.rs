@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::latest::{has_run, read_manifest};
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, TablePin};
+use loader_dataset::manifest::{Manifest, Packing, TablePin};
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_iceberg::ancestry::expired_ancestors;
 use loader_iceberg::catalog::{CatalogEntry, CommitOutcome, Table};
@@ -50,6 +50,8 @@ pub(crate) struct TableFollower {
     pub(super) dataset_as_named: String,
     /// The table that the dataset's runs belong to; `None` before the first.
     pub(crate) pinned: Option<TablePin>,
+    /// The packing of the newest run.
+    pub(crate) packing: Option<Packing>,
     /// False for a copy of the dataset on another file system.
     pub(super) is_original: OnceCell<bool>,
     pub(super) access: Access,
@@ -164,12 +166,7 @@ impl TableFollower {
 
     /// Returns true if the dataset has this run.
     pub(super) async fn has_run(&self, run: RunNumber) -> Result<bool, Error> {
-        Ok(self
-            .place
-            .store
-            .stat(&self.place.proof_of_run(run))
-            .await?
-            .is_some())
+        Ok(has_run(&self.place, self.packing, run).await?)
     }
 
     /// Reads the manifest of a run, unless the run is lost.

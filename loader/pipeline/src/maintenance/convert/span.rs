@@ -79,6 +79,7 @@ impl Span {
             (previous.map(Manifest::run_ref), None, BUILD.to_owned());
         (manifest.file_format, manifest.compatibility) =
             (FileFormat::Parquet, Compatibility::Standard);
+        manifest.packing = previous.and_then(|run| run.packing);
         let own = manifest.run_ref();
         for file in manifest.retry.iter_mut().flatten() {
             file.origin.run = own;

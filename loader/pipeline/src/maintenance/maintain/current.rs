@@ -6,13 +6,16 @@ use futures::TryStreamExt;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 
 use super::sort::write_sorted;
-use super::{Maintenance, MaintenanceReport, expiry, sweep};
+use super::{Extent, Maintenance, MaintenanceReport, expiry, sweep};
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::current::{CurrentRequest, CurrentTable, REBUILD};
 use crate::followers::iceberg::file_layout::TableOrder;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::iceberg::rewrite::{Replacement, Rewriter};
+
+/// The number of small files from which frequent loads merge them. A load may replace one delete file for each.
+const MANY_SMALL_FILES: usize = 16;
 
 pub(super) async fn maintain(
     current: &CurrentTable<'_>,
@@ -23,6 +26,10 @@ pub(super) async fn maintain(
         table: Some(follower.name()),
         ..MaintenanceReport::default()
     };
+    if maintenance.extent == Extent::SmallCurrentFiles {
+        Box::pin(merge_files(follower, maintenance, &mut report)).await?;
+        return Ok(report);
+    }
     if maintenance.drops_stale_rows {
         report.stale_rows = current.stale_rows().await?;
         if report.stale_rows == 0 {
@@ -42,8 +49,23 @@ pub(super) async fn maintain(
     } else if follower.open_if_any().await?.is_none() {
         return Ok(report);
     }
+    Box::pin(merge_files(follower, maintenance, &mut report)).await?;
+    let mut snapshots = expiry::ExpireSnapshots::new(maintenance);
+    follower.apply(&mut snapshots).await?;
+    report.expired_snapshots = snapshots.expired;
+    if !maintenance.dry_run {
+        report.deleted_files = Box::pin(sweep::sweep(follower, maintenance.extent, None)).await?;
+    }
+    Ok(report)
+}
+
+async fn merge_files(
+    follower: &TableFollower,
+    maintenance: Maintenance,
+    report: &mut MaintenanceReport,
+) -> Result<(), Error> {
     let (state, files) = follower.open_listed().await?;
-    let groups = groups(&files, follower.config.file_bytes.0);
+    let groups = groups(&files, follower.config.file_bytes.0, maintenance.extent);
     (report.merged_files, report.written_files) = (groups.iter().map(Vec::len).sum(), groups.len());
     if !maintenance.dry_run && !groups.is_empty() {
         let order = TableOrder::of(state.metadata())?;
@@ -78,22 +100,24 @@ pub(super) async fn maintain(
             other => other,
         })?;
     }
-    let mut snapshots = expiry::ExpireSnapshots::new(maintenance);
-    follower.apply(&mut snapshots).await?;
-    report.expired_snapshots = snapshots.expired;
-    if !maintenance.dry_run {
-        report.deleted_files = Box::pin(sweep::sweep(follower, None)).await?;
-    }
-    Ok(report)
+    Ok(())
 }
 
 /// Returns the files that become one file each.
-fn groups(files: &LiveFiles, max_bytes: u64) -> Vec<Vec<Arc<LiveFile>>> {
+fn groups(files: &LiveFiles, max_bytes: u64, extent: Extent) -> Vec<Vec<Arc<LiveFile>>> {
     let has_deletes = |file: &Arc<LiveFile>| files.deletes_for(file).next().is_some();
-    let (mut groups, mut bytes) = (Vec::<Vec<_>>::new(), 0);
-    for file in files.data.values().filter(|file| {
-        file.partition.is_empty() && (has_deletes(file) || file.bytes < max_bytes / 2)
-    }) {
+    let mut chosen = Vec::from_iter(files.data.values().filter(|file| file.partition.is_empty()));
+    if extent == Extent::Full {
+        chosen.retain(|file| has_deletes(file) || file.bytes < max_bytes / 2);
+    } else {
+        chosen.retain(|file| file.bytes < max_bytes / MANY_SMALL_FILES as u64);
+        if chosen.len() < MANY_SMALL_FILES {
+            return Vec::new();
+        }
+    }
+    let mut groups = Vec::<Vec<_>>::new();
+    let mut bytes = 0;
+    for file in chosen {
         bytes += file.bytes;
         match groups.last_mut() {
             Some(group) if bytes <= max_bytes => group.push(Arc::clone(file)),

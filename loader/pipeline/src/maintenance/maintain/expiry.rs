@@ -6,11 +6,15 @@ use loader_dataset::removals::is_before;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::snapshot::SnapshotChange;
 
-use super::{Maintenance, sweep};
+use super::{Extent, Maintenance, sweep};
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 use crate::job::TimeGrain;
 use crate::now_ms;
+
+/// The snapshots that `main` keeps under `iceberg.maintain_runs`, unless more are younger than [`MIN_HISTORY_MS`].
+const MAX_SNAPSHOTS: usize = 500;
+const MIN_HISTORY_MS: i64 = 3_600_000;
 
 /// Removes the files whose rows are all before the partition in which `iceberg.keep` ends.
 #[derive(Debug)]
@@ -34,7 +38,7 @@ impl ExpireRows {
             Some(grain.start(grain.number(oldest_ms)?)?.as_millisecond())
         };
         Self {
-            before_ms: boundary(),
+            before_ms: boundary().filter(|_| maintenance.extent == Extent::Full),
             dry_run: maintenance.dry_run,
             expired: 0,
         }
@@ -95,7 +99,12 @@ impl TableChange for ExpireSnapshots {
     ) -> Result<Option<Commit>, Error> {
         let table = state.metadata();
         let max_age_ms = self.maintenance.snapshot_age.map(|age| age.as_ms());
-        let expired = table.expired(self.now_ms, max_age_ms);
+        let expired = match follower.config.maintain_runs {
+            Some(_) if max_age_ms.is_none() => {
+                table.expired_with_cap(self.now_ms, MAX_SNAPSHOTS, MIN_HISTORY_MS)
+            }
+            _ => table.expired(self.now_ms, max_age_ms),
+        };
         if expired.snapshots.is_empty() && expired.refs.is_empty() {
             return Ok(None);
         }

@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::followers::iceberg::file_layout::parquet_settings;
 use crate::followers::iceberg::follower::{TableFollower, TableState};
 use crate::followers::iceberg::{TableFile, run_column};
+use crate::job::IcebergConfig;
 use crate::now_ms;
 
 /// The rows of a merged file, however well they compress. This bounds the local disk that a merge takes.
@@ -41,10 +42,16 @@ impl FileSelection<'_> {
     ) -> Result<Vec<FileGroup>, Error> {
         let follower = self.follower;
         let min_age = self.maintenance.min_age.unwrap_or(follower.config.min_age);
+        // The default age also ends after `maintain_runs`.
+        let max_runs = follower
+            .config
+            .maintain_runs
+            .filter(|_| min_age == IcebergConfig::default().min_age);
         let last_run = last_mergeable_run(
             follower,
             self.state,
             now_ms().saturating_sub(min_age.as_ms()),
+            max_runs,
         )
         .await?;
         let rewritten = path_of(&follower.data_directory(self.state));
@@ -119,14 +126,17 @@ impl FileSelection<'_> {
     }
 }
 
-/// Returns the last run that was planned by this time.
+/// Returns the last run that was planned by this time, or is followed by so many runs.
 async fn last_mergeable_run(
     follower: &TableFollower,
     state: &TableState,
     planned_by_ms: i64,
+    max_later_runs: Option<u32>,
 ) -> Result<RunNumber, Error> {
     // Steps back from the newest run double until one is old enough, and then halve the rest.
-    let (mut old, mut young, mut step) = (0, state.position.run.0 + 1, 1_u64);
+    let mut old = max_later_runs.map_or(0, |runs| state.position.run.0.saturating_sub(runs.into()));
+    let mut young = state.position.run.0 + 1;
+    let mut step = 1_u64;
     while young - old > 1 {
         let number = match old {
             0 => young.saturating_sub(step).max(1),

@@ -17,6 +17,7 @@ use loader_iceberg::io::{is_own_name, path_of};
 use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
 use loader_store::{Entry, Operation, StorePath};
 
+use super::Extent;
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 
@@ -56,13 +57,14 @@ struct Candidates {
 /// Returns the number of files that it has deleted.
 pub(super) async fn sweep(
     follower: &TableFollower,
+    extent: Extent,
     expired_before_ms: Option<i64>,
 ) -> Result<usize, Error> {
     let state = follower.open().await?;
     if !state.metadata().collects_garbage() {
         return Ok(0);
     }
-    let (deleted, reachable) = match Box::pin(sweep_table(follower, &state)).await {
+    let (deleted, reachable) = match Box::pin(sweep_table(follower, &state, extent)).await {
         Err(Error::Store(
             error @ loader_store::Error::Bucket {
                 operation: Operation::List | Operation::Delete,
@@ -85,10 +87,11 @@ pub(super) async fn sweep(
 async fn sweep_table(
     follower: &TableFollower,
     state: &TableState,
+    extent: Extent,
 ) -> Result<(usize, HashMap<String, String>), Error> {
     let mut candidates = Candidates::default();
     candidates.add_recorded(follower).await?;
-    candidates.add_own(follower, state).await?;
+    candidates.add_own(follower, state, extent).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
         candidates: &candidates,
@@ -145,13 +148,28 @@ impl Candidates {
         Ok(())
     }
 
-    async fn add_own(&mut self, follower: &TableFollower, state: &TableState) -> Result<(), Error> {
+    async fn add_own(
+        &mut self,
+        follower: &TableFollower,
+        state: &TableState,
+        extent: Extent,
+    ) -> Result<(), Error> {
         let place = &follower.place;
         let (store, rewritten) = follower.io.locate(&follower.data_directory(state)).await?;
         let uris =
             |entries: Vec<Entry>| entries.iter().map(|entry| store.uri(&entry.path)).collect();
+        // The expired files in a directory that is in use are in the records, and its other leftovers can wait.
+        let mut skipped = BTreeSet::new();
+        if extent != Extent::Full {
+            let live = follower.list(state).await?;
+            skipped.extend(
+                live.all()
+                    .filter_map(|file| Some(path_of(file.uri.rsplit_once('/')?.0))),
+            );
+        }
         for writer in list_directories(&*store, &rewritten).await? {
             if let Ok(id) = writer.name().parse()
+                && !skipped.contains(writer.path.as_str())
                 && let staging = place.layout.staging(id)
                 && place
                     .store

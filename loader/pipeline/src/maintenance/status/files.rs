@@ -3,7 +3,7 @@
 use std::fmt;
 
 use futures::future::BoxFuture;
-use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::latest::{RunListing, latest_number, read_manifest};
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::dataset::{OpenDataset, Snapshot};
 use crate::error::Error;
 use crate::followers::iceberg::follower::TableFollower;
+use crate::quantity::Period;
 
 /// From this many files on, listing and opening them takes a query seconds.
 const MANY_FILES: u64 = 5_000;
@@ -38,7 +39,7 @@ pub struct SmallFiles {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct RunLimit {
-    /// The runs, including pruned ones.
+    /// The runs that take a name, including pruned ones.
     pub runs: u64,
     /// The most names in a directory.
     pub limit: u64,
@@ -52,17 +53,55 @@ impl RunLimit {
         newest: Option<&'a Manifest>,
     ) -> BoxFuture<'a, Option<Self>> {
         Box::pin(async move {
-            let runs = newest?.number.0;
-            let hdfs = dataset
-                .session
-                .stores()
-                .hdfs(&dataset.place.uri())
-                .await
-                .ok()??;
-            let limit = hdfs.max_directory_items();
+            let newest = newest?;
+            let limit = directory_limit(dataset).await?;
+            let mut runs = newest.number.0;
+            if newest.packing.is_some() && !keeps_metadata_names(dataset) && runs >= limit / 2 {
+                runs = RunListing::of_names(&dataset.place)
+                    .await
+                    .ok()?
+                    .numbers
+                    .len() as u64;
+            }
             (runs >= limit / 2).then_some(Self { runs, limit })
         })
     }
+
+    /// Returns a warning if loads at this interval fill the metadata directory of a table within five years.
+    #[doc(hidden)]
+    pub async fn forecast(dataset: &OpenDataset, every: Period) -> Option<String> {
+        let limit = directory_limit(dataset)
+            .await
+            .filter(|_| keeps_metadata_names(dataset))?;
+        let newest = latest_number(&dataset.place)
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default();
+        let days = limit
+            .saturating_sub(newest.0)
+            .saturating_mul(every.as_ms().unsigned_abs())
+            / Period::days(1).as_ms().unsigned_abs();
+        (days < 5 * 365).then(|| format!("a table without a catalog keeps a name for each commit, so loads every {every} reach HDFS's limit of {limit} names in a directory within {days} days; set `iceberg.catalog`"))
+    }
+}
+
+fn keeps_metadata_names(dataset: &OpenDataset) -> bool {
+    dataset
+        .session
+        .job()
+        .table()
+        .is_some_and(|table| table.catalog.is_none())
+}
+
+async fn directory_limit(dataset: &OpenDataset) -> Option<u64> {
+    let hdfs = dataset
+        .session
+        .stores()
+        .hdfs(&dataset.place.uri())
+        .await
+        .ok()??;
+    Some(hdfs.max_directory_items())
 }
 
 impl fmt::Display for RunLimit {
@@ -94,6 +133,8 @@ pub struct TableStatus {
     pub rows: u64,
     /// Its snapshots.
     pub snapshots: usize,
+    /// The time of the oldest snapshot from which an incremental reader can continue, in milliseconds since the epoch.
+    pub oldest_snapshot_ms: Option<i64>,
     /// The start of its last maintenance, in milliseconds since the epoch.
     pub maintained_ms: Option<i64>,
     /// True if the files of hundreds of loads are not merged.
@@ -156,7 +197,12 @@ impl TableStatus {
         listed.retain(|manifest| !manifest.has_deletes);
         self.files = listed.iter().map(|manifest| manifest.live_files()).sum();
         self.rows = listed.iter().map(|manifest| manifest.live_rows()).sum();
-        self.snapshots = state.metadata().snapshots.len();
+        let table = state.metadata();
+        self.snapshots = table.snapshots.len();
+        self.oldest_snapshot_ms = table
+            .ancestors(table.main_id())
+            .last()
+            .map(|oldest| oldest.timestamp_ms);
         self.needs_maintenance = listed
             .iter()
             .filter(|manifest| manifest.live_files() < MANIFEST_FILES as u64 / 2)

@@ -1,6 +1,6 @@
 //! I2 and I4 across a retry: it accounts for exactly the records of the files that it supersedes, and no other retry does.
 
-use loader_dataset::commit::rewind_cleanup::{is_rewound, read_run};
+use loader_dataset::commit::rewind_cleanup::read_run;
 use loader_dataset::history::{Rejected, fold_rejected};
 use loader_dataset::manifest::{FileKind, Manifest, RunKind, SupersededFile};
 
@@ -52,9 +52,7 @@ impl Verifier<'_> {
             return Ok(None);
         }
         let run = read_run(self.place, file.run).await?;
-        if is_rewound(self.place, run.number).await?
-            && !is_rewound(self.place, retry.number).await?
-        {
+        if self.is_rewound(run.number).await? && !self.is_rewound(retry.number).await? {
             return Ok(Some("which was rewound (I4)"));
         }
         let mut files = run.files.iter();

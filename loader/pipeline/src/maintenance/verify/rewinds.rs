@@ -1,6 +1,6 @@
 //! I1 across a rewind: it restores the positions that the manifests give, and exactly its runs are marked.
 
-use loader_dataset::commit::rewind_cleanup::{RewoundRun, is_rewound, read_run};
+use loader_dataset::commit::rewind_cleanup::{RewoundRun, read_run};
 use loader_dataset::envelope;
 use loader_dataset::layout::{REWOUND, RunNumber};
 use loader_dataset::manifest::{Manifest, PartitionState};
@@ -68,7 +68,7 @@ impl Verifier<'_> {
             );
         }
         for run in &rewind.taken_back {
-            if !is_rewound(self.place, run.number).await? {
+            if !self.is_rewound(run.number).await? {
                 self.add(&layout.run(run.number), UNFINISHED);
             }
         }

@@ -61,11 +61,16 @@ impl RunState {
 impl Verifier<'_> {
     /// Lists a run's directory, and adds the files outside it that the manifest names.
     async fn tree_of(&self, run: &Manifest) -> Result<Tree, DatasetError> {
-        let (place, mut outside) = (self.place, BTreeMap::new());
-        let (mut tree, places) = (
-            self.tree(&place.layout.run(run.number)).await?,
-            place.run_files(run.number, run.table.as_ref()),
-        );
+        let place = self.place;
+        let Some(mut tree) = self.list_directory(run).await? else {
+            let files = [(SUCCESS.to_owned(), 0)].into();
+            return Ok(Tree {
+                files,
+                ..Tree::default()
+            });
+        };
+        let places = place.run_files(run.number, run.table.as_ref());
+        let mut outside = BTreeMap::new();
         let mut is_listed = true;
         for directory in places.data.iter().chain(&places.rejected) {
             match ops::list_below(&*place.store, directory).await {
@@ -89,15 +94,17 @@ impl Verifier<'_> {
         Ok(tree)
     }
 
-    /// Lists a run recursively. A concurrent prune may remove directories during the listing.
-    async fn tree(&self, directory: &StorePath) -> Result<Tree, DatasetError> {
-        for _ in 1..MAX_LIST_ATTEMPTS {
-            match list_files(self.place, directory).await {
-                Err(DatasetError::Store(loader_store::Error::NotFound { .. })) => {}
-                listed => return listed,
+    /// Lists a run recursively, unless it is only in its pack. Other commands may remove directories during the listing.
+    async fn list_directory(&self, run: &Manifest) -> Result<Option<Tree>, DatasetError> {
+        let mut attempts = 1..MAX_LIST_ATTEMPTS;
+        while !self.is_freed(run).await? {
+            match list_files(self.place, &self.place.layout.run(run.number)).await {
+                Err(DatasetError::Store(loader_store::Error::NotFound { .. }))
+                    if attempts.next().is_some() => {}
+                listed => return listed.map(Some),
             }
         }
-        list_files(self.place, directory).await
+        Ok(None)
     }
 
     /// Reads the records of erasures and prunes by date. Returns true if there are new ones.
@@ -133,6 +140,9 @@ impl Verifier<'_> {
 
     /// Checks the files of a run, or that a pruned or rewound run has none.
     pub(super) async fn check_run(&mut self, manifest: &Manifest) -> Result<RunState, Error> {
+        if self.is_freed_and_rewound(manifest).await? {
+            return Ok(RunState::TakenBack);
+        }
         let directory = self.place.layout.run(manifest.number);
         let (mut tree, mut attempts) = (self.tree_of(manifest).await?, 1..MAX_CHECKS);
         while RunState::of(&tree) == RunState::Whole {

@@ -252,6 +252,7 @@ impl Load {
         driver: &Driver,
         staging: &Staging,
     ) -> Result<PlannedRun, Error> {
+        let mut repairs = Vec::new();
         for _ in 0..MAX_PLANS {
             let newest = latest_manifest(&driver.place).await?;
             let plan = self
@@ -263,6 +264,9 @@ impl Load {
 
             // An acknowledged write between the two reads proves that the manifest of the first is durable.
             staging.write_plan(&plan).await?;
+            if Box::pin(staging.yield_to_repair(&mut repairs)).await? {
+                continue;
+            }
             if is_still_newest(&driver.place, newest.as_ref().map(|run| run.number)).await? {
                 failpoint!("plan.settled");
                 return Ok(PlannedRun { plan, newest });

@@ -208,8 +208,13 @@ impl Load {
         let changes =
             pinning.and_then(|run| check_change_ignoring_case(&run.schema, &plan.schema).ok());
 
+        let pack_runs = self
+            .job
+            .table()
+            .and_then(|table| table.pack_runs?.try_into().ok());
         // This is the commit, so every check must come before it.
-        let manifest = run_log::publish(&driver.place, staging, &plan, completed, newest).await?;
+        let manifest =
+            run_log::publish(&driver.place, staging, &plan, completed, newest, pack_runs).await?;
         self.report_published(&manifest, &changes.unwrap_or_default());
         Ok(manifest)
     }

@@ -6,7 +6,9 @@ use broker_client::{Client, TopicMetadata};
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_number, read_manifest};
+use loader_dataset::commit::packer::is_freed;
 use loader_dataset::commit::rewind_cleanup::is_rewound;
+use loader_dataset::history::RewoundRuns;
 use loader_dataset::layout::{Layout, RunNumber};
 
 use crate::error::{Error, refused};
@@ -59,6 +61,7 @@ pub(super) async fn offsets(
         Some(_) => latest_number(&place).await?,
         None => None,
     };
+    let mut rewound = None;
     for number in (1..=newest.map_or(0, |run| run.0)).map(RunNumber) {
         let run = read_manifest(&place, number).await?;
         let known = KnownPositions::new(
@@ -72,7 +75,13 @@ pub(super) async fn offsets(
             .filter(|state| !state.is_of_other_topic(topic.topic_id))
             .map(|state| (state.key.partition, state.start))
             .collect();
-        if !starts.is_empty() && !is_rewound(&place, number).await? {
+        if starts.is_empty() || is_rewound(&place, number).await? {
+            continue;
+        }
+        if rewound.is_none() && is_freed(&place, &run).await? {
+            rewound = Some(RewoundRuns::read(&place).await?);
+        }
+        if !rewound.as_ref().is_some_and(|runs| runs.contains(number)) {
             return Ok(starts);
         }
     }

@@ -206,7 +206,13 @@ impl CurrentTable<'_> {
                 return Err(faulty(format!("its file {} is damaged", file.uri())));
             }
         }
-        let steps = Steps::read(&self.table.place, RunNumber(0), status.run).await?;
+        let steps = Steps::read(
+            &self.table.place,
+            RunNumber(0),
+            status.run,
+            log.state.position.rewritten_through,
+        )
+        .await?;
         let mut events = Events::read(log, &steps, &steps.start_of_rebuild(decisions)).await?;
         while let Some(mut changes) = events.next_pass()? {
             while let Some(rows) = changes.next_rows().map_err(arrow_failed)? {

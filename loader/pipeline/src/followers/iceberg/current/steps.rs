@@ -10,6 +10,7 @@ use loader_dataset::manifest::{FileKind, Manifest};
 use loader_rows::columns::Column;
 use loader_rows::conform::field_id;
 use loader_rows::current::EventOrigin;
+use roaring::RoaringTreemap;
 
 use super::findings::{CHANGED_KEYS, MISSING_START};
 use crate::error::Error;
@@ -24,16 +25,16 @@ pub(super) struct Steps {
     pub(super) after: RunNumber,
     pub(super) through: RunNumber,
     /// The last run of each step.
-    ends: BTreeSet<RunNumber>,
+    ends: RoaringTreemap,
     retries: BTreeSet<RunNumber>,
-    /// The end and the run of each loaded range, by its partition and its start.
+    /// The end and the run of each range whose rows may not name their load, by its partition and its start.
     ranges: BTreeMap<(i32, i64), (i64, RunNumber)>,
     /// The changes that these runs may lack.
     pub(super) omissions: Omissions,
     /// The columns that they have written, by their field ids.
     pub(super) columns: BTreeMap<i32, Column>,
     /// The runs that no rewind has taken back.
-    runs: BTreeSet<RunNumber>,
+    runs: RoaringTreemap,
     /// The first load of a rebuild.
     pub(super) first_load: Option<RunNumber>,
 }
@@ -92,7 +93,9 @@ const ACCEPTED_GAPS: &str = "accepted_gaps";
 const REJECTED: &str = "rejected_records";
 
 impl RunOutline {
-    fn of(run: &Manifest) -> Self {
+    fn of(run: &Manifest, rewritten_through: RunNumber) -> Self {
+        // A table with packs may have millions of runs.
+        let keeps_all_ranges = run.packing.is_none() || run.number <= rewritten_through;
         let counts = run.counts();
         let is_load = run.kind().may_be_load();
         let source = run.schema.source_table.as_ref();
@@ -109,6 +112,7 @@ impl RunOutline {
             ranges: run
                 .ranges
                 .iter()
+                .filter(|range| keeps_all_ranges || range.counts.rejected > 0)
                 .map(|range| (range.partition, range.start, range.end))
                 .collect(),
             omissions: [
@@ -154,47 +158,65 @@ impl RunOutline {
 
 impl Steps {
     /// Reads the runs up to `last`. It reads all from the first on if one of them changes the past.
+    /// Other writers may have rewritten the rows of the runs up to `rewritten_through`.
     pub(super) async fn read(
         place: &DatasetLocation,
-        after: RunNumber,
+        mut after: RunNumber,
         last: RunNumber,
+        rewritten_through: RunNumber,
     ) -> Result<Self, Error> {
-        let mut manifests = futures::stream::iter(after.0 + 1..=last.0)
-            .map(|number| read_manifest(place, RunNumber(number)))
-            .buffered(MAX_CONCURRENT_READS)
-            .boxed();
-        let mut runs: Vec<RunOutline> = Vec::new();
-        let mut steps = Self {
-            after,
-            ..Self::default()
-        };
-        while let Some(run) = manifests.try_next().await? {
-            if after > RunNumber(0)
-                && (run.rewind.iter().any(|rewind| rewind.to < after)
-                    || !run.superseded().is_empty())
-            {
-                return Box::pin(Self::read(place, RunNumber(0), last)).await;
+        // A pass that finds new rewinds is repeated without their runs, so that no run is held for long.
+        let mut rewound = RoaringTreemap::new();
+        'pass: loop {
+            let known_rewound = rewound.len();
+            let mut manifests = futures::stream::iter(after.0 + 1..=last.0)
+                .map(|number| read_manifest(place, RunNumber(number)))
+                .buffered(MAX_CONCURRENT_READS)
+                .boxed();
+            let mut steps = Self {
+                after,
+                through: after,
+                ..Self::default()
+            };
+            let mut open_step = Vec::new();
+            while let Some(run) = manifests.try_next().await? {
+                if after > RunNumber(0)
+                    && (run.rewind.iter().any(|rewind| rewind.to < after)
+                        || !run.superseded().is_empty())
+                {
+                    after = RunNumber(0);
+                    continue 'pass;
+                }
+                if let Some(rewind) = &run.rewind {
+                    rewound.insert_range(rewind.to.next().0..run.number.0);
+                }
+                steps.add_columns(&run);
+                if !rewound.contains(run.number.0) {
+                    steps.extend_step(&mut open_step, RunOutline::of(&run, rewritten_through));
+                }
             }
-            if let Some(rewind) = &run.rewind {
-                runs.retain(|earlier| earlier.number <= rewind.to);
+            if rewound.len() == known_rewound {
+                return Ok(steps);
             }
-            runs.push(RunOutline::of(&run));
-            steps.add_columns(&run);
         }
+    }
 
-        let mut is_behind = false;
-        for run in &runs {
-            if run.is_load {
-                is_behind = run.is_behind;
+    /// Adds a run to the open step, and takes that step if the run ends it.
+    fn extend_step(&mut self, open_step: &mut Vec<RunOutline>, run: RunOutline) {
+        let is_end = if run.is_load {
+            !run.is_behind
+        } else {
+            open_step.is_empty()
+        };
+        let number = run.number;
+        open_step.push(run);
+        if is_end {
+            self.through = number;
+            self.ends.insert(number.0);
+            for run in open_step.drain(..) {
+                self.add(run);
             }
-            steps.ends.extend((!is_behind).then_some(run.number));
         }
-        steps.through = steps.ends.last().copied().unwrap_or(after);
-        let through = steps.through;
-        runs.into_iter()
-            .filter(|run| run.number <= through)
-            .for_each(|run| steps.add(run));
-        Ok(steps)
     }
 
     fn add_columns(&mut self, run: &Manifest) {
@@ -213,7 +235,7 @@ impl Steps {
     }
 
     fn add(&mut self, run: RunOutline) {
-        self.runs.insert(run.number);
+        self.runs.insert(run.number.0);
         self.retries.extend((!run.is_load).then_some(run.number));
         self.ranges.extend(
             run.ranges
@@ -252,7 +274,7 @@ impl Steps {
 
     /// Returns an empty position with the user's decisions, except those about runs that were taken back.
     pub(super) fn start_of_rebuild(&self, earlier: &UserDecisions) -> CurrentPosition {
-        let mut decisions = match self.runs.contains(&earlier.accepted_run) {
+        let mut decisions = match self.runs.contains(earlier.accepted_run.0) {
             true => earlier.clone(),
             false => UserDecisions {
                 confirmed_snapshots: earlier.confirmed_snapshots.clone(),
@@ -261,7 +283,7 @@ impl Steps {
         };
         decisions
             .confirmed_snapshots
-            .retain_runs(|run| self.runs.contains(&RunNumber(run)));
+            .retain_runs(|run| self.runs.contains(run));
         CurrentPosition {
             decisions,
             ..CurrentPosition::default()
@@ -288,7 +310,10 @@ impl Steps {
         });
         let load = load.filter(|run| self.contains(*run))?;
         Some(EventOrigin {
-            step: self.ends.range(load..).next()?.0,
+            step: match self.ends.contains(load.0) {
+                true => load.0,
+                false => self.ends.select(self.ends.rank(load.0))?,
+            },
             run: load.0,
         })
     }

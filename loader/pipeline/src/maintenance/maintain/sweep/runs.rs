@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use loader_dataset::commit::latest::{latest_manifest, read_manifest};
+use loader_dataset::commit::latest::{RunListing, latest_manifest, read_manifest};
 use loader_dataset::commit::markers::{CoveredRuns, read_cache, write_cache};
+use loader_dataset::commit::packer::free_names;
 use loader_dataset::envelope::Document;
 use loader_dataset::layout::{REJECTED, RunNumber, TABLE};
 use loader_dataset::manifest::{RunRef, TablePin};
@@ -59,6 +60,11 @@ pub(super) async fn sweep(
     for run in reachable.values().filter_map(|uri| follower.run_of(uri)) {
         *counts.entry(run.0).or_default() += 1;
     }
+    if let Some(packing) = follower.packing {
+        let has_files =
+            |run: RunNumber| counts.contains_key(&run.0) || with_rejected.contains(&run);
+        Box::pin(free_names(place, packing, &has_files)).await?;
+    }
     let mut deleted = 0;
     if place.is_in_bucket() {
         counts = stray_rejects::delete(
@@ -71,10 +77,12 @@ pub(super) async fn sweep(
         .await?;
         with_rejected = counts.keys().copied().map(RunNumber).collect();
     }
-    for run in (1..=number.0)
-        .map(RunNumber)
-        .filter(|_| !place.is_in_bucket())
-    {
+    let mut directories = Vec::new();
+    if !place.is_in_bucket() {
+        directories = RunListing::of_names(place).await?.numbers;
+        directories.retain(|run| *run <= number);
+    }
+    for run in directories {
         let files = counts.get(&run.0);
         if last
             .as_ref()
@@ -93,7 +101,7 @@ pub(super) async fn sweep(
         expire_rejected(place, &mut with_rejected, before_ms).await?;
     }
     let swept = SweptRuns {
-        covered: CoveredRuns::list(place, RunRef { number, uuid }).await?,
+        covered: CoveredRuns::list(place, RunRef { number, uuid }, follower.packing).await?,
         files: counts,
         with_rejected,
     };

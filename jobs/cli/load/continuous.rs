@@ -1,0 +1,140 @@
+//! `logferry load --every`: its flags, its output and its server.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use broker_server::{Admin, AdminHosts, MirrorReport, Pages};
+use clap::Args;
+use loader_job::{
+    ContinuousLoad, Job, JobProgress, LoadHealth, LoadListener, LoadOptions, LoadReport,
+    MaintenanceReport, Period, Report,
+};
+use loader_pipeline::dataset::StepProgress;
+use loader_pipeline::scan::progress::Progress;
+
+use super::{print, standby};
+use crate::cli::broker::broker_failure;
+use crate::cli::job_bar::{print_maintained, unusual_events};
+use crate::failure::{Failure, Outcome};
+use crate::shutdown;
+use crate::supervisor::Supervisor;
+
+const MIN_DEFAULT_AGE_MS: i64 = 300_000;
+
+#[derive(Debug, Args)]
+pub(super) struct ContinuousFlags {
+    /// Load again at this interval, such as 10s, until SIGTERM, and maintain the tables. Releases up to 0.9.0 cannot open
+    /// such a table, unless the job has `iceberg.pack_runs = 0`.
+    #[arg(long, value_name = "PERIOD", conflicts_with_all = ["skip", "accept_gap", "accept_cluster", "accept_table", "continue_at", "plan_only", "dry_run", "on"])]
+    pub(super) every: Option<Period>,
+    /// With --every: serve /metrics, /healthz and /readyz at this address.
+    #[arg(long, value_name = "HOST:PORT", requires = "every")]
+    listen: Option<String>,
+    /// A further host name under which that address is asked. May be repeated.
+    #[arg(long, value_name = "NAME", requires = "listen")]
+    host: Vec<String>,
+    /// With --every: report a problem if a dataset's last successful load is older than this [default: three intervals,
+    /// and at least 5m].
+    #[arg(long, value_name = "PERIOD", requires = "every")]
+    max_age: Option<Period>,
+    /// With --every: wait while another process with this flag loads the job.
+    #[arg(long, requires = "every")]
+    standby: bool,
+}
+
+impl ContinuousFlags {
+    pub(super) async fn run(
+        &self,
+        file: PathBuf,
+        options: LoadOptions,
+        every: Period,
+        json: bool,
+    ) -> Outcome {
+        shutdown::outlive_hangups()?;
+        let max_age = self.max_age.unwrap_or_else(|| {
+            Period::from_ms(every.as_ms().saturating_mul(3).max(MIN_DEFAULT_AGE_MS))
+        });
+        let load = ContinuousLoad::new(
+            file.clone(),
+            options.clone(),
+            every,
+            max_age,
+            Arc::new(TurnPrinter { json }),
+        )?;
+        let health = load.health();
+        health.set_active(!self.standby);
+        let _server = match &self.listen {
+            Some(listen) => {
+                let hosts = AdminHosts::new(
+                    "--host",
+                    self.host.iter().chain([listen]).map(String::as_str),
+                );
+                let bound = Admin::bind_for(
+                    "--listen",
+                    listen,
+                    hosts,
+                    Arc::new(LoadPages(load.health())),
+                )
+                .await;
+                Some(bound.map_err(broker_failure)?)
+            }
+            None => None,
+        };
+        Supervisor::from_environment()?.tell("READY=1");
+        let election = async {
+            if self.standby {
+                Box::pin(standby::run(&file, &options, &health)).await;
+            }
+            Ok(())
+        };
+        tokio::try_join!(load.run(), election).map(|_| None)
+    }
+}
+
+#[derive(Debug)]
+struct TurnPrinter {
+    json: bool,
+}
+
+impl StepProgress for TurnPrinter {}
+
+impl JobProgress for TurnPrinter {
+    fn of_load(&self, location: &str, _datasets: usize) -> Arc<dyn Progress> {
+        unusual_events(location)
+    }
+
+    fn maintained(&self, location: &str, report: &MaintenanceReport) {
+        if !self.json {
+            print_maintained(location, report);
+        }
+    }
+}
+
+impl LoadListener for TurnPrinter {
+    fn loaded(&self, job: &Job, report: &Report<LoadReport>) {
+        // Each report is one line of JSON, and a closed output does not end the service.
+        let mut report = report.clone();
+        report.is_one_of_several = true;
+        drop(print::print_report(job, &report, self.json));
+    }
+
+    fn failed(&self, failure: &Failure) {
+        failure.print();
+    }
+}
+
+struct LoadPages(Arc<LoadHealth>);
+
+impl Pages for LoadPages {
+    fn reasons(&self) -> Vec<String> {
+        self.0.problems()
+    }
+
+    fn metrics(&self) -> impl Future<Output = Option<String>> + Send {
+        std::future::ready(Some(self.0.metrics()))
+    }
+
+    fn mirrors(&self) -> Option<Vec<MirrorReport>> {
+        Some(Vec::new())
+    }
+}
