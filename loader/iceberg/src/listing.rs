@@ -254,6 +254,7 @@ impl FileLister {
     ) -> Result<HashMap<String, String>> {
         let mut reached = HashMap::new();
         let mut add = |uri: &str| reached.insert(path_of(uri), uri.to_owned()).is_none();
+        // Lists share their manifests, and an address is cheaper to compare than a path.
         let mut seen = HashSet::new();
         for snapshot in snapshots {
             add(&snapshot.manifest_list);

@@ -260,7 +260,7 @@ async fn load_in_turn(
     (report, outcome)
 }
 
-async fn load_dataset(session: &Session, load: &Load, has_metrics: bool) -> (LoadReport, Outcome) {
+async fn load_dataset(session: &Session, load: &Load, reads_drift: bool) -> (LoadReport, Outcome) {
     let loaded = match load.stop.is_cancelled() {
         true => Err(Error::Stopped),
         false => load.run_without_tables(session).await,
@@ -278,7 +278,7 @@ async fn load_dataset(session: &Session, load: &Load, has_metrics: bool) -> (Loa
 
     // Without a new run, the newest one says whether an alert is still open.
     if report.outcome == LoadOutcome::Nothing
-        && (load.job.quarantine.is_some() || load.job.drift.is_some() || has_metrics)
+        && (load.job.quarantine.is_some() || load.job.drift.is_some() || reads_drift)
         && let Ok(place) = session.locate(&load.location).await
         && let Ok(newest) = latest_if_any(&place).await
     {
@@ -286,7 +286,7 @@ async fn load_dataset(session: &Session, load: &Load, has_metrics: bool) -> (Loa
         report.alert = newest.and_then(|run| run.alert);
         report.knows_alert = true;
     }
-    if has_metrics
+    if reads_drift
         && let Some(newest) = newest_run
         && let Ok(dataset) = OpenDataset::open(session, &load.location).await
     {

@@ -118,6 +118,21 @@ fn a_loop_loads_merges_packs_and_runs_a_hook_for_each_run() {
 }
 
 #[test]
+fn a_loop_with_a_backlog_still_maintains_its_table_and_reports_a_failing_hook() {
+    let table = Fixture::new(
+        "[iceberg]\nmaintain_runs = 3\n[limits]\nmax_offsets_per_partition = 1\n[hooks]\non_success = 'exit 3'\n",
+    );
+    table.broker.add(&crate::harness::events(0, 9, 100));
+    let service = Service::with_interval(&table.job, "10ms", &[]);
+    service.prints("has run=000009");
+    assert_has(
+        service.output().split("run=000008").next().unwrap(),
+        "merged 4 files into 1",
+    );
+    service.serves("readyz", "`hooks.on_success` failed");
+}
+
+#[test]
 fn one_time_flags_and_frequent_plain_loads_are_refused() {
     let job = Job::new("127.0.0.1:1", "t", "");
     job.load_with(&["--every=10s"])
@@ -148,6 +163,7 @@ fn an_invalid_edit_pauses_the_loop_and_a_valid_one_applies() {
     table.job.edit("[iceberg]", "[icebreg]");
     service.serves("readyz", "loading pauses");
     service.prints("icebreg");
+    service.prints("6 rows in");
     let runs = || service.output().matches(" rows in ").count();
     pause(Duration::from_secs(1));
     let before = runs();

@@ -208,7 +208,8 @@ pub async fn has_run(
         || packs::is_packed(location, packing, number).await?)
 }
 
-/// Returns true if the run that a listing has shown as the newest still is. Runs are numbered without gaps.
+/// Returns true if the run that a listing has shown as the newest still is. It overlooks a next run whose name was
+/// freed, which the publication then notices.
 ///
 /// # Errors
 /// Any store error.

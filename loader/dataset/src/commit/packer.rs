@@ -121,14 +121,14 @@ async fn claim(
     Ok(())
 }
 
-/// Frees the names of the packed runs that have no files, and deletes strays. It does not open a run that `has_files`.
+/// Frees the names of the packed runs that have no files, and deletes strays. It does not open a run that `is_in_use`.
 pub async fn free_names(
     location: &DatasetLocation,
     packing: Packing,
-    has_files: &(dyn Fn(RunNumber) -> bool + Sync),
+    is_in_use: &(dyn Fn(RunNumber) -> bool + Sync),
 ) -> Result<(), Error> {
     let mut named = RunListing::of_names(location).await?.numbers;
-    named.retain(|run| packing.has_packed(*run) && !has_files(*run));
+    named.retain(|run| packing.has_packed(*run) && !is_in_use(*run));
     let packs =
         Vec::from_iter(named.chunk_by(|one, next| packing.pack_of(*one) == packing.pack_of(*next)));
     for runs in packs {

@@ -205,10 +205,9 @@ pub(super) async fn record_new_packs(
     run: RunNumber,
 ) -> Result<(), Error> {
     for runs in packing.due_packs(packing.through, run) {
-        if location.store.stat(&path(location, &runs)).await?.is_none() {
-            break;
+        if location.store.stat(&path(location, &runs)).await?.is_some() {
+            packing.through = *runs.end();
         }
-        packing.through = *runs.end();
     }
     Ok(())
 }

@@ -235,9 +235,9 @@ impl ContinuousLoad {
         let report = worst.failure().map(Failure::report);
         if report != self.job_failure {
             self.job_failure = report;
-            worst
-                .failure()
-                .inspect(|failure| self.context.listener.failed(failure));
+            if let Some(failure) = worst.failure() {
+                self.context.listener.failed(failure);
+            }
             if self.context.health.set_job_failure(worst.failure()) != worst.exit()
                 && worst.exit().is_some()
             {

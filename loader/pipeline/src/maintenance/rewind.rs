@@ -152,7 +152,8 @@ impl Rewind {
             DatasetHead::new(place, newest.as_ref(), access)
         };
         let report = Box::pin(self.undo(session, at(Access::Read), staging)).await;
-        let (at, mut lag) = (at(Access::Write), None);
+        let at = at(Access::Write);
+        let mut lag = None;
         // Even with nothing to undo, an earlier rewind may have left a table behind.
         for follower in session.followers(at).iter().filter(|_| !self.dry_run) {
             if let Err(error) = follower.after_rewind(at, report.as_ref().err()).await {

@@ -47,6 +47,7 @@ struct HealthState {
     /// The text of `metrics.file`.
     written: String,
     write_failure: Option<String>,
+    hook_failure: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -54,14 +55,14 @@ struct DatasetHealth {
     last_turn: Option<(Report<LoadReport>, JobResult)>,
     success_ms: Option<i64>,
     alert: Option<Alert>,
-    maintenance_failure: Option<String>,
+    maintenance_failure: Option<Exit>,
 }
 
 impl DatasetHealth {
     /// Judges like `status --max-age`, so an outage counts only through the age.
     fn problems(&self, max_age: Period) -> Vec<String> {
         let age = match self.success_ms {
-            None => Some("no load has succeeded".to_owned()),
+            None => Some("no load of this process has succeeded".to_owned()),
             Some(ms) => (now_ms().saturating_sub(ms) > max_age.as_ms()).then(|| {
                 format!(
                     "the last successful load, at {}, is older than {max_age}",
@@ -88,7 +89,12 @@ impl DatasetHealth {
             }));
         }
         problems.extend(self.alert.map(|alert| alert.to_string()));
-        problems.extend(self.maintenance_failure.clone());
+        problems.extend(self.maintenance_failure.map(|exit| {
+            format!(
+                "the last maintenance failed with {}; the log says why",
+                exit.code()
+            )
+        }));
         problems
     }
 }
@@ -134,7 +140,7 @@ impl LoadHealth {
         std::mem::replace(&mut self.state.lock().job_failure, failure).map(|(exit, _)| exit)
     }
 
-    pub(super) fn datasets(&self) -> usize {
+    pub(super) fn dataset_count(&self) -> usize {
         self.state.lock().datasets.len()
     }
 
@@ -173,7 +179,11 @@ impl LoadHealth {
         }
     }
 
-    pub(super) fn set_maintenance_failure(&self, location: &str, failure: Option<String>) {
+    pub(super) fn set_hook_failure(&self, failure: Option<String>) {
+        self.state.lock().hook_failure = failure;
+    }
+
+    pub(super) fn set_maintenance_failure(&self, location: &str, failure: Option<Exit>) {
         if let Some(dataset) = self.state.lock().datasets.get_mut(location) {
             dataset.maintenance_failure = failure;
         }
@@ -189,6 +199,7 @@ impl LoadHealth {
             .filter(|(exit, _)| *exit != Exit::Unavailable);
         let mut problems = Vec::from_iter(job_failure.map(|(_, line)| line.clone()));
         problems.extend(state.write_failure.clone());
+        problems.extend(state.hook_failure.clone());
         if !state.is_standing_by {
             problems.extend(
                 state

@@ -37,9 +37,14 @@ pub(super) struct TurnContext {
 impl TurnContext {
     pub(super) async fn run_hook(&self, summary: &LoadSummary, worst: &Worst) {
         let job = &self.job.config;
-        let Some(config) = &job.hooks else { return };
+        let Some(config) = &job.hooks else {
+            return self.health.set_hook_failure(None);
+        };
         let _lock = self.hook_lock.lock().await;
-        if let Err(failure) = hooks::run(config, &job.name, summary, worst).await {
+        let failure = hooks::run(config, &job.name, summary, worst).await.err();
+        self.health
+            .set_hook_failure(failure.as_ref().map(Failure::line));
+        if let Some(failure) = failure {
             self.listener.failed(&failure);
         }
     }
@@ -47,16 +52,29 @@ impl TurnContext {
 
 /// A pause that doubles with each failure in a row.
 #[derive(Debug, Default)]
-struct Backoff(Option<(Instant, Duration)>);
+struct Backoff {
+    pause: Duration,
+    failed_at: Option<Instant>,
+}
 
 impl Backoff {
     fn record(&mut self, has_failed: bool, every: Period) {
-        let last = self.0.map_or(every.as_duration(), |(_, pause)| pause);
-        self.0 = has_failed.then(|| (Instant::now(), last.saturating_mul(2).min(MAX_PAUSE)));
+        let last = if self.has_failed() {
+            self.pause
+        } else {
+            every.as_duration()
+        };
+        self.pause = last.saturating_mul(2).min(MAX_PAUSE);
+        self.failed_at = has_failed.then(Instant::now);
+    }
+
+    const fn has_failed(&self) -> bool {
+        self.failed_at.is_some()
     }
 
     fn is_over(&self) -> bool {
-        self.0.is_none_or(|(since, pause)| since.elapsed() >= pause)
+        self.failed_at
+            .is_none_or(|time| time.elapsed() >= self.pause)
     }
 }
 
@@ -82,7 +100,7 @@ impl DatasetTurns {
     }
 
     pub(super) const fn has_failed(&self) -> bool {
-        self.backoff.0.is_some()
+        self.backoff.has_failed()
     }
 
     pub(super) async fn take_turn(&mut self, context: &TurnContext, load: &mut Load) {
@@ -96,6 +114,7 @@ impl DatasetTurns {
         if load.stop.is_cancelled() && details.outcome != LoadOutcome::Published {
             return;
         }
+
         // A load that has lost against another one is no reason to pause.
         let failure = outcome
             .as_ref()
@@ -104,13 +123,17 @@ impl DatasetTurns {
         self.backoff.record(failure.is_some(), context.every);
         let is_news =
             details.run.is_some() || self.last.as_ref().map_or(0, |last| last.exit) != details.exit;
-        let mut report = context
-            .job
-            .report(&load.location, context.health.datasets(), details);
+        let mut report =
+            context
+                .job
+                .report(&load.location, context.health.dataset_count(), details);
         if is_news || self.last.is_none() {
             context.listener.loaded(&context.job, &report);
         }
-        failure.inspect(|failure| context.listener.failed(failure));
+        if let Some(failure) = failure {
+            context.listener.failed(failure);
+        }
+
         report.details.manifest = None;
         self.last = Some(report.details.clone());
         let mut worst = Worst::default();
@@ -128,8 +151,10 @@ impl DatasetTurns {
                 )
                 .await;
         }
+
+        let is_behind = started.elapsed() >= context.every.as_duration();
         load.stop
-            .run_until_cancelled(Box::pin(self.maintain(context, report)))
+            .run_until_cancelled(Box::pin(self.maintain(context, report, is_behind)))
             .await;
     }
 
@@ -193,42 +218,55 @@ impl DatasetTurns {
         })
     }
 
-    /// Begins the maintenance that is due. It runs beside the next turns, because a merge costs more than the load of its rows.
-    async fn maintain(&mut self, context: &TurnContext, report: Report<LoadReport>) {
-        if let Some(has_failed) = self.maintenance.try_join_next() {
+    /// Maintains the table beside the next turns, because a merge costs more than the load of its rows.
+    async fn maintain(
+        &mut self,
+        context: &TurnContext,
+        report: Report<LoadReport>,
+        is_behind: bool,
+    ) {
+        // Its commits would lose against turns without a gap, and the merge of a current-state table against any turn.
+        let must_wait = is_behind
+            || report.details.tables.current.is_some()
+            || self.maintenance_backoff.has_failed();
+        if self.maintenance.is_empty() && self.maintenance_backoff.is_over() {
+            self.begin_due_maintenance(context, report).await;
+        }
+        let ended = match must_wait {
+            true => self.maintenance.join_next().await,
+            false => self.maintenance.try_join_next(),
+        };
+        if let Some(has_failed) = ended {
             self.maintenance_backoff
                 .record(has_failed.unwrap_or(true), context.every);
         }
-        if !self.maintenance.is_empty() || !self.maintenance_backoff.is_over() {
-            return;
-        }
+    }
+
+    async fn begin_due_maintenance(&mut self, context: &TurnContext, report: Report<LoadReport>) {
         let Some((maintenance, dataset)) =
             context.job.due_maintenance(&context.session, &report).await
         else {
             return;
         };
-        let has_current = report.details.tables.current.is_some();
+        // While another table is maintained, this one stays due and its turns go on.
+        let Ok(lock) = Arc::clone(&context.maintenance_lock).try_lock_owned() else {
+            return;
+        };
         let shared = context.clone();
-        let work = async move {
-            let _lock = shared.maintenance_lock.lock().await;
+        self.maintenance.spawn(async move {
+            let _lock = lock;
             let failure = shared
                 .job
                 .maintain_after_load(maintenance, &dataset, &report.dataset)
                 .await
                 .err();
-            failure
-                .as_ref()
-                .inspect(|failure| shared.listener.failed(failure));
+            if let Some(failure) = &failure {
+                shared.listener.failed(failure);
+            }
             shared
                 .health
-                .set_maintenance_failure(&report.dataset, failure.as_ref().map(Failure::line));
+                .set_maintenance_failure(&report.dataset, failure.as_ref().map(Failure::exit));
             failure.is_some()
-        };
-        if has_current {
-            // Each load would make the merge of a current-state table fail.
-            self.maintenance_backoff.record(work.await, context.every);
-        } else {
-            self.maintenance.spawn(work);
-        }
+        });
     }
 }

@@ -183,6 +183,10 @@ impl Candidates {
                 ));
             }
         }
+        // Expired manifests are in the records too. Without a catalog, their directory has a name for each commit.
+        if extent != Extent::Full {
+            return Ok(());
+        }
         let (_, metadata) = follower
             .io
             .locate(&state.metadata().uri("metadata"))

@@ -1,5 +1,7 @@
 //! Plans a load, and stores its plan.
 
+use std::time::Instant;
+
 use broker_client::Client;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
@@ -253,9 +255,11 @@ impl Load {
         staging: &Staging,
     ) -> Result<PlannedRun, Error> {
         let mut repairs = Vec::new();
+        let mut load = Box::new(self.clone());
+        let started = Instant::now();
         for _ in 0..MAX_PLANS {
             let newest = latest_manifest(&driver.place).await?;
-            let plan = self
+            let plan = load
                 .plan(driver, Some(staging.paths()), newest.as_ref())
                 .await?;
             if !plan.is_worth_publishing() {
@@ -265,6 +269,10 @@ impl Load {
             // An acknowledged write between the two reads proves that the manifest of the first is durable.
             staging.write_plan(&plan).await?;
             if Box::pin(staging.yield_to_repair(&mut repairs)).await? {
+                // The plan's time decides which event times are plausible.
+                load.now_ms = self
+                    .now_ms
+                    .saturating_add(started.elapsed().as_millis().try_into().unwrap_or(0));
                 continue;
             }
             if is_still_newest(&driver.place, newest.as_ref().map(|run| run.number)).await? {
