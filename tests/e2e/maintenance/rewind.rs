@@ -15,18 +15,18 @@ use crate::harness::{
 
 /// The fail-points of a rewind, in the order in which it passes them.
 pub(crate) const STEPS: &[&str] = &[
-    "rewind.checked",
     "staging.made",
+    "rewind.checked",
     "assemble.out_made",
     "assemble.manifest_in",
     "publish.before",
     "publish.after",
-    "staging.before_discard",
     "rewind.confirmed",
     "prune.before_mark",
     "prune.marker_beside",
     "prune.marked",
     "prune.moved",
+    "staging.before_discard",
 ];
 
 const TEN_A_RUN: &str = "[limits]\nmax_offsets_per_partition = 10\n";
@@ -113,9 +113,10 @@ fn a_rewind_killed_at_any_step_is_nothing_or_is_finished_by_the_next_load() {
             .output();
         assert_eq!(killed.unwrap().status.code(), None, "{step} was not passed");
         is_published |= *step == "publish.after";
+        let is_unfinished = is_published && *step != "staging.before_discard";
         assert_eq!(
             job.verify_report().0,
-            if is_published { 65 } else { 0 },
+            if is_unfinished { 65 } else { 0 },
             "{step}"
         );
         // Killed at its rename, the load has no chance to remove anything afterwards.
@@ -142,7 +143,13 @@ fn a_rewind_that_sleeps_at_any_step_harms_no_later_run() {
         job.load().expect(0);
         rewind(&job, "--to 1").expect(0);
         job.load().expect(0);
-        wake(sleeper).expect(if is_published { 0 } else { 75 });
+        if *step == "staging.made" {
+            // It has read nothing yet, so it is an ordinary rewind of the present runs.
+            wake(sleeper).expect(0);
+            job.load().expect(0);
+        } else {
+            wake(sleeper).expect(if is_published { 0 } else { 75 });
+        }
         job.prove(40, step);
     }
 }
