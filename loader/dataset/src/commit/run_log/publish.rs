@@ -118,10 +118,7 @@ async fn confirm(
     failpoint!("pack.before_confirm");
     let is_published = holds_number(location, run)
         .await
-        .map_err(|error| match error {
-            Error::Store(source) => Error::PublishUnknown { number, source },
-            other => other,
-        })?;
+        .map_err(|error| unknown_outcome(number, error))?;
     if is_claimed && !is_published {
         trash_or_warn(location, &location.layout.run(number)).await;
         return Err(Error::Fenced {
@@ -129,6 +126,14 @@ async fn confirm(
         });
     }
     Ok(is_published)
+}
+
+/// Converts a store error after a claim, because the run may have been published.
+fn unknown_outcome(number: RunNumber, error: Error) -> Error {
+    match error {
+        Error::Store(source) => Error::PublishUnknown { number, source },
+        other => other,
+    }
 }
 
 async fn holds_number(location: &DatasetLocation, run: &Manifest) -> Result<bool, Error> {
@@ -265,10 +270,7 @@ impl Publisher<'_> {
                 tracing::warn!(%error, "no response to the publishing rename, checking its outcome");
                 self.resolve_unknown_outcome(number)
                     .await
-                    .map_err(|error| match error {
-                        Error::Store(source) => Error::PublishUnknown { number, source },
-                        other => other,
-                    })
+                    .map_err(|error| unknown_outcome(number, error))
             }
             other => Err(other.into()),
         }

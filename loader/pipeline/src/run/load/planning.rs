@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use broker_client::Client;
+use broker_common::quantity::millis;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest};
 use loader_dataset::commit::run_log::finished;
@@ -270,9 +271,7 @@ impl Load {
             staging.write_plan(&plan).await?;
             if Box::pin(staging.yield_to_repair(&mut repairs)).await? {
                 // The plan's time decides which event times are plausible.
-                load.now_ms = self
-                    .now_ms
-                    .saturating_add(started.elapsed().as_millis().try_into().unwrap_or(0));
+                load.now_ms = self.now_ms.saturating_add(millis(started.elapsed()));
                 continue;
             }
             if is_still_newest(&driver.place, newest.as_ref().map(|run| run.number)).await? {
