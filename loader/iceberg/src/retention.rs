@@ -43,10 +43,12 @@ impl TableMetadata {
     #[must_use]
     pub fn expired_with_cap(&self, now_ms: i64, max_snapshots: usize, min_age_ms: i64) -> Expired {
         let mut expired = self.expired(now_ms, None);
-        let has_policy = self
-            .properties
-            .keys()
-            .any(|key| key.starts_with("history.expire."))
+        let has_policy = ["max-snapshot-age-ms", "min-snapshots-to-keep"]
+            .iter()
+            .any(|key| {
+                self.properties
+                    .contains_key(&format!("history.expire.{key}"))
+            })
             || self.refs.get(MAIN).is_some_and(|main| {
                 main.max_snapshot_age_ms.is_some() || main.min_snapshots_to_keep.is_some()
             });
@@ -160,6 +162,8 @@ mod tests {
         };
         assert_eq!(expired(json!({}), 0), [1, 2, 3, 4]);
         assert_eq!(expired(json!({}), 45), [1, 2]);
+        let of_refs = json!({"history.expire.max-ref-age-ms": "55"});
+        assert_eq!(expired(of_refs, 0), [1, 2, 3, 4]);
         assert_eq!(
             expired(json!({"history.expire.max-snapshot-age-ms": "55"}), 0),
             [1]

@@ -133,6 +133,33 @@ fn a_loop_with_a_backlog_still_maintains_its_table_and_reports_a_failing_hook() 
 }
 
 #[test]
+fn a_failing_maintenance_runs_the_hook_once_while_loads_go_on() {
+    let calls = NamedTempFile::new().unwrap();
+    let mut table = Fixture::new(&format!(
+        "[iceberg]\nmaintain_runs = 1\nmin_age = '0s'\n[hooks]\non_failure = 'echo $LOAD_EXIT >>{}'\n",
+        calls.path().display()
+    ));
+    table.add();
+    table.job.load().expect(0);
+    for file in crate::harness::files_below(table.job.dataset.as_ref()) {
+        if file
+            .extension()
+            .is_some_and(|extension| extension == "parquet")
+        {
+            fs::write(file, "damaged").unwrap();
+        }
+    }
+
+    let service = Service::start(&table.job, &[]);
+    service.wait_until(|| {
+        service.loads_more(&mut table);
+        service.output().matches("cannot maintain").count() >= 2
+    });
+    service.serves("readyz", "the last maintenance failed with 65");
+    assert_eq!(fs::read_to_string(calls).unwrap(), "76\n");
+}
+
+#[test]
 fn one_time_flags_and_frequent_plain_loads_are_refused() {
     let job = Job::new("127.0.0.1:1", "t", "");
     job.load_with(&["--every=10s"])

@@ -4,7 +4,10 @@
 //! each interval: read the job ─► find its datasets ─► start the `turn` of each that is not busy ─► `health` and metrics
 //! ```
 
+mod backoff;
+mod context;
 mod health;
+mod maintenance;
 mod turn;
 
 use std::collections::BTreeMap;
@@ -20,8 +23,9 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
+use self::context::TurnContext;
 pub use self::health::LoadHealth;
-use self::turn::{DatasetTurns, TurnContext};
+use self::turn::DatasetTurns;
 use super::{LoadOptions, LoadReport, LoadSummary};
 use crate::failure::{Failure, Worst};
 use crate::{Exit, Job, JobProgress, Period, Report};

@@ -52,6 +52,8 @@ pub struct Maintenance {
     /// Accepts that table with its present findings.
     pub accepts_current: bool,
     pub(super) extent: Extent,
+    /// Leaves the manifests of failed commits, because only a listing of a name for each commit finds them.
+    pub(super) keeps_stray_manifests: bool,
 }
 
 /// The steps of a maintenance.
@@ -109,7 +111,11 @@ impl Maintenance {
             if last_ms
                 .is_none_or(|last_ms| now_ms().abs_diff(last_ms) >= every.as_ms().unsigned_abs())
             {
-                return Some(Self::default());
+                return Some(Self {
+                    keeps_stray_manifests: config.catalog.is_none()
+                        && config.maintain_runs.is_some(),
+                    ..Self::default()
+                });
             }
         }
         let newest = published?;
@@ -129,6 +135,13 @@ impl Maintenance {
             extent,
             ..Self::default()
         })
+    }
+
+    /// Returns true if it only merges the small files of a current-state table.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_small_merge(self) -> bool {
+        self.extent == Extent::SmallCurrentFiles
     }
 
     /// Maintains the table of one dataset.
@@ -157,7 +170,7 @@ impl Maintenance {
             table: Some(follower.name()),
             ..MaintenanceReport::default()
         };
-        if self.extent == Extent::SmallCurrentFiles {
+        if self.is_small_merge() {
             report.current = Box::pin(self.maintain_current(dataset, follower)).await?;
             return Ok(report);
         }
@@ -193,8 +206,7 @@ impl Maintenance {
         report.expired_snapshots = snapshots.expired;
         if !self.dry_run {
             let summary = SummaryUpdate::read(place).await;
-            report.deleted_files =
-                Box::pin(sweep::sweep(follower, self.extent, rows.before_ms)).await?;
+            report.deleted_files = Box::pin(sweep::sweep(follower, self, rows.before_ms)).await?;
             match summary {
                 Ok(Some(summary)) => summary.store(place).await?,
                 Ok(None) => {}

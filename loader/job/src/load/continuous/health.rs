@@ -56,6 +56,8 @@ struct DatasetHealth {
     success_ms: Option<i64>,
     alert: Option<Alert>,
     maintenance_failure: Option<Exit>,
+    /// The merge of a current-state table's small files follows each turn, and its success mends no other failure.
+    small_merge_failure: Option<Exit>,
 }
 
 impl DatasetHealth {
@@ -77,24 +79,25 @@ impl DatasetHealth {
                 result.exit,
                 None | Some(Exit::Unavailable | Exit::Partial | Exit::Fenced)
             );
-            problems.extend((!may_pass).then(|| {
-                format!(
-                    "the last load failed with {}; the log says why",
-                    details.exit
-                )
-            }));
-            let has_findings = details.tables.current.iter().any(|table| table.alert);
-            problems.extend(has_findings.then(|| {
-                "its current-state table has findings, which `logferry status` shows".to_owned()
-            }));
+            if !may_pass {
+                let exit = details.exit;
+                problems.push(format!(
+                    "the last load failed with {exit}; the log says why"
+                ));
+            }
+            if details.tables.current.iter().any(|table| table.alert) {
+                let findings =
+                    "its current-state table has findings, which `logferry status` shows";
+                problems.push(findings.to_owned());
+            }
         }
         problems.extend(self.alert.map(|alert| alert.to_string()));
-        problems.extend(self.maintenance_failure.map(|exit| {
-            format!(
-                "the last maintenance failed with {}; the log says why",
-                exit.code()
-            )
-        }));
+        if let Some(exit) = self.maintenance_failure.or(self.small_merge_failure) {
+            let exit = exit.code();
+            problems.push(format!(
+                "the last maintenance failed with {exit}; the log says why"
+            ));
+        }
         problems
     }
 }
@@ -183,10 +186,20 @@ impl LoadHealth {
         self.state.lock().hook_failure = failure;
     }
 
-    pub(super) fn set_maintenance_failure(&self, location: &str, failure: Option<Exit>) {
-        if let Some(dataset) = self.state.lock().datasets.get_mut(location) {
-            dataset.maintenance_failure = failure;
-        }
+    /// Returns the previous failure of that kind of maintenance.
+    pub(super) fn set_maintenance_failure(
+        &self,
+        location: &str,
+        is_small_merge: bool,
+        failure: Option<Exit>,
+    ) -> Option<Exit> {
+        let mut state = self.state.lock();
+        let dataset = state.datasets.get_mut(location)?;
+        let known = match is_small_merge {
+            true => &mut dataset.small_merge_failure,
+            false => &mut dataset.maintenance_failure,
+        };
+        std::mem::replace(known, failure)
     }
 
     /// Returns one sentence for each reason that the load is unhealthy.
@@ -201,12 +214,9 @@ impl LoadHealth {
         problems.extend(state.write_failure.clone());
         problems.extend(state.hook_failure.clone());
         if !state.is_standing_by {
-            problems.extend(
-                state
-                    .datasets
-                    .is_empty()
-                    .then(|| "no dataset has been found".to_owned()),
-            );
+            if state.datasets.is_empty() {
+                problems.push("no dataset has been found".to_owned());
+            }
             for (location, dataset) in &state.datasets {
                 problems.extend(
                     dataset

@@ -1,82 +1,17 @@
-//! The turns of one dataset: its load, its hook, its maintenance, and its pause after a failure.
-
-use std::sync::Arc;
-use std::time::Duration;
+//! The turns of one dataset: its load, its hook, and its pause after a failure.
 
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, LogEnds};
 use loader_pipeline::run::session::Session;
-use tokio::sync::{Mutex, Semaphore};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::{LoadHealth, LoadListener, RECHECK_INTERVAL};
-use crate::failure::{Failure, Outcome, Worst};
-use crate::load::{LoadOutcome, LoadReport, LoadSummary, hooks, load_dataset};
-use crate::{Exit, Job, Period, Report};
-
-const MAX_PAUSE: Duration = Duration::from_secs(300);
-
-/// The things that the turns of all datasets share.
-#[derive(Debug, Clone)]
-pub(super) struct TurnContext {
-    pub(super) job: Arc<Job>,
-    /// The number of times that the job has changed.
-    pub(super) generation: u64,
-    pub(super) session: Session,
-    pub(super) every: Period,
-    pub(super) listener: Arc<dyn LoadListener>,
-    pub(super) health: Arc<LoadHealth>,
-    /// One for each dataset that may be loaded at once.
-    pub(super) permits: Arc<Semaphore>,
-    pub(super) hook_lock: Arc<Mutex<()>>,
-    /// A maintenance may take all of `engine.memory`.
-    pub(super) maintenance_lock: Arc<Mutex<()>>,
-}
-
-impl TurnContext {
-    pub(super) async fn run_hook(&self, summary: &LoadSummary, worst: &Worst) {
-        let job = &self.job.config;
-        let Some(config) = &job.hooks else {
-            return self.health.set_hook_failure(None);
-        };
-        let _lock = self.hook_lock.lock().await;
-        let failure = hooks::run(config, &job.name, summary, worst).await.err();
-        self.health
-            .set_hook_failure(failure.as_ref().map(Failure::line));
-        if let Some(failure) = failure {
-            self.listener.failed(&failure);
-        }
-    }
-}
-
-/// A pause that doubles with each failure in a row.
-#[derive(Debug, Default)]
-struct Backoff {
-    pause: Duration,
-    failed_at: Option<Instant>,
-}
-
-impl Backoff {
-    fn record(&mut self, has_failed: bool, every: Period) {
-        let last = if self.has_failed() {
-            self.pause
-        } else {
-            every.as_duration()
-        };
-        self.pause = last.saturating_mul(2).min(MAX_PAUSE);
-        self.failed_at = has_failed.then(Instant::now);
-    }
-
-    const fn has_failed(&self) -> bool {
-        self.failed_at.is_some()
-    }
-
-    fn is_over(&self) -> bool {
-        self.failed_at
-            .is_none_or(|time| time.elapsed() >= self.pause)
-    }
-}
+use super::RECHECK_INTERVAL;
+use super::backoff::Backoff;
+use super::context::TurnContext;
+use super::maintenance::TableMaintenance;
+use crate::Exit;
+use crate::failure::{Outcome, Worst};
+use crate::load::{LoadOutcome, LoadReport, LoadSummary, load_dataset};
 
 /// The state that a dataset keeps between its turns.
 #[derive(Debug, Default)]
@@ -89,9 +24,7 @@ pub(super) struct DatasetTurns {
     idle_since: Option<Instant>,
     drift_read: Option<Instant>,
     backoff: Backoff,
-    /// At most one task, which returns true if it has failed.
-    maintenance: JoinSet<bool>,
-    maintenance_backoff: Backoff,
+    maintenance: TableMaintenance,
 }
 
 impl DatasetTurns {
@@ -106,6 +39,7 @@ impl DatasetTurns {
     pub(super) async fn take_turn(&mut self, context: &TurnContext, load: &mut Load) {
         if std::mem::replace(&mut self.generation, context.generation) != context.generation {
             self.ends = None;
+            self.maintenance.end_pause();
         }
         let started = Instant::now();
         let Some((details, outcome)) = self.load_unless_idle(context, load).await else {
@@ -154,7 +88,9 @@ impl DatasetTurns {
 
         let is_behind = started.elapsed() >= context.every.as_duration();
         load.stop
-            .run_until_cancelled(Box::pin(self.maintain(context, report, is_behind)))
+            .run_until_cancelled(Box::pin(
+                self.maintenance.after_turn(context, report, is_behind),
+            ))
             .await;
     }
 
@@ -205,10 +141,10 @@ impl DatasetTurns {
     /// Returns a report if there is nothing to load, and the table is known to have the newest run.
     async fn confirm_idle(&self, session: &Session, load: &Load) -> Option<LoadReport> {
         let last = self.last.as_ref().filter(|last| last.exit == 0)?;
+        let followed_run = last.tables.iceberg.as_ref()?.run;
         // After an error, the whole load follows and reports it.
         let newest = load.confirm_idle(session).await.ok()??;
-        let is_followed = last.tables.iceberg.as_ref()?.run == newest.number;
-        is_followed.then(|| LoadReport {
+        (followed_run == newest.number).then(|| LoadReport {
             outcome: LoadOutcome::Nothing,
             alert: newest.alert,
             knows_alert: true,
@@ -216,57 +152,5 @@ impl DatasetTurns {
             ended_ms: now_ms(),
             ..LoadReport::default()
         })
-    }
-
-    /// Maintains the table beside the next turns, because a merge costs more than the load of its rows.
-    async fn maintain(
-        &mut self,
-        context: &TurnContext,
-        report: Report<LoadReport>,
-        is_behind: bool,
-    ) {
-        // Its commits would lose against turns without a gap, and the merge of a current-state table against any turn.
-        let must_wait = is_behind
-            || report.details.tables.current.is_some()
-            || self.maintenance_backoff.has_failed();
-        if self.maintenance.is_empty() && self.maintenance_backoff.is_over() {
-            self.begin_due_maintenance(context, report).await;
-        }
-        let ended = match must_wait {
-            true => self.maintenance.join_next().await,
-            false => self.maintenance.try_join_next(),
-        };
-        if let Some(has_failed) = ended {
-            self.maintenance_backoff
-                .record(has_failed.unwrap_or(true), context.every);
-        }
-    }
-
-    async fn begin_due_maintenance(&mut self, context: &TurnContext, report: Report<LoadReport>) {
-        let Some((maintenance, dataset)) =
-            context.job.due_maintenance(&context.session, &report).await
-        else {
-            return;
-        };
-        // While another table is maintained, this one stays due and its turns go on.
-        let Ok(lock) = Arc::clone(&context.maintenance_lock).try_lock_owned() else {
-            return;
-        };
-        let shared = context.clone();
-        self.maintenance.spawn(async move {
-            let _lock = lock;
-            let failure = shared
-                .job
-                .maintain_after_load(maintenance, &dataset, &report.dataset)
-                .await
-                .err();
-            if let Some(failure) = &failure {
-                shared.listener.failed(failure);
-            }
-            shared
-                .health
-                .set_maintenance_failure(&report.dataset, failure.as_ref().map(Failure::exit));
-            failure.is_some()
-        });
     }
 }

@@ -26,7 +26,7 @@ pub(super) async fn maintain(
         table: Some(follower.name()),
         ..MaintenanceReport::default()
     };
-    if maintenance.extent == Extent::SmallCurrentFiles {
+    if maintenance.is_small_merge() {
         Box::pin(merge_files(follower, maintenance, &mut report)).await?;
         return Ok(report);
     }
@@ -54,7 +54,7 @@ pub(super) async fn maintain(
     follower.apply(&mut snapshots).await?;
     report.expired_snapshots = snapshots.expired;
     if !maintenance.dry_run {
-        report.deleted_files = Box::pin(sweep::sweep(follower, maintenance.extent, None)).await?;
+        report.deleted_files = Box::pin(sweep::sweep(follower, maintenance, None)).await?;
     }
     Ok(report)
 }

@@ -17,7 +17,7 @@ use loader_iceberg::io::{is_own_name, path_of};
 use loader_store::ops::{delete, list_if_any, make_all_directories, write_unique};
 use loader_store::{Entry, Operation, StorePath};
 
-use super::Extent;
+use super::{Extent, Maintenance};
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
 
@@ -57,14 +57,14 @@ struct Candidates {
 /// Returns the number of files that it has deleted.
 pub(super) async fn sweep(
     follower: &TableFollower,
-    extent: Extent,
+    maintenance: Maintenance,
     expired_before_ms: Option<i64>,
 ) -> Result<usize, Error> {
     let state = follower.open().await?;
     if !state.metadata().collects_garbage() {
         return Ok(0);
     }
-    let (deleted, reachable) = match Box::pin(sweep_table(follower, &state, extent)).await {
+    let (deleted, reachable) = match Box::pin(sweep_table(follower, &state, maintenance)).await {
         Err(Error::Store(
             error @ loader_store::Error::Bucket {
                 operation: Operation::List | Operation::Delete,
@@ -87,11 +87,11 @@ pub(super) async fn sweep(
 async fn sweep_table(
     follower: &TableFollower,
     state: &TableState,
-    extent: Extent,
+    maintenance: Maintenance,
 ) -> Result<(usize, HashMap<String, String>), Error> {
     let mut candidates = Candidates::default();
     candidates.add_recorded(follower).await?;
-    candidates.add_own(follower, state, extent).await?;
+    candidates.add_own(follower, state, maintenance).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
         candidates: &candidates,
@@ -152,7 +152,7 @@ impl Candidates {
         &mut self,
         follower: &TableFollower,
         state: &TableState,
-        extent: Extent,
+        maintenance: Maintenance,
     ) -> Result<(), Error> {
         let place = &follower.place;
         let (store, rewritten) = follower.io.locate(&follower.data_directory(state)).await?;
@@ -160,7 +160,7 @@ impl Candidates {
             |entries: Vec<Entry>| entries.iter().map(|entry| store.uri(&entry.path)).collect();
         // The expired files in a directory that is in use are in the records, and its other leftovers can wait.
         let mut skipped = BTreeSet::new();
-        if extent != Extent::Full {
+        if maintenance.extent != Extent::Full {
             let live = follower.list(state).await?;
             skipped.extend(
                 live.all()
@@ -184,7 +184,7 @@ impl Candidates {
             }
         }
         // Expired manifests are in the records too. Without a catalog, their directory has a name for each commit.
-        if extent != Extent::Full {
+        if maintenance.extent != Extent::Full || maintenance.keeps_stray_manifests {
             return Ok(());
         }
         let (_, metadata) = follower
