@@ -4,7 +4,6 @@
 //! manifests. Tests count the calls, and the `many_runs` example builds a dataset to measure.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -99,12 +98,10 @@ pub(super) async fn run_entries(
     location: &DatasetLocation,
     from: Option<RunNumber>,
 ) -> Result<BTreeMap<RunNumber, Entry>, Error> {
-    /// Keys sort like their numbers only while those have six digits.
-    const SORTED: Range<u64> = 2..990_000;
     let root = location.layout.root();
     // Some servers skip all keys below the one after which a listing starts.
     let after = from
-        .filter(|run| SORTED.contains(&run.0))
+        .filter(|run| sorts_before_its_successors(*run))
         .map(|run| location.layout.run(RunNumber(run.0 - 1)));
     let entries = match location.store.as_bucket() {
         Some(bucket) => bucket.list_keys(root, "run=", after.as_ref()).await?,
@@ -118,6 +115,12 @@ pub(super) async fn run_entries(
             (entry.path == location.proof_of_run(number)).then_some((number, entry))
         })
         .collect())
+}
+
+/// Returns true if the key before this run's sorts before those of the next ten thousand, which have as many digits.
+fn sorts_before_its_successors(run: RunNumber) -> bool {
+    let digits = |number| RunNumber(number).directory().len();
+    run.0 > 1 && digits(run.0 - 1) == digits(run.0.saturating_add(10_000))
 }
 
 /// Numbers of all published runs, ascending.
@@ -399,4 +402,22 @@ pub(super) async fn write_last(location: &DatasetLocation, number: RunNumber) {
 /// Returns true if the path exists.
 pub(super) async fn exists(location: &DatasetLocation, path: &StorePath) -> Result<bool, Error> {
     Ok(location.store.stat(path).await?.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_starts_late_except_where_the_numbers_gain_a_digit() {
+        let starts_late = |number| sorts_before_its_successors(RunNumber(number));
+        assert_eq!(
+            [2, 989_999, 1_000_001, 9_989_999].map(starts_late),
+            [true; 4]
+        );
+        assert_eq!(
+            [1, 990_000, 1_000_000, 9_990_000].map(starts_late),
+            [false; 4]
+        );
+    }
 }

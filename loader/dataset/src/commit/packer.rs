@@ -171,16 +171,16 @@ async fn has_files(location: &DatasetLocation, run: &Manifest) -> Result<bool, E
     let store = &*location.store;
     let places = location.run_files(run.number, run.table.as_ref());
     let has_rejected = run.files.iter().any(|file| file.kind == FileKind::Rejected);
-    for outside in places
-        .data
-        .into_iter()
-        .chain(places.rejected.filter(|_| has_rejected))
-    {
-        match ops::list_below(store, &outside).await {
-            Ok(files) if !files.is_empty() => return Ok(true),
-            // A catalog may forbid listings. Freeing a name deletes no file outside it.
-            Err(error) if !error.is_denial() => return Err(error.into()),
-            _ => {}
+    let rejected = places.rejected.filter(|_| has_rejected);
+    // A catalog may forbid listings. The table leads to the data files, but only the run's name to the rejected ones.
+    for (outside, needs_name) in [(places.data, false), (rejected, true)] {
+        let Some(outside) = outside else { continue };
+        let is_used = match ops::list_below(store, &outside).await {
+            Err(error) if error.is_denial() => needs_name,
+            listed => !listed?.is_empty(),
+        };
+        if is_used {
+            return Ok(true);
         }
     }
     let entries = ops::list_if_any(store, &location.layout.run(run.number)).await?;
