@@ -43,6 +43,13 @@ pub use crate::released::ParquetOptions;
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
 pub const CREATED_BY: &str = "logferry version 8";
 
+/// Returns true if this is the [`CREATED_BY`] of any release.
+#[doc(hidden)]
+#[must_use]
+pub fn is_own_writer(created_by: &str) -> bool {
+    created_by.starts_with("logferry ")
+}
+
 /// The size of pages and dictionaries up to which a row group may be [extended](ParquetEncoder::extend_group).
 const MAX_EXTENDED_BYTES: usize = 4 << 20;
 /// The least size of a row of nulls for that. The footer of fewer columns is small.

@@ -17,6 +17,7 @@ use loader_iceberg::io::FileIo;
 use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::projection::TableProjection;
 use loader_rows::conform::{Matching, conform, position_of};
+use loader_rows::encode::parquet::is_own_writer;
 use roaring::RoaringTreemap;
 
 use super::follower::TableFollower;
@@ -198,7 +199,7 @@ impl TableFile {
             .footer()
             .file_metadata()
             .created_by()
-            .is_some_and(|writer| writer.starts_with("logferry "));
+            .is_some_and(is_own_writer);
         (is_own
             || wanted
                 .iter()
