@@ -130,7 +130,7 @@ fn main() -> io::Result<()> {
         JoinGroupRequest HeartbeatRequest LeaveGroupRequest SyncGroupRequest DescribeGroupsRequest ListGroupsRequest
         SaslHandshakeRequest ApiVersionsRequest CreateTopicsRequest DeleteTopicsRequest DeleteRecordsRequest
         InitProducerIdRequest OffsetForLeaderEpochRequest AddPartitionsToTxnRequest AddOffsetsToTxnRequest EndTxnRequest
-        TxnOffsetCommitRequest DescribeConfigsRequest AlterConfigsRequest
+        TxnOffsetCommitRequest DescribeConfigsRequest AlterConfigsRequest AlterReplicaLogDirsRequest
         DescribeLogDirsRequest SaslAuthenticateRequest CreatePartitionsRequest DeleteGroupsRequest
         ElectLeadersRequest IncrementalAlterConfigsRequest AlterPartitionReassignmentsRequest
         ListPartitionReassignmentsRequest OffsetDeleteRequest DescribeClusterRequest DescribeProducersRequest

@@ -35,7 +35,7 @@
 //! - `producer`, `audit`: batching, partitioning, retries, transactions; audit headers and counts.
 //! - `metadata`, `pool`, `single_flight`, `connection`, `backoff`, `tls`, `sasl`: leaders, connections, retries,
 //!   security.
-//! - `manage`: groups, ACLs, quotas, users and transactions for operators; the lists that ACLs may shorten.
+//! - `manage`: groups, disks, ACLs, quotas, users and transactions for operators; the lists that ACLs may shorten.
 //! - `peer`, `replicas`, `zookeeper`: requests between brokers; reassignments; sessions, and the paper's consumers.
 
 mod aborted;

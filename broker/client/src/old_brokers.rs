@@ -7,7 +7,6 @@ use broker_protocol::ByteString;
 use broker_protocol::error_code::ErrorCode;
 use broker_protocol::ids::TopicName;
 use broker_protocol::messages::alter_configs::{AlterConfigsResource, AlterableConfig};
-use broker_protocol::messages::describe_configs::DescribeConfigsResource;
 use broker_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, CreateTopicsRequest, DescribeConfigsRequest,
     FetchRequest, Message,
@@ -29,9 +28,6 @@ const FETCH_WITH_BATCHES: i16 = 4;
 
 /// The version of `Produce` that came with zstd, in Kafka 2.1.
 pub(crate) const PRODUCE_WITH_ZSTD: i16 = 7;
-
-/// Kafka's resource type for a broker in config requests.
-const BROKER_RESOURCE: i8 = 4;
 
 impl Client {
     /// Checks that a broker of the cluster is at least as new as Apache Kafka 2.0, or is another product. Cancel safe.
@@ -88,21 +84,11 @@ impl Client {
             let brokers = cluster.brokers.iter();
             let controller = brokers.max_by_key(|it| Some(it.node_id) == cluster.controller);
             let broker = only(controller, "list of brokers")?;
-            let request = |_| DescribeConfigsRequest {
-                resources: vec![DescribeConfigsResource {
-                    resource_type: BROKER_RESOURCE,
-                    resource_name: broker.node_id.to_string().into(),
-                    configuration_keys: Some(vec![ByteString::from_static(key)]),
-                }],
-                ..Default::default()
-            };
-            self.call(&broker.address, ConnectionPurpose::Control, &ANY, request)
-                .await
+            self.broker_setting(broker, key).await
         };
         let subject = RequestContext::new(DescribeConfigsRequest::NAME);
-        let response = retry(&self.policy(), subject, describe).await?;
-        let mut configs = response.results.iter().flat_map(|result| &result.configs);
-        let value = configs.find_map(|config| config.value.as_ref()?.parse().ok());
+        let value = retry(&self.policy(), subject, describe).await?;
+        let value = value.and_then(|text| text.parse().ok());
         value.ok_or_else(|| Error::Kafka {
             operation: CreateTopicsRequest::NAME,
             code: refusal,

@@ -87,8 +87,20 @@ impl Client {
     /// # Errors
     /// [`Error::Timeout`](crate::Error::Timeout) if no broker responds before the deadline.
     pub async fn replicas(&self) -> Result<Vec<Replicas>> {
+        self.replicas_in(None).await
+    }
+
+    /// Like [`Self::replicas`], for one topic. A topic that does not exist has none.
+    ///
+    /// # Errors
+    /// The same as [`Self::replicas`].
+    pub async fn replicas_of(&self, topic: &TopicName) -> Result<Vec<Replicas>> {
+        self.replicas_in(Some(std::slice::from_ref(topic))).await
+    }
+
+    async fn replicas_in(&self, topics: Option<&[TopicName]>) -> Result<Vec<Replicas>> {
         let subject = RequestContext::new("Metadata");
-        let ask = || self.on_any(&(4..=i16::MAX), |_| metadata_request(None));
+        let ask = || self.on_any(&(4..=i16::MAX), |_| metadata_request(topics));
         let mut all = Vec::new();
         for topic in retry(&self.policy(), subject, ask).await?.topics {
             if let Some(name) = topic.name.and_then(|name| TopicName::try_from(name).ok()) {

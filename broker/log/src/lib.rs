@@ -22,6 +22,7 @@
 //! - `partition_log`, `append`, `segment`, `index`: one partition on disk.
 //! - `recovery`, `scan`, `repair`, `log_dir`, `checkpoints`: startup checks; replacing a damaged batch; all
 //!   partitions of a directory.
+//! - `log_copy`, `log_dir/moves`: moving a log to another directory.
 //! - `producer_state`, `snapshots`, `transactions`: idempotent producers; open and aborted transactions.
 //! - `retention`, `compaction`, `flush_policy`: deleting and flushing.
 //! - `disk`: all file system access; `disk/faulty.rs` injects faults.
@@ -37,6 +38,7 @@ mod file_pool;
 mod flush_policy;
 mod index;
 mod leader_epochs;
+mod log_copy;
 mod log_dir;
 mod missing_timestamps;
 mod partition_log;
@@ -59,6 +61,7 @@ pub use compaction::{CompactedSegment, Compaction, CompactionLimits, CompactionR
 pub use config::{CompactionConfig, LogConfig, LogDirConfig, Visibility};
 pub use error::{Error, ErrorKind, Rejected, Result};
 pub use leader_epochs::EpochEnd;
+pub use log_copy::LogCopy;
 pub use log_dir::{LogDir, Opened};
 pub use missing_timestamps::lacks_max_timestamp;
 pub use partition_log::{Flush, Flushed, PartitionLog};

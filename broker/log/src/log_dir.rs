@@ -9,9 +9,12 @@
 //!   orders-3/                            00000000000000000000.{log,index,timeindex} …
 //!                                        leader-epoch-checkpoint  partition.metadata
 //!   orders-4.<uuid>-delete/              being removed
+//!   orders-5.<uuid>-future/              being copied from another directory
 //! ```
 //! The directory hands every [`PartitionLog`] to its owner and takes all of them back for a clean shutdown. It does
 //! not schedule anything: the server calls [`LogDir::write_checkpoints`] from time to time.
+
+mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, TryLockError};
@@ -33,7 +36,7 @@ use crate::error::{Error, Result};
 use crate::file_pool::{FilePool, remove_if_there};
 use crate::partition_log::PartitionLog;
 use crate::recovery::{OpenPartition, RecoveryReport};
-use crate::topic_partition::TopicPartition;
+use crate::topic_partition::{DELETE_SUFFIX, FUTURE_SUFFIX, TopicPartition};
 
 /// An opened log directory. Shareable; its lock is released when it is dropped or shut down.
 #[derive(Debug)]
@@ -349,15 +352,10 @@ impl LogDir {
         let disk = &*self.config.disk;
         let (mut doomed, mut failed) = (Vec::new(), Ok(()));
         for id in ids {
-            let dir = self.partition_dir(id);
-            let aside = self.path.join(id.deleted_directory_name(Uuid::new_v4()));
-            if let Err(source) = disk.rename(&dir, &aside) {
-                failed = failed.and(Err(Error::io("rename", &dir, source)));
-                continue;
+            match self.set_aside(id) {
+                Ok(aside) => doomed.push(aside),
+                Err(error) => failed = failed.and(Err(error)),
             }
-            self.checkpoints.forget(id);
-            self.partitions.lock().remove(id);
-            doomed.push(aside);
         }
         if doomed.is_empty() {
             return failed;
@@ -370,6 +368,19 @@ impl LogDir {
             failed = failed.and(removed);
         }
         failed
+    }
+
+    /// Gives a partition's directory a name under which it awaits its removal, and returns that path.
+    fn set_aside(&self, id: &TopicPartition) -> Result<PathBuf> {
+        let dir = self.partition_dir(id);
+        let aside = self
+            .path
+            .join(id.suffixed_directory_name(Uuid::new_v4(), DELETE_SUFFIX));
+        let renamed = self.config.disk.rename(&dir, &aside);
+        renamed.map_err(|source| Error::io("rename", &dir, source))?;
+        self.checkpoints.forget(id);
+        self.partitions.lock().remove(id);
+        Ok(aside)
     }
 
     /// Writes the checkpoints of all partitions. Crash recovery scans only beyond the last written recovery
@@ -570,12 +581,17 @@ fn list_partitions(
         }
         if let Some(id) = TopicPartition::from_directory_name(&entry.name) {
             ids.push(id);
-        } else if TopicPartition::is_deleted_directory_name(&entry.name) {
+        } else if TopicPartition::has_suffix(&entry.name, DELETE_SUFFIX) {
             let doomed = path.join(&entry.name);
             disk.remove_dir_all(&doomed)
                 .map_err(|source| Error::io("remove", &doomed, source))?;
-            deleted.extend(TopicPartition::from_deleted_directory_name(&entry.name));
-        } else if entry.name != "lost+found" {
+            deleted.extend(TopicPartition::from_suffixed_directory_name(
+                &entry.name,
+                DELETE_SUFFIX,
+            ));
+        } else if entry.name != "lost+found"
+            && !TopicPartition::has_suffix(&entry.name, FUTURE_SUFFIX)
+        {
             warnings.push(format!(
                 "{} is not a partition directory; ignoring it",
                 entry.name

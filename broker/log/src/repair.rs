@@ -94,6 +94,7 @@ impl PartitionLog {
         if position + size as u64 > segment.state().size {
             return Ok(false);
         }
+        segment.note_rewrite();
         let written = write_all_vectored(
             &*segment.file()?,
             &mut [IoSlice::new(intact.bytes())],

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker_common::sync::Mutex;
 use broker_protocol::record::BatchHeader;
@@ -57,6 +57,8 @@ pub(crate) struct Segment {
     removed: AtomicBool,
     /// True if the indexes may hold entries that have not been synced.
     indexes_unsynced: AtomicBool,
+    /// Counts the changes of its records other than appends.
+    rewrites: AtomicU64,
 }
 
 /// The owner's state for a segment.
@@ -172,6 +174,7 @@ impl Segment {
             survey: Mutex::default(),
             removed: AtomicBool::new(false),
             indexes_unsynced: AtomicBool::new(false),
+            rewrites: AtomicU64::new(0),
         }
     }
 
@@ -376,6 +379,15 @@ impl Segment {
     /// Records that another segment has taken over this segment's file names.
     pub(crate) fn retire(&self) {
         self.removed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn rewrites(&self) -> u64 {
+        self.rewrites.load(Ordering::Acquire)
+    }
+
+    /// Records that written bytes are about to change, so that no copy of them stays valid.
+    pub(crate) fn note_rewrite(&self) {
+        self.rewrites.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Returns true if a crash could lose index entries.
@@ -632,6 +644,7 @@ impl Segment {
     /// indexes.
     pub(crate) fn truncate(&self, size: u64, end_offset: i64) -> Result<()> {
         let file = self.file()?;
+        self.note_rewrite();
         file.truncate(size)
             .map_err(|source| self.io("truncate", source))?;
         file.sync().map_err(|source| self.io("sync", source))?;

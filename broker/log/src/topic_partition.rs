@@ -16,7 +16,10 @@ pub struct TopicPartition {
 
 /// Longest file name on the usual file systems, in bytes.
 const MAX_NAME_BYTES: usize = 255;
-const DELETE_SUFFIX: &str = "-delete";
+/// Ends the name of a directory that is being removed.
+pub(crate) const DELETE_SUFFIX: &str = "-delete";
+/// Ends the name of the incomplete copy of a log that is moving.
+pub(crate) const FUTURE_SUFFIX: &str = "-future";
 
 impl TopicPartition {
     /// Names a partition.
@@ -46,24 +49,24 @@ impl TopicPartition {
         })
     }
 
-    /// The name a directory gets before it is removed, as Kafka builds it: `<topic>-<partition>.<32 hex
-    /// digits>-delete`, the topic cut so that the whole fits a file name.
-    pub(crate) fn deleted_directory_name(&self, unique: Uuid) -> String {
-        let suffix = format!("-{}.{}{DELETE_SUFFIX}", self.partition, unique.simple());
+    /// The name of a temporary directory, as Kafka builds it: `<topic>-<partition>.<32 hex digits><suffix>`, the topic
+    /// cut so that the whole fits a file name.
+    pub(crate) fn suffixed_directory_name(&self, unique: Uuid, suffix: &str) -> String {
+        let end = format!("-{}.{}{suffix}", self.partition, unique.simple());
         let mut name = self.topic.as_str().to_owned();
-        name.truncate(MAX_NAME_BYTES - suffix.len());
-        name + &suffix
+        name.truncate(MAX_NAME_BYTES - end.len());
+        name + &end
     }
 
-    /// The partition whose directory was being removed under this name; `None` where the name may have been cut.
-    pub(crate) fn from_deleted_directory_name(name: &str) -> Option<Self> {
-        let (id, _) = name.strip_suffix(DELETE_SUFFIX)?.rsplit_once('.')?;
+    /// The partition of a temporary directory; `None` where the name may have been cut.
+    pub(crate) fn from_suffixed_directory_name(name: &str, suffix: &str) -> Option<Self> {
+        let (id, _) = name.strip_suffix(suffix)?.rsplit_once('.')?;
         Self::from_directory_name(id).filter(|_| name.len() < MAX_NAME_BYTES)
     }
 
-    /// True for the name of a directory that was being removed.
-    pub(crate) fn is_deleted_directory_name(name: &str) -> bool {
-        name.strip_suffix(DELETE_SUFFIX)
+    /// True for the name of a temporary directory with this suffix.
+    pub(crate) fn has_suffix(name: &str, suffix: &str) -> bool {
+        name.strip_suffix(suffix)
             .and_then(|rest| rest.rsplit_once('.'))
             .is_some_and(|(_, unique)| {
                 unique.len() == 32 && unique.bytes().all(|byte| byte.is_ascii_hexdigit())
@@ -106,19 +109,23 @@ mod tests {
     #[test]
     fn deleted_name_is_known_again_and_never_a_partition() {
         let long = TopicPartition::new(TopicName::new("x".repeat(249)).unwrap(), i32::MAX);
-        let name = long.deleted_directory_name(Uuid::from_u128(7));
+        let name = long.suffixed_directory_name(Uuid::from_u128(7), DELETE_SUFFIX);
         assert_eq!(name.len(), MAX_NAME_BYTES);
-        assert!(TopicPartition::is_deleted_directory_name(&name));
+        assert!(TopicPartition::has_suffix(&name, DELETE_SUFFIX));
         assert_eq!(parsed(&name), None);
-        assert_eq!(TopicPartition::from_deleted_directory_name(&name), None);
-        let short = TopicPartition::new(TopicName::new("my.topic-1").unwrap(), 4);
-        let name = short.deleted_directory_name(Uuid::from_u128(7));
         assert_eq!(
-            TopicPartition::from_deleted_directory_name(&name),
+            TopicPartition::from_suffixed_directory_name(&name, DELETE_SUFFIX),
+            None
+        );
+        let short = TopicPartition::new(TopicName::new("my.topic-1").unwrap(), 4);
+        let name = short.suffixed_directory_name(Uuid::from_u128(7), DELETE_SUFFIX);
+        assert_eq!(
+            TopicPartition::from_suffixed_directory_name(&name, DELETE_SUFFIX),
             Some(short)
         );
-        assert!(!TopicPartition::is_deleted_directory_name(
-            "my.topic-delete"
+        assert!(!TopicPartition::has_suffix(
+            "my.topic-delete",
+            DELETE_SUFFIX
         ));
     }
 }

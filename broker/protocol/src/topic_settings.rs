@@ -46,7 +46,7 @@ pub const MIRROR_LAST_EPOCH: &str = "logferry.mirror.last.epoch";
 
 /// The topic from which a renamed copy descends, as `CLUSTER_ID/TOPIC`. It outlasts a promotion.
 pub const MIRROR_ORIGIN: &str = "logferry.mirror.origin";
-/// The bytes per second at which a reassignment copies the topic from one broker to another.
+/// The bytes per second at which a reassignment copies the topic from one broker or disk to another.
 pub const CATCH_UP_RATE: &str = "logferry.catch.up.rate";
 
 /// The end offset of each partition of a restored topic, separated by commas. Lower offsets may lack records.
@@ -57,3 +57,6 @@ pub const RESTORED_FIRST_RUN: &str = "logferry.restored.first.run";
 
 /// The start of the value of [`MIRROR`] while a topic is being restored.
 pub const RESTORE_SOURCE_PREFIX: &str = "dataset:";
+
+/// The broker setting, not a topic's, that reports `min_free_bytes`.
+pub const MIN_FREE_BYTES: &str = "logferry.min.free.bytes";

@@ -1,4 +1,4 @@
-//! Background tasks: housekeeping and compaction on every broker, and `membership` in a cluster.
+//! Background tasks: housekeeping, compaction and `disks` on every broker, and `membership` in a cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,6 +9,7 @@ use tracing::{debug, warn};
 use crate::{replica::partition::Partition, shared::Shared};
 
 pub(crate) mod compaction;
+pub(crate) mod disks;
 pub(crate) mod housekeeping;
 pub(crate) mod membership;
 

@@ -11,7 +11,7 @@
 //! - [`Broker`] opens a data directory and serves it. `join` adds the directory to a cluster.
 //! - `wire`: listeners, connections, and the handlers with their supported versions.
 //! - `admin`: health, metrics and the audit page over HTTP.
-//! - `background`: housekeeping, compaction, and a cluster member's tasks.
+//! - `background`: housekeeping, compaction, moves between disks, and a cluster member's tasks.
 //! - `shared`: all parts of the open broker, for the layers above.
 //! - `mirrored`: mirrored topics, and the interface that mirrors write through.
 //! - `coordinator`: consumer groups, their offsets, and transactions.
@@ -20,7 +20,7 @@
 //! - `replica`: the logs on this machine.
 //! - `metrics`, [`BrokerConfig`], [`Error`], and small helpers.
 //!
-//! Lock order: a group or a transactional id, the topic change lock, a partition's flush lock, its log, its role, its
+//! Lock order: a group or a transactional id, the topic change lock or the queue of moves, a partition's flush lock, its log, its role, its
 //! waiter list, the topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a
 //! log, a leader epoch, and a high watermark at either the log end or the flushed offset.
 //!

@@ -389,6 +389,7 @@ fn append(
         .append_replicated(batches, to.right, expected_end, now);
     let log_end = appended.map_err(|error| failed(&to.partition, &error))?;
     mirrors.metrics.mirrors.copied_bytes.inc_by(bytes as u64);
+    mirrors.note_write(to.partition.id(), bytes, || "a mirror".to_owned());
     Ok(log_end)
 }
 

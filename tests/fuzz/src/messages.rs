@@ -76,6 +76,7 @@ pub fn run(input: &[u8]) {
         DeleteAcls = DeleteAclsRequest, DeleteAclsResponse;
         DescribeConfigs = DescribeConfigsRequest, DescribeConfigsResponse;
         AlterConfigs = AlterConfigsRequest, AlterConfigsResponse;
+        AlterReplicaLogDirs = AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse;
         DescribeLogDirs = DescribeLogDirsRequest, DescribeLogDirsResponse;
         SaslAuthenticate = SaslAuthenticateRequest, SaslAuthenticateResponse;
         CreatePartitions = CreatePartitionsRequest, CreatePartitionsResponse;

@@ -10,6 +10,8 @@ use crate::{Client, Result};
 /// A candidate in an election. Dropping it withdraws it in the background.
 #[derive(Debug)]
 pub struct Candidate {
+    client: Client,
+    group: String,
     membership: Membership,
     generation: Option<Generation>,
 }
@@ -21,6 +23,8 @@ impl Candidate {
         let mut config = ConsumerConfig::new(group, []);
         config.rebalance_timeout = config.session_timeout;
         Self {
+            client: client.clone(),
+            group: group.to_owned(),
             membership: Membership::start(client, &config),
             generation: None,
         }
@@ -40,6 +44,11 @@ impl Candidate {
             .generation
             .insert(self.membership.next().await?)
             .is_leader)
+    }
+
+    /// Begins to join the group again, as a new member, after an error has withdrawn the candidate.
+    pub fn rejoin(&mut self) {
+        *self = Self::join(&self.client, &self.group);
     }
 
     /// Leaves the group, which elects a successor at once.

@@ -1,9 +1,10 @@
-//! An operator's requests about groups, ACLs, quotas, SCRAM users and transactions. They use only Kafka's APIs.
+//! An operator's requests about groups, disks, ACLs, quotas, SCRAM users and transactions. They use only Kafka's APIs.
 //!
 //! All calls are cancel safe, but a cancelled or failed change may have happened. Brokers leave out of their lists
 //! whatever the user may not describe; [`Client::missing_right`] tells whether a list can be trusted to be complete.
 
 mod acls;
+mod disks;
 mod groups;
 mod quotas;
 mod transactions;
@@ -17,6 +18,7 @@ use broker_protocol::messages::Request;
 use futures::future::join_all;
 
 pub use self::acls::{Acl, Operation, PatternType, Permission, ResourceType};
+pub use self::disks::{DataDirectory, StoredLog};
 pub use self::groups::{GroupDescription, GroupMember, ListedGroup};
 pub use self::quotas::{Quota, QuotaEntity};
 pub use self::transactions::{ListedTransaction, OpenTransaction, TransactionDescription};

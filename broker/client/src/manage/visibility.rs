@@ -114,14 +114,36 @@ impl Client {
             .or(unread))
     }
 
-    /// Logs a warning for each name or pattern, with `*` and `?`, that covers names which this user may not describe.
-    /// It asks about one name for each, and so does not notice the denial of another single name.
+    /// Logs a warning for each of the [hidden patterns](Self::hidden_patterns).
     ///
     /// # Errors
     /// No broker answers until the deadline.
     pub async fn warn_of_hidden(&self, listing: Listing, patterns: &[String]) -> Result<()> {
+        let noun = listing.noun();
+        for pattern in self.hidden_patterns(listing, patterns).await? {
+            // Servers hide this crate's other warnings by default.
+            warn!(
+                target: "acls",
+                "ACLs may hide {noun}s that match `{pattern}`, and those are left out; have an administrator \
+                 grant this user Describe on all such {noun}s, or name only the permitted ones"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns each name or pattern, with `*` and `?`, that covers names which this user may not describe. It asks about
+    /// one name for each, and so does not notice the denial of another single name.
+    ///
+    /// # Errors
+    /// No broker answers until the deadline.
+    pub async fn hidden_patterns<'a>(
+        &self,
+        listing: Listing,
+        patterns: &'a [String],
+    ) -> Result<Vec<&'a str>> {
+        let mut hidden = Vec::new();
         if listing == Listing::Groups && self.missing_right(listing).await?.is_none() {
-            return Ok(());
+            return Ok(hidden);
         }
         // A request for a named topic fails by itself.
         for pattern in patterns
@@ -130,16 +152,10 @@ impl Client {
         {
             let sample = pattern.replacen('*', UNNAMED, 1).replace(['*', '?'], "-");
             if self.first_denied(listing, &[sample]).await?.is_some() {
-                let noun = listing.noun();
-                // Servers hide this crate's other warnings by default.
-                warn!(
-                    target: "acls",
-                    "ACLs may hide {noun}s that match `{pattern}`, and those are left out; have an administrator \
-                     grant this user Describe on all such {noun}s, or name only the permitted ones"
-                );
+                hidden.push(pattern.as_str());
             }
         }
-        Ok(())
+        Ok(hidden)
     }
 
     async fn first_denied(&self, listing: Listing, names: &[String]) -> Result<Option<String>> {

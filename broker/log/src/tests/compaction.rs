@@ -14,9 +14,9 @@ const NOW_MS: i64 = 1_700_000_000_000;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Offset, key and value of a record.
-type Entry = (i64, Vec<u8>, Option<Vec<u8>>);
+pub(super) type Entry = (i64, Vec<u8>, Option<Vec<u8>>);
 
-fn compacted() -> LogConfig {
+pub(super) fn compacted() -> LogConfig {
     LogConfig {
         segment_bytes: 4_000,
         index_interval_bytes: 300,
@@ -40,14 +40,14 @@ fn build(mut builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> RecordB
     RecordBatch::parse(builder.build().unwrap()).unwrap()
 }
 
-fn append(log: &mut PartitionLog, records: &[(&str, Option<&str>)]) -> i64 {
+pub(super) fn append(log: &mut PartitionLog, records: &[(&str, Option<&str>)]) -> i64 {
     let batch = keyed(Compression::None, records);
     let appended = log.append_one(&batch, 0, NOW_MS).unwrap();
     log.advance_high_watermark();
     appended.base_offset
 }
 
-fn roll(log: &mut PartitionLog) {
+pub(super) fn roll(log: &mut PartitionLog) {
     if log.active().unwrap().state().size > 0 {
         log.roll(&[]).unwrap();
         log.publish();
@@ -72,14 +72,14 @@ fn compact_at(
     log.finish_compaction(&compaction).map(Some)
 }
 
-fn compact(log: &mut PartitionLog) -> CompactionReport {
+pub(super) fn compact(log: &mut PartitionLog) -> CompactionReport {
     log.flush().unwrap();
     compact_at(log, NOW_MS, LIMITS)
         .unwrap()
         .expect("something to compact")
 }
 
-fn entries(log: &PartitionLog) -> Vec<Entry> {
+pub(super) fn entries(log: &PartitionLog) -> Vec<Entry> {
     let mut entries = Vec::new();
     for (_, bytes) in read_all(&log.reader(), log.log_start_offset()).unwrap() {
         let batch = RecordBatch::parse(bytes).unwrap();

@@ -8,6 +8,7 @@ mod full_disk;
 mod log;
 mod lost;
 mod model;
+mod moves;
 mod recovery;
 mod replicate;
 mod retention;

@@ -173,6 +173,8 @@ apis! {
     DeleteAcls = delete_acls, DeleteAclsRequest => DeleteAclsResponse;
     DescribeConfigs = describe_configs, DescribeConfigsRequest => DescribeConfigsResponse;
     AlterConfigs = alter_configs, AlterConfigsRequest => AlterConfigsResponse;
+    AlterReplicaLogDirs = alter_replica_log_dirs,
+        AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
     DescribeLogDirs = describe_log_dirs, DescribeLogDirsRequest => DescribeLogDirsResponse;
     SaslAuthenticate = sasl_authenticate, SaslAuthenticateRequest => SaslAuthenticateResponse;
     CreatePartitions = create_partitions, CreatePartitionsRequest => CreatePartitionsResponse;

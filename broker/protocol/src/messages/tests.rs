@@ -97,6 +97,7 @@ for_each_message! {
     DeleteAclsRequest DeleteAclsResponse
     DescribeConfigsRequest DescribeConfigsResponse
     AlterConfigsRequest AlterConfigsResponse
+    AlterReplicaLogDirsRequest AlterReplicaLogDirsResponse
     DescribeLogDirsRequest DescribeLogDirsResponse
     SaslAuthenticateRequest SaslAuthenticateResponse
     CreatePartitionsRequest CreatePartitionsResponse

@@ -4,6 +4,7 @@ use broker_replication::State;
 
 use super::{lag, mirrors};
 use crate::{
+    background::disks,
     cluster::{member::Member, topics::Topic},
     descriptors,
     metrics::ClusterMetrics,
@@ -13,6 +14,9 @@ use crate::{
 
 /// The most pairs of group and topic that get series, because clients choose how many there are.
 const MAX_LAG_SERIES: usize = 2000;
+
+/// The most topics, and the most writers, that get series for each data directory.
+const MAX_DIRECTORY_SERIES: usize = 10;
 
 /// Sums over all partitions.
 #[derive(Debug, Default)]
@@ -56,15 +60,7 @@ pub(super) fn observe(shared: &Shared) {
     state.log_segments.set(signed(sum.segments));
     state.log_bytes.set(signed(sum.bytes));
     state.unflushed_bytes.set(signed(sum.unflushed_bytes));
-    if let Some(free) = shared
-        .topics
-        .dirs()
-        .iter()
-        .filter_map(|dir| dir.logs.free_bytes().ok())
-        .min()
-    {
-        state.free_bytes.set(signed(free));
-    }
+    observe_directories(shared);
     if let Some(end_s) = shared.security.certificate_end_s() {
         let end = state.certificate_end.with_label_values::<&str>(&[]);
         end.set(end_s);
@@ -97,6 +93,34 @@ impl PartitionTotals {
         self.bytes += partition.reader().size_in_bytes();
         self.unflushed_bytes += unflushed_bytes;
         true
+    }
+}
+
+fn observe_directories(shared: &Shared) {
+    let state = &shared.metrics.state;
+    state.directory_topic_bytes.reset();
+    state.directory_writes.reset();
+
+    let mut free_bytes = Vec::new();
+    for dir in shared.topics.dirs().iter() {
+        if let Ok(free) = dir.logs.free_bytes() {
+            let gauge = state.directory_free_bytes.with_label_values(&[dir.name()]);
+            gauge.set(signed(free));
+            free_bytes.push(free);
+        }
+        for (topic, bytes) in disks::largest_topics(shared, dir, MAX_DIRECTORY_SERIES) {
+            let labels = [dir.name(), topic.as_str()];
+            let gauge = state.directory_topic_bytes.with_label_values(&labels);
+            gauge.set(signed(bytes));
+        }
+        for share in dir.writes.largest(MAX_DIRECTORY_SERIES) {
+            let labels = [dir.name(), share.topic.as_str(), &share.writer];
+            let gauge = state.directory_writes.with_label_values(&labels);
+            gauge.set(signed(share.percent));
+        }
+    }
+    if let Some(least) = free_bytes.into_iter().min() {
+        state.free_bytes.set(signed(least));
     }
 }
 

@@ -61,6 +61,7 @@ impl PeerFigures {
             let led = topic
                 .partitions
                 .iter()
+                .filter(|log| !log.is_future_key)
                 .filter(|log| shared.other_leader(&topic.name, log.partition_index) == Some(id));
             *figures.bytes.entry(topic.name.to_string()).or_default() += led
                 .map(|log| log.partition_size.unsigned_abs())

@@ -7,7 +7,8 @@
 //! | logs scanned for batches without a max timestamp | every minute, each part of a log once |
 //! | old segments deleted | `retention_check_interval` |
 //! | partitions compacted, see `compaction` | `compaction_interval` |
-//! | check that some partition is still online | every second |
+//! | check that some partition is still online, and that no disk is full | every second |
+//! | logs moved to another disk, see `disks` | on request |
 //! | logs flushed | checked at least every second, due by `flush_interval` and `flush.ms` |
 //!
 //! No task overlaps itself, and missed ticks are skipped. Failures are logged and retried in the next round.
@@ -19,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::warn;
 
-use super::{compaction, flush};
+use super::{compaction, disks, flush};
 use crate::{
     background::pause_unless,
     coordinator::transactions,
@@ -31,7 +32,7 @@ use crate::{
 
 /// Interval between rounds of segment rolls, expiry and checkpoints.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between checks for a failed disk.
+/// Interval between checks for a failed or full disk.
 const DISK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks for transactions that have timed out.
 const TIMEOUT_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,6 +55,12 @@ pub(crate) fn spawn(shared: &Arc<Shared>, tasks: &TaskTracker, stop: &Cancellati
     );
     tasks.spawn(flushes(Arc::clone(shared), stop.clone()));
     tasks.spawn(compaction::run(Arc::clone(shared), stop.clone()));
+    tasks.spawn(disks::move_logs(Arc::clone(shared), stop.clone()));
+    // A member checks its disks in `membership`, which also announces the result.
+    if shared.member.is_none() {
+        let check = |shared: &Shared, _: &CancellationToken| disks::check_space(shared);
+        tasks.spawn(every(shared, stop, DISK_INTERVAL, check));
+    }
 }
 
 /// Waits until disk failures have taken every partition offline and returns their count, or `None` if the

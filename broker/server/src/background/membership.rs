@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 use uuid::Uuid;
 
+use super::disks;
 use crate::{
     cluster::{
         controller,
@@ -123,22 +124,17 @@ async fn reconcile(shared: &Arc<Shared>, member: &Arc<Member>, me: Life) -> Erro
 async fn watch_disk(shared: &Arc<Shared>, member: &Member) {
     loop {
         let broker = Arc::clone(shared);
-        let measure = move || {
-            broker
-                .topics
-                .dirs()
-                .iter()
-                .map(|dir| dir.logs.free_bytes())
-                .collect::<Result<Vec<_>, _>>()
-        };
-        if let Ok(Ok(free)) = shared.pool.run(measure).await {
+        if shared
+            .pool
+            .run(move || disks::check_space(&broker))
+            .await
+            .is_ok()
+        {
+            let dirs = shared.topics.dirs().iter();
+            let full = Vec::from_iter(dirs.filter_map(|dir| dir.fault()));
             member.announce(|faults| {
-                faults.full_disk = shared
-                    .topics
-                    .dirs()
-                    .iter()
-                    .zip(free)
-                    .any(|(dir, free)| dir.space.is_full(free, faults.full_disk));
+                faults.full_disk = !full.is_empty();
+                faults.full_directories = full;
             });
         }
         sleep(INTERVAL).await;

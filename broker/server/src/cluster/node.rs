@@ -75,6 +75,17 @@ impl Node {
         self.topics.dirs().of(id).take_space(bytes, now)
     }
 
+    /// Counts an append towards the writers of its disk. `writer` is called only now and then.
+    pub(crate) fn note_write(
+        &self,
+        id: &TopicPartition,
+        bytes: usize,
+        writer: impl FnOnce() -> String,
+    ) {
+        let dir = self.topics.dirs().of(id);
+        dir.writes.add(&id.topic, bytes, writer);
+    }
+
     /// Returns the leader of a partition, if that is another broker.
     pub(crate) fn other_leader(&self, topic: &str, index: i32) -> Option<BrokerId> {
         let me = self.member.as_ref()?.id();

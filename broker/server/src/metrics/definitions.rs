@@ -55,6 +55,12 @@ metric_set! {
             "Bytes of segments that are not fully flushed: an upper bound on the loss in a machine crash";
         free_bytes: IntGauge = "broker_disk_free_bytes",
             "Free bytes on the disk that holds the logs";
+        directory_free_bytes: IntGaugeVec = "broker_directory_free_bytes" ["directory"],
+            "Free bytes on the disk of a data directory";
+        directory_topic_bytes: IntGaugeVec = "broker_directory_topic_bytes" ["directory", "topic"],
+            "Bytes of segments, for the ten largest topics of a data directory";
+        directory_writes: IntGaugeVec = "broker_directory_recent_writes_percent" ["directory", "topic", "writer"],
+            "Estimated share of the last few GiB that were appended to a data directory, for its ten largest writers";
         topics: IntGauge = "broker_topics",
             "Topics";
         online: IntGauge = "broker_partitions" {"state" = "online"},

@@ -2,15 +2,23 @@
 //! broker's metadata.
 
 mod mounts;
+mod moves;
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker_log::{LogConfig, LogDir, LogDirConfig, PartitionLog, RecoveryReport, TopicPartition};
+use broker_common::sync::Mutex;
+use broker_log::{
+    LogConfig, LogDir, LogDirConfig, Opened, PartitionLog, RecoveryReport, TopicPartition,
+};
 use broker_protocol::TopicId;
+use tokio::sync::Notify;
 
-use self::mounts::MountedDisks;
+use self::mounts::{MountedDisks, name_of};
+pub(crate) use self::moves::MoveQueue;
+use super::recent_writes::RecentWrites;
 use super::space::{DiskFull, DiskSpace};
 use crate::config::BrokerConfig;
 use crate::error::{DataDirError, Error};
@@ -23,13 +31,17 @@ pub(crate) const PROPERTIES: &str = "meta.properties";
 pub(crate) struct DataDir {
     pub(crate) logs: LogDir,
     pub(crate) space: DiskSpace,
+    pub(crate) writes: RecentWrites,
+    fault: Mutex<Option<String>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct DataDirs {
-    first: DataDir,
-    extra: Vec<DataDir>,
-    min_free_bytes: u64,
+    first: Arc<DataDir>,
+    extra: Vec<Arc<DataDir>>,
+    /// Held for each step of a move, and locked before any partition.
+    moves: Arc<tokio::sync::Mutex<MoveQueue>>,
+    pub(crate) move_requested: Notify,
 }
 
 /// The sum of [`broker_log::Opened`] over all directories.
@@ -46,31 +58,62 @@ pub(crate) struct OpenedDirs {
 }
 
 impl DataDir {
+    fn new(logs: LogDir, min_free_bytes: u64) -> Arc<Self> {
+        Arc::new(Self {
+            space: DiskSpace::new(name_of(logs.path()).into(), min_free_bytes),
+            logs,
+            writes: RecentWrites::default(),
+            fault: Mutex::default(),
+        })
+    }
+
+    /// The absolute path, by which operators and clients know it.
+    pub(crate) fn name(&self) -> &str {
+        self.space.directory()
+    }
+
     /// Reserves space for an append. `now` is monotonic time.
     pub(crate) fn take_space(&self, bytes: usize, now: Duration) -> Result<(), DiskFull> {
         self.space.take(bytes, now, || self.logs.free_bytes().ok())
+    }
+
+    /// Measures the free bytes above `min_free_bytes`.
+    fn room(&self) -> broker_log::Result<u64> {
+        Ok(self.logs.free_bytes()?.saturating_sub(self.space.floor()))
+    }
+
+    /// Returns the description of its disk from when that became full, for as long as it is.
+    pub(crate) fn fault(&self) -> Option<String> {
+        self.fault.lock().clone()
+    }
+
+    pub(crate) fn set_fault(&self, fault: Option<String>) {
+        *self.fault.lock() = fault;
     }
 }
 
 impl OpenedDirs {
     /// Locks the directories and recovers their logs. Blocks on the disks.
     pub(crate) fn open(config: &BrokerConfig, mut settings: LogDirConfig) -> Result<Self, Error> {
-        let (disks, min_free_bytes) =
-            (MountedDisks::check(config)?, config.min_free_bytes.as_u64());
+        let disks = MountedDisks::check(config)?;
+        let min_free_bytes = config.min_free_bytes.as_u64();
         settings.max_open_files = settings.max_open_files.div_ceil(config.data_dirs().count());
         let open = |path: &Path| {
             LogDir::open(path, settings.clone()).map_err(|source| Error::logs(path, source))
         };
-        let guarded = |logs| DataDir {
-            logs,
-            space: DiskSpace::new(min_free_bytes),
-        };
-        let first = open(&config.data_dir)?;
+        let mut directories: Vec<_> = config.data_dirs().map(open).collect::<Result<_, _>>()?;
+        if directories.len() > 1 {
+            Opened::finish_moves(&mut directories)
+                .map_err(|source| Error::logs(&config.data_dir, source))?;
+        }
+
+        let first = directories.remove(0);
         let mut all = Self {
             dirs: DataDirs {
-                first: guarded(first.dir),
+                first: DataDir::new(first.dir, min_free_bytes),
                 extra: Vec::new(),
-                min_free_bytes,
+                moves: Arc::default(),
+                move_requested: Notify::new(),
             },
             partitions: first.partitions,
             failed: first.failed,
@@ -79,14 +122,13 @@ impl OpenedDirs {
             warnings: first.warnings,
             had_several: disks.are_known(),
         };
-        for path in &config.extra_data_dirs {
-            let opened = open(path)?;
+        for opened in directories {
             let ids = opened.partitions.iter().map(|(log, _)| log.id());
             for id in ids.chain(opened.failed.iter().map(|(id, _)| id)) {
                 if let Some(other) = all.dirs.iter().find(|dir| dir.logs.holds(id)) {
                     return Err(DataDirError::DuplicateLog {
                         partition: id.clone(),
-                        paths: [other.logs.path().to_owned(), path.clone()],
+                        paths: [other.logs.path().to_owned(), opened.dir.path().to_owned()],
                     }
                     .into());
                 }
@@ -96,22 +138,42 @@ impl OpenedDirs {
             all.partitions.extend(opened.partitions);
             all.failed.extend(opened.failed);
             all.warnings.extend(opened.warnings);
-            all.dirs.extra.push(guarded(opened.dir));
+            all.dirs
+                .extra
+                .push(DataDir::new(opened.dir, min_free_bytes));
         }
         all.warnings
             .extend(disks.record(all.dirs.iter().map(|dir| &dir.logs))?);
+        all.dirs.resume_moves()?;
         Ok(all)
     }
 }
 
 impl DataDirs {
     /// The directory with the metadata.
-    pub(crate) const fn first(&self) -> &LogDir {
+    pub(crate) fn first(&self) -> &LogDir {
         &self.first.logs
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &DataDir> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<DataDir>> {
         std::iter::once(&self.first).chain(&self.extra)
+    }
+
+    /// Returns the directory with this absolute path.
+    pub(crate) fn named(&self, path: &str) -> Option<&Arc<DataDir>> {
+        self.iter()
+            .find(|dir| Path::new(dir.name()) == Path::new(path))
+    }
+
+    /// Queues the moves that the last process has left.
+    fn resume_moves(&mut self) -> Result<(), Error> {
+        let mut queue = MoveQueue::default();
+        for dir in self.iter() {
+            let resumed = queue.resume(dir);
+            resumed.map_err(|source| Error::logs(dir.logs.path(), source))?;
+        }
+        self.moves = Arc::new(queue.into());
+        Ok(())
     }
 
     /// Returns the directory of a partition, or else the first.
@@ -130,13 +192,10 @@ impl DataDirs {
         topic_id: Option<TopicId>,
         config: &LogConfig,
     ) -> broker_log::Result<Vec<PartitionLog>> {
-        let room = |dir: &DataDir| {
-            dir.logs
-                .free_bytes()
-                .unwrap_or(0)
-                .saturating_sub(self.min_free_bytes)
-        };
-        let mut shares = Vec::from_iter(self.iter().map(|dir| (&dir.logs, room(dir), Vec::new())));
+        let mut shares = Vec::from_iter(
+            self.iter()
+                .map(|dir| (&dir.logs, dir.room().unwrap_or(0), Vec::new())),
+        );
         for id in ids {
             // A directory that has the name already refuses it.
             let best = shares.iter_mut().max_by_key(|(dir, room, new)| {
@@ -184,7 +243,7 @@ impl DataDirs {
         work: fn(&LogDir, Vec<PartitionLog>) -> broker_log::Result<()>,
     ) -> broker_log::Result<()> {
         let mut outcome = Ok(());
-        for DataDir { logs: dir, .. } in self.iter() {
+        for dir in self.iter().map(|dir| &dir.logs) {
             let done = work(
                 dir,
                 logs.extract_if(.., |log| log.dir().parent() == Some(dir.path()))

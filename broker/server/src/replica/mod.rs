@@ -4,4 +4,5 @@ pub(crate) mod damage;
 pub(crate) mod data_dirs;
 pub(crate) mod high_watermarks;
 pub(crate) mod partition;
+pub(crate) mod recent_writes;
 pub(crate) mod space;

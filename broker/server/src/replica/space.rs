@@ -1,7 +1,10 @@
 //! Reserves free disk space, so that a full disk refuses appends while everything else keeps working.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicI64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -17,12 +20,13 @@ const FULL_BELOW_BYTES: u64 = 2 << 20;
 const HYSTERESIS_BYTES: u64 = 6 << 20;
 
 /// Appends would leave less than the floor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "only {free} bytes are free on the log disk, and min_free_bytes reserves {floor}; delete topics or records, \
+    "only {free} bytes are free on the disk of {directory}, and min_free_bytes reserves {floor}; delete topics or records, \
      or free up space"
 )]
 pub(crate) struct DiskFull {
+    directory: Arc<str>,
     /// Free when last measured.
     free: u64,
     /// To be kept free.
@@ -32,6 +36,7 @@ pub(crate) struct DiskFull {
 /// A byte allowance, renewed by measuring the free space.
 #[derive(Debug)]
 pub(crate) struct DiskSpace {
+    directory: Arc<str>,
     floor: u64,
     left: AtomicI64,
     /// The monotonic time of the last measurement.
@@ -43,14 +48,23 @@ pub(crate) struct DiskSpace {
 
 impl DiskSpace {
     /// Keeps `floor` bytes free; 0 disables the check.
-    pub(crate) fn new(floor: u64) -> Self {
+    pub(crate) fn new(directory: Arc<str>, floor: u64) -> Self {
         Self {
+            directory,
             floor,
             left: AtomicI64::new(0),
             measured: Mutex::new(None),
             refuses: AtomicBool::new(false),
             largest_refused: AtomicI64::new(0),
         }
+    }
+
+    pub(crate) fn directory(&self) -> &str {
+        &self.directory
+    }
+
+    pub(crate) const fn floor(&self) -> u64 {
+        self.floor
     }
 
     /// Takes `bytes` out of the allowance at `now`, by the monotonic timer. `measure` gives the free bytes,
@@ -82,11 +96,15 @@ impl DiskSpace {
         let floor = self.floor;
         let taken = if above < bytes || free < floor {
             self.largest_refused.fetch_max(bytes, Ordering::AcqRel);
-            Err(DiskFull { free, floor })
+            Err(DiskFull {
+                directory: Arc::clone(&self.directory),
+                free,
+                floor,
+            })
         } else {
             Ok(())
         };
-        self.log_change(taken);
+        self.log_change(&taken);
         taken
     }
 
@@ -98,11 +116,14 @@ impl DiskSpace {
     }
 
     /// Logs when appends start and stop being refused.
-    fn log_change(&self, taken: Result<(), DiskFull>) {
+    fn log_change(&self, taken: &Result<(), DiskFull>) {
         let refused = self.refuses.swap(taken.is_err(), Ordering::AcqRel);
         match taken {
             Err(full) if !refused => warn!(%full, "disk space is low: refusing records"),
-            Ok(()) if refused => info!("disk space is available again: accepting records"),
+            Ok(()) if refused => info!(
+                directory = self.directory(),
+                "disk space is available again: accepting records"
+            ),
             Ok(()) | Err(_) => {}
         }
     }
@@ -116,13 +137,14 @@ mod tests {
 
     #[test]
     fn appends_are_refused_below_the_floor_and_taken_again_above_it() {
-        let space = DiskSpace::new(100);
+        let space = DiskSpace::new("/logs".into(), 100);
         assert_eq!(space.take(10, NOW, || Some(120)), Ok(()));
         // Within the allowance, the disk is not measured again.
         assert_eq!(space.take(10, NOW, || unreachable!("asked again")), Ok(()));
         assert_eq!(
             space.take(1, NOW, || Some(100)),
             Err(DiskFull {
+                directory: "/logs".into(),
                 free: 100,
                 floor: 100
             })
@@ -130,6 +152,7 @@ mod tests {
         assert_eq!(
             space.take(1, NOW, || Some(99)),
             Err(DiskFull {
+                directory: "/logs".into(),
                 free: 99,
                 floor: 100
             })
@@ -139,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_disk_below_the_floor_is_reported_before_the_first_append() {
-        let space = DiskSpace::new(100);
+        let space = DiskSpace::new("/logs".into(), 100);
         assert!(space.take(0, NOW, || Some(99)).is_err());
         assert!(space.refuses.load(Ordering::Acquire));
         assert_eq!(space.take(1, NOW, || Some(101)), Ok(()));
@@ -148,7 +171,13 @@ mod tests {
 
     #[test]
     fn no_floor_and_an_unknown_disk_allow_everything() {
-        assert_eq!(DiskSpace::new(0).take(usize::MAX, NOW, || Some(0)), Ok(()));
-        assert_eq!(DiskSpace::new(1).take(usize::MAX, NOW, || None), Ok(()));
+        assert_eq!(
+            DiskSpace::new("/logs".into(), 0).take(usize::MAX, NOW, || Some(0)),
+            Ok(())
+        );
+        assert_eq!(
+            DiskSpace::new("/logs".into(), 1).take(usize::MAX, NOW, || None),
+            Ok(())
+        );
     }
 }

@@ -6,19 +6,19 @@ use broker_protocol::{
     ByteString, frame,
     messages::{
         self, AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AlterConfigsRequest,
-        AlterPartitionReassignmentsRequest, ApiVersionsRequest, ConsumerGroupDescribeRequest,
-        ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
-        DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
-        DescribeConfigsRequest, DescribeGroupsRequest, DescribeLogDirsRequest,
-        DescribeProducersRequest, DescribeTopicPartitionsRequest, DescribeTransactionsRequest,
-        ElectLeadersRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, HeartbeatRequest,
-        IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-        ListGroupsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest,
-        ListTransactionsRequest, Message, MetadataRequest, OffsetCommitRequest,
-        OffsetDeleteRequest, OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest,
-        Request, SaslAuthenticateRequest, SaslHandshakeRequest, SyncGroupRequest,
-        TxnOffsetCommitRequest, WriteTxnMarkersRequest, alter_configs,
-        alter_partition_reassignments,
+        AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, ApiVersionsRequest,
+        ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
+        CreateTopicsRequest, DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+        DescribeClusterRequest, DescribeConfigsRequest, DescribeGroupsRequest,
+        DescribeLogDirsRequest, DescribeProducersRequest, DescribeTopicPartitionsRequest,
+        DescribeTransactionsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
+        FindCoordinatorRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+        InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
+        ListOffsetsRequest, ListPartitionReassignmentsRequest, ListTransactionsRequest, Message,
+        MetadataRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+        OffsetForLeaderEpochRequest, ProduceRequest, Request, SaslAuthenticateRequest,
+        SaslHandshakeRequest, SyncGroupRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
+        alter_configs, alter_partition_reassignments,
         create_partitions::CreatePartitionsTopic,
         create_topics::CreatableTopic,
         delete_records::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -239,6 +239,7 @@ async fn topic_answers(wire: &mut Wire, offered: &mut BTreeMap<i16, (i16, i16)>)
         include_documentation: version >= 3,
     };
     answers(wire, offered, described).await;
+    answers(wire, offered, |_| AlterReplicaLogDirsRequest::default()).await;
     answers(wire, offered, |_| DescribeLogDirsRequest { topics: None }).await;
     let deleted = |version: i16| {
         let names = [format!("made{version}"), "missing".to_owned()].map(ByteString::from);

@@ -401,6 +401,7 @@ async fn append(
     if !records.is_empty() {
         let taken = node.take_space(partition.id(), records.len(), now.monotonic);
         taken.map_err(|full| full.to_string())?;
+        node.note_write(partition.id(), records.len(), || "replication".to_owned());
     }
     let batches: Result<Vec<RecordBatch>, _> = batches(records).collect();
     let batches = batches.map_err(|error| in_full(&error))?;

@@ -322,7 +322,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         CATCH_UP_RATE,
         Allowed::LongAtLeast(0),
         DefaultValue::Fixed("0"),
-        "logferry only: bytes per second that a reassignment copies between two brokers; 0 stands for their catch_up_rate.",
+        "logferry only: bytes per second that a reassignment copies between two brokers or disks; 0 stands for the brokers' catch_up_rate.",
     ),
     enforced(
         MIRROR_ACCEPT_GAPS,

@@ -119,6 +119,9 @@ pub(crate) struct RegistrationExtras {
 #[serde(default)]
 pub(crate) struct BrokerFaults {
     pub(crate) full_disk: bool,
+    /// The description of each full disk, with its remedy. Releases before 0.10.0 give none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) full_directories: Vec<String>,
     /// The offset of a batch that cannot be repaired, by partition.
     pub(crate) damaged: BTreeMap<String, i64>,
 }
@@ -130,8 +133,12 @@ impl BrokerFaults {
 
     /// Returns each fault as a sentence with its remedy.
     pub(crate) fn describe(&self, broker: BrokerId) -> impl Iterator<Item = String> {
+        let details = match self.full_directories.is_empty() {
+            true => "free space there".to_owned(),
+            false => self.full_directories.join("; "),
+        };
         let full = format!(
-            "broker {broker} has a full disk, and leads only what no other replica can; free space there"
+            "broker {broker} has a full disk, and leads only what no other replica can; {details}"
         );
         let damaged = self.damaged.iter().map(move |(partition, offset)| {
             format!(

@@ -31,7 +31,8 @@ struct DiskRecord {
 /// The configured directories with their records.
 pub(super) struct MountedDisks(Vec<(PathBuf, Option<DiskRecord>)>);
 
-fn name_of(path: &Path) -> String {
+/// Returns the absolute path, without needless separators.
+pub(super) fn name_of(path: &Path) -> String {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     absolute.components().as_path().display().to_string()
 }

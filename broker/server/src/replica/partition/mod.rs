@@ -395,6 +395,15 @@ impl Partition {
         self.with_log(change)
     }
 
+    /// Like [`Self::with_log_for_long`], for a change of the files that no flush may overlap.
+    pub(crate) fn with_log_between_flushes<T>(
+        &self,
+        change: impl FnOnce(&mut PartitionLog) -> Result<T, broker_log::Error>,
+    ) -> Result<T, PartitionError> {
+        let _turn = self.flush_turn.blocking_lock();
+        self.with_log_for_long(change)
+    }
+
     /// Waits until no disk-bound change is in progress. Cancel safe.
     pub(crate) async fn settled(&self) {
         if self.long_work.try_lock().is_err() {

@@ -14,8 +14,8 @@ use super::{Context, Operation, Resource};
 /// Endpoints of brokers, as opposed to controllers.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
-/// The most faults in one message, whose size Kafka limits to 32 KiB.
-const MAX_FAULTS: usize = 50;
+/// Kafka's limit of a message.
+const MAX_MESSAGE_BYTES: usize = 32_767;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -60,13 +60,25 @@ pub(super) fn handle(
 
 /// Returns one line for each fault in the cluster, if there is any and the user may know.
 fn faults(context: &Context<'_>) -> Option<String> {
-    let view = context.broker.member.as_ref()?.view();
-    let lines: Vec<_> = view
-        .brokers
-        .iter()
-        .flat_map(|(id, broker)| broker.node.logferry.faults.describe(*id))
-        .take(MAX_FAULTS)
-        .collect();
+    let broker = context.broker;
+    let mut lines = match &broker.member {
+        Some(member) => {
+            let view = member.view();
+            let brokers = view.brokers.iter();
+            Vec::from_iter(brokers.flat_map(|(id, one)| one.node.logferry.faults.describe(*id)))
+        }
+        None => {
+            let faults = broker.topics.dirs().iter().filter_map(|dir| dir.fault());
+            let id = broker.config.node_id;
+            Vec::from_iter(faults.map(|fault| format!("broker {id} has a full disk; {fault}")))
+        }
+    };
+    let mut bytes = 0;
+    lines.retain(|line| {
+        bytes += line.len() + 1;
+        bytes <= MAX_MESSAGE_BYTES
+    });
+
     (!lines.is_empty()
         && context
             .check(Operation::Describe, Resource::Cluster)

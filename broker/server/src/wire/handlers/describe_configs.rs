@@ -14,7 +14,7 @@ use broker_protocol::{
             DescribeConfigsSynonym,
         },
     },
-    topic_settings::MIRROR_LAST_EPOCH,
+    topic_settings::{MIN_FREE_BYTES, MIRROR_LAST_EPOCH},
 };
 
 use super::{Context, Operation, Resource, once_each};
@@ -259,6 +259,7 @@ fn log_rows(config: &BrokerConfig) -> Vec<BrokerSetting> {
         long("log.retention.ms", unlimited(millis(config.retention_age))),
         long("log.roll.ms", millis(config.segment_age)),
         int("log.segment.bytes", config.segment_bytes.as_u64()),
+        long(MIN_FREE_BYTES, bytes_as_long(config.min_free_bytes)),
     ]
 }
 

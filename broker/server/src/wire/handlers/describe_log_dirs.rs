@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use broker_log::LogDir;
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{
@@ -17,7 +16,12 @@ use broker_protocol::{
 };
 
 use super::{Context, Operation, Resource};
-use crate::{cluster::topics::Topic, pool::JobFailed, shared::Shared};
+use crate::{
+    cluster::topics::Topic,
+    pool::JobFailed,
+    replica::data_dirs::{DataDir, MoveQueue},
+    shared::Shared,
+};
 
 pub(super) async fn handle(
     context: &Context<'_>,
@@ -30,15 +34,14 @@ pub(super) async fn handle(
         };
     }
     let broker = Arc::clone(context.broker);
+    // No move ends meanwhile, so each log is in one directory.
+    let moves = broker.topics.dirs().lock_moves().await;
     let described = context
         .broker
         .pool
         .run(move || {
-            broker
-                .topics
-                .dirs()
-                .iter()
-                .map(|dir| describe(&broker, &dir.logs, &request))
+            let dirs = broker.topics.dirs().iter();
+            dirs.map(|dir| describe(&broker, dir, &moves, &request))
                 .collect()
         })
         .await;
@@ -56,7 +59,8 @@ pub(super) async fn handle(
 
 fn describe(
     broker: &Shared,
-    dir: &LogDir,
+    dir: &DataDir,
+    moves: &MoveQueue,
     request: &DescribeLogDirsRequest,
 ) -> DescribeLogDirsResult {
     let (online, offline) = broker.topics.count_partitions();
@@ -70,17 +74,19 @@ fn describe(
             .topics
             .all()
             .iter()
-            .filter_map(|topic| sizes(topic, dir, |_| true))
+            .filter_map(|topic| sizes(topic, dir, moves, |_| true))
             .collect(),
         Some(wanted) => wanted
             .iter()
             .filter_map(|wanted| {
                 let topic = broker.topics.get(&wanted.topic)?;
-                sizes(&topic, dir, |index| wanted.partitions.contains(&index))
+                sizes(&topic, dir, moves, |index| {
+                    wanted.partitions.contains(&index)
+                })
             })
             .collect(),
     };
-    let path = dir.path();
+    let path = dir.logs.path();
     // −1 stands for unknown.
     let (total_bytes, usable_bytes) = rustix::fs::statvfs(path).map_or((-1, -1), |space| {
         let bytes = |blocks: u64| i64::try_from(blocks.saturating_mul(space.f_frsize));
@@ -89,10 +95,9 @@ fn describe(
             bytes(space.f_bavail).unwrap_or(i64::MAX),
         )
     });
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     DescribeLogDirsResult {
         error_code: error.code(),
-        log_dir: absolute.display().to_string().into(),
+        log_dir: dir.name().into(),
         topics,
         total_bytes,
         usable_bytes,
@@ -101,20 +106,30 @@ fn describe(
 
 fn sizes(
     topic: &Topic,
-    dir: &LogDir,
+    dir: &DataDir,
+    moves: &MoveQueue,
     wanted: impl Fn(i32) -> bool,
 ) -> Option<DescribeLogDirsTopic> {
     let partitions = topic.indexed().filter(|(index, _)| wanted(*index));
     let partitions = partitions.filter_map(|(partition_index, partition)| {
-        let size = partition
-            .filter(|partition| dir.holds(partition.id()))?
-            .reader()
-            .size_in_bytes();
+        let (id, reader) = partition.map(|partition| (partition.id(), partition.reader()))?;
+        let size = reader.size_in_bytes();
+        let is_future_key = !dir.logs.holds(id);
+        let stored = match is_future_key {
+            true => moves.copied_bytes(id, dir)?,
+            false => size,
+        };
+
+        // A copy is made file by file, so its lag is estimated from its missing bytes.
+        let offsets = reader.offsets();
+        let missing = i128::from(size.saturating_sub(stored));
+        let lag =
+            i128::from(offsets.log_end - offsets.log_start) * missing / i128::from(size.max(1));
         Some(DescribeLogDirsPartition {
             partition_index,
-            partition_size: i64::try_from(size).unwrap_or(i64::MAX),
-            offset_lag: 0,
-            is_future_key: false,
+            partition_size: i64::try_from(stored).unwrap_or(i64::MAX),
+            offset_lag: i64::try_from(lag).unwrap_or(i64::MAX),
+            is_future_key,
         })
     });
     let partitions: Vec<_> = partitions.collect();

@@ -112,7 +112,12 @@ async fn dispatch_produce(context: &Context<'_>, bodies: Vec<Bytes>) -> Response
         }
     }
     let responses = match headers.first() {
-        Some((throttle, ..)) => throttle.timed(produce::handle(context, requests)).await,
+        Some((throttle, header, ..)) => {
+            let client_id = header.client_id.as_deref().unwrap_or_default();
+            throttle
+                .timed(produce::handle(context, client_id, requests))
+                .await
+        }
         None => Vec::new(),
     };
     let taken = begun.elapsed();

@@ -24,6 +24,7 @@ mod acls;
 mod add_to_txn;
 mod alter_configs;
 mod alter_partition_reassignments;
+mod alter_replica_log_dirs;
 mod api_versions;
 mod authorize;
 mod client_quotas;
@@ -80,6 +81,9 @@ mod write_txn_markers;
 pub(crate) use dispatch::{Responses, authenticate, dispatch_all, has_records, is_produce};
 pub(crate) use reply::{FatalRequestError, Reply};
 
+/// The most characters of a client id in a message.
+const MAX_SHOWN_ID_CHARS: usize = 64;
+
 /// One row of the table of served versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ServedApi {
@@ -128,6 +132,7 @@ pub(crate) const SERVED: &[ServedApi] = &[
     served(ApiKey::DeleteAcls, 1, 3),
     served(ApiKey::DescribeConfigs, 1, 4),
     served(ApiKey::AlterConfigs, 0, 2),
+    served(ApiKey::AlterReplicaLogDirs, 1, 2),
     served(ApiKey::DescribeLogDirs, 1, 4),
     served(ApiKey::SaslAuthenticate, 0, 2),
     served(ApiKey::CreatePartitions, 0, 3),
@@ -184,6 +189,13 @@ impl Context<'_> {
     /// Returns the user and the address by which clients take turns.
     fn client(&self) -> (String, std::net::IpAddr) {
         (self.principal.name().to_owned(), self.peer.ip())
+    }
+
+    /// Names the client in a message for an operator.
+    fn describe_client(&self, client_id: &str) -> String {
+        let client_id: String = client_id.chars().take(MAX_SHOWN_ID_CHARS).collect();
+        let address = self.peer.ip().to_canonical();
+        format!("client {client_id:?} of {} at {address}", self.principal)
     }
 
     /// Returns the client's address as descriptions of groups show it.

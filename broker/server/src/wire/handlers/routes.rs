@@ -7,12 +7,12 @@ use broker_protocol::{
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    Context, acls, add_to_txn, alter_configs, alter_partition_reassignments, api_versions,
-    client_quotas, consumer_group_describe, consumer_group_heartbeat, create_partitions,
-    create_topics, delete_groups, delete_records, delete_topics, describe_cluster,
-    describe_configs, describe_groups, describe_log_dirs, describe_producers,
-    describe_topic_partitions, describe_transactions, elect_leaders, end_txn, fetch,
-    find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
+    Context, acls, add_to_txn, alter_configs, alter_partition_reassignments,
+    alter_replica_log_dirs, api_versions, client_quotas, consumer_group_describe,
+    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records,
+    delete_topics, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
+    describe_producers, describe_topic_partitions, describe_transactions, elect_leaders, end_txn,
+    fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
     leave_group, list_groups, list_offsets, list_partition_reassignments, list_transactions,
     metadata, mirror_append, mirror_begin, mirror_move_start, mirror_source_ends, offset_commit,
     offset_delete, offset_fetch, offset_for_leader_epoch,
@@ -109,6 +109,7 @@ impl RoutedRequest<'_> {
             ListTransactions => list_transactions::handle().await,
             DescribeCluster => describe_cluster::handle(),
             DescribeLogDirs => describe_log_dirs::handle().await,
+            AlterReplicaLogDirs => alter_replica_log_dirs::handle().await,
             ElectLeaders => elect_leaders::handle(version).await,
             AlterPartitionReassignments => alter_partition_reassignments::handle().await,
             ListPartitionReassignments => list_partition_reassignments::handle(),

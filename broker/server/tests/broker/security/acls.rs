@@ -275,6 +275,7 @@ async fn a_user_without_any_right_gets_nothing_from_any_api() {
         DeleteAclsRequest 3 { filters: one(|_| {}) }
         DescribeConfigsRequest 4 { resources: one(|_| {}) }
         AlterConfigsRequest 2 { resources: one(|_| {}) }
+        AlterReplicaLogDirsRequest 2 { dirs: one(|dir: &mut api::alter_replica_log_dirs::AlterReplicaLogDir| dir.topics = orders!(api::alter_replica_log_dirs::AlterReplicaLogDirTopic, name, partitions)) }
         DescribeLogDirsRequest 4 {}
         CreatePartitionsRequest 3 { topics: orders!(api::create_partitions::CreatePartitionsTopic, name) }
         DeleteGroupsRequest 2 { groups_names: one(|_| {}) }

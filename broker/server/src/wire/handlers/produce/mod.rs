@@ -120,6 +120,7 @@ struct WaitingTopic {
 /// acks=0 yields `None`, or closes the connection on failure.
 pub(super) async fn handle(
     context: &Context<'_>,
+    client_id: &str,
     requests: Vec<(i16, ProduceRequest)>,
 ) -> Vec<Result<Option<ProduceResponse>, FatalRequestError>> {
     let now = context.broker.now();
@@ -140,6 +141,11 @@ pub(super) async fn handle(
         .await;
     }
     for piece in &pieces {
+        let bytes = piece.batch.bytes().len();
+        let writer = || context.describe_client(client_id);
+        context
+            .broker
+            .note_write(piece.partition.id(), bytes, writer);
         piece.partition.settled().await;
     }
     let owing = append(context, &pieces, &mut appended, now);
