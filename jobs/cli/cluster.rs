@@ -9,6 +9,7 @@ use broker_client::{Client, Replicas};
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 
+use self::disks::{Disks, Reassignment};
 use self::moves::MoveOptions;
 use self::placement::{Hosts, is_same_rack};
 use super::broker::broker_failure;
@@ -18,9 +19,13 @@ use crate::config::{self, BrokerFlags};
 use crate::failure::{Failure, Outcome};
 use crate::text::counted;
 
+mod disk_moves;
+mod disks;
 mod moves;
 mod placement;
+mod progress;
 mod status;
+mod throttle;
 
 /// Show and operate a cluster of several brokers.
 #[derive(Debug, Args)]
@@ -34,7 +39,7 @@ pub(super) struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 enum ClusterSubcommand {
-    /// Show the brokers, and the partitions that lack a leader or a replica.
+    /// Show the brokers, their disks, and the partitions that lack a leader or a replica.
     ///
     /// Exits with 0 if every replica is in sync, 76 if some are not, a broker has a full disk or a damaged batch, there is no
     /// controller or ACLs may hide topics, and 69 if a partition has no leader.
@@ -50,7 +55,8 @@ enum ClusterSubcommand {
     },
     /// Move a topic's replicas to other brokers, or change their number.
     Reassign(Reassign),
-    /// Spread the replicas and the leaders of all topics evenly over the running brokers and their racks.
+    /// Spread the replicas and the leaders of all topics evenly over the running brokers and their racks, and level each
+    /// broker's disks.
     Rebalance(MoveOptions),
     /// Move all replicas away from a broker, which may be down.
     Drain {
@@ -221,13 +227,25 @@ impl Reassign {
         let live = hosts(client).await?;
         let min_isr = client.topic_config(&topic, "min.insync.replicas").await?;
         let min_isr = min_isr.and_then(|text| text.parse().ok()).unwrap_or(1);
-        let mut moves = Vec::new();
+        let disks = Disks::read_or_warn(client).await?;
+        let sizes = disks.sizes();
+        let mut planned = Vec::new();
         for (turn, now) in found.iter().enumerate() {
-            let brokers = self
-                .brokers_of(now, turn, &live, min_isr)
-                .map_err(Failure::usage)?;
-            moves.push((now.partition, Some(brokers)));
+            planned.push(Reassignment {
+                to: self
+                    .brokers_of(now, turn, &live, min_isr)
+                    .map_err(Failure::usage)?,
+                log_bytes: sizes.of(&topic, now.partition, None),
+                now: now.clone(),
+            });
         }
+        disks.require_room([&planned[..]])?;
+
+        let moves = Vec::from_iter(
+            planned
+                .into_iter()
+                .map(|one| (one.now.partition, Some(one.to))),
+        );
         client.reassign(&topic, &moves).await?;
         Ok(out::line(&format!(
             "topic {topic}: {count} assigned; `logferry cluster status` shows the replicas that are catching up"

@@ -4,18 +4,20 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use broker_client::manage::Listing;
-use broker_client::protocol::TopicName;
-use broker_client::protocol::topic_settings::CATCH_UP_RATE;
+use broker_client::protocol::{ErrorCode, TopicName};
 use broker_client::{Client, Replicas};
 use broker_common::quantity::size;
 use bytesize::ByteSize;
 use clap::Args;
 use loader_pipeline::error::Exit;
 
+use super::disks::{Disks, Reassignment};
 use super::placement::{self, Hosts, Placed, Shortage};
-use super::{counted, hosts, joined};
+use super::progress::MoveProgress;
+use super::throttle::{Throttle, is_deleted};
+use super::{counted, disk_moves, hosts, joined};
 use crate::cli::omissions::Omissions;
-use crate::cli::out;
+use crate::cli::{out, warn};
 use crate::failure::Failure;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -27,7 +29,7 @@ pub(super) struct MoveOptions {
     /// Make the moves, and wait for them; begun ones go on after Ctrl-C. Without it the command only shows them.
     #[arg(long)]
     execute: bool,
-    /// Bytes per second from one broker to another; 0 leaves the limit to their `catch_up_rate`.
+    /// Bytes per second from one broker or disk to another; 0 leaves the limit to their `catch_up_rate`.
     #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = size)]
     rate: ByteSize,
     /// Partitions that move at once.
@@ -35,19 +37,75 @@ pub(super) struct MoveOptions {
     max_moves: u16,
 }
 
-struct Move {
-    now: Replicas,
-    to: Vec<i32>,
-    /// The bytes to copy.
-    bytes: u64,
-}
-
 impl MoveOptions {
     pub(super) async fn run(self, client: &Client, drained: Option<i32>) -> Result<(), Failure> {
         let mut hidden = Omissions::default();
         hidden.check_rights(client, Listing::Topics).await;
         hidden.refuse()?;
-        let moving = client.reassignments().await?;
+        let throttle = Throttle {
+            client,
+            bytes_per_second: self.rate.0,
+        };
+
+        // The disks come first, because a full one stalls the moves between brokers.
+        let has_disk_moves = drained.is_none() && disk_moves::level(throttle, self.execute).await?;
+        if !self.finish_earlier_moves(throttle, drained).await? {
+            return Ok(());
+        }
+
+        let disks = Disks::read_or_warn(client).await?;
+        let moves = plan(client, &disks, drained).await?;
+        for one in &moves {
+            let Replicas {
+                topic,
+                partition,
+                brokers,
+                ..
+            } = &one.now;
+            let bytes = ByteSize(one.bytes_to_copy());
+            out::line(&format!(
+                "{topic}-{partition}: {} -> {}, {bytes}",
+                joined(brokers),
+                joined(&one.to)
+            ))?;
+        }
+        disks.require_room(
+            by_topic(&moves).flat_map(|of_topic| of_topic.chunks(self.max_moves.into())),
+        )?;
+        let total = format!(
+            "{} between brokers with {} to copy",
+            counted(moves.len(), "move"),
+            ByteSize(moves.iter().map(Reassignment::bytes_to_copy).sum())
+        );
+        if !self.execute && (has_disk_moves || !moves.is_empty()) {
+            return Ok(out::line(&format!(
+                "{total}; nothing has changed, add --execute"
+            ))?);
+        }
+
+        self.execute(throttle, &moves, &total).await?;
+        match drained {
+            Some(broker) => confirm_drained(client, broker).await,
+            None => {
+                if moves.is_empty() && !has_disk_moves {
+                    client
+                        .broker_faults()
+                        .await?
+                        .iter()
+                        .for_each(|fault| warn(&format!("no move helps here: {fault}")));
+                }
+                Ok(out::line("the cluster is balanced")?)
+            }
+        }
+    }
+
+    /// Waits for the moves between brokers that have begun before. Returns false if they go on.
+    async fn finish_earlier_moves(
+        &self,
+        throttle: Throttle<'_>,
+        drained: Option<i32>,
+    ) -> Result<bool, Failure> {
+        let moving = throttle.client.reassignments().await?;
         if let Some((topic, ..)) = moving
             .iter()
             .find(|(.., adding)| drained.is_some_and(|broker| adding.contains(&broker)))
@@ -59,136 +117,102 @@ impl MoveOptions {
                 "run `logferry cluster reassign {topic} --cancel`, and repeat the command"
             )));
         }
+
+        let still_moving = format!("{} still moving", counted(moving.len(), "partition"));
+        if !self.execute {
+            if !moving.is_empty() {
+                out::line(&format!(
+                    "{still_moving}; --execute waits, and then plans the rest"
+                ))?;
+            }
+            return Ok(moving.is_empty());
+        }
         if !moving.is_empty() {
-            let next = if self.execute {
-                "waiting for them"
-            } else {
-                "--execute waits, and then plans the rest"
-            };
-            out::line(&format!(
-                "{} still moving; {next}",
-                counted(moving.len(), "partition")
-            ))?;
-            if !self.execute {
-                return Ok(());
-            }
+            out::line(&format!("{still_moving}; waiting for them"))?;
             for (topic, ..) in &moving {
-                self.throttle(client, topic, true).await?;
+                throttle.apply(topic).await?;
             }
-            wait(client, &[]).await?;
+            wait(throttle.client, &[]).await?;
         }
-        if self.execute {
-            self.lift_old_throttles(client).await?;
-        }
-        let moves = plan(client, drained).await?;
-        for Move { now, to, .. } in &moves {
-            out::line(&format!(
-                "{}-{}: {} -> {}",
-                now.topic,
-                now.partition,
-                joined(&now.brokers),
-                joined(to)
-            ))?;
-        }
-        let total = format!(
-            "{} with {} to copy",
-            counted(moves.len(), "move"),
-            ByteSize(moves.iter().map(|one| one.bytes).sum())
-        );
-        if !moves.is_empty() && !self.execute {
-            return Ok(out::line(&format!(
-                "{total}; nothing has changed, add --execute"
-            ))?);
-        }
-        self.execute(client, &moves, &total).await?;
-        let Some(broker) = drained else {
-            return Ok(out::line("the cluster is balanced")?);
-        };
-        if client
-            .replicas()
-            .await?
-            .iter()
-            .any(|one| one.brokers.contains(&broker))
-        {
-            return Err(Failure::new(
-                Exit::Partial,
-                anyhow!("broker {broker} has got new partitions meanwhile"),
-            )
-            .try_this("repeat the command"));
-        }
-        Ok(out::line(&format!(
-            "broker {broker} has no replicas; stop it, or new topics will use it"
-        ))?)
+        throttle.lift_all().await?;
+        Ok(true)
     }
 
-    async fn execute(&self, client: &Client, moves: &[Move], total: &str) -> Result<(), Failure> {
-        let (mut done, mut bytes) = (0, 0);
-        for of_topic in moves.chunk_by(|one, next| one.now.topic == next.now.topic) {
+    async fn execute(
+        &self,
+        throttle: Throttle<'_>,
+        moves: &[Reassignment],
+        total: &str,
+    ) -> Result<(), Failure> {
+        let mut done = 0;
+        let mut bytes = 0;
+        for of_topic in by_topic(moves) {
             let Some(topic) = of_topic.first().map(|one| &one.now.topic) else {
                 continue;
             };
-            self.throttle(client, topic, true).await?;
+            throttle.apply(topic).await?;
             for some in of_topic.chunks(self.max_moves.into()) {
-                client
-                    .reassign(
-                        topic,
-                        &Vec::from_iter(
-                            some.iter()
-                                .map(|one| (one.now.partition, Some(one.to.clone()))),
-                        ),
-                    )
-                    .await?;
-                wait(client, some).await?;
-                (done, bytes) = (
-                    done + some.len(),
-                    bytes + some.iter().map(|one| one.bytes).sum::<u64>(),
-                );
+                if !begin(throttle.client, topic, some).await? {
+                    out::line(&format!("{topic} was deleted meanwhile, and is skipped"))?;
+                    break;
+                }
+                wait(throttle.client, some).await?;
+
+                done += some.len();
+                bytes += some.iter().map(Reassignment::bytes_to_copy).sum::<u64>();
                 out::line(&format!("{done} done with {}, of {total}", ByteSize(bytes)))?;
             }
-            self.throttle(client, topic, false).await?;
+            throttle.lift(topic).await?;
         }
         Ok(())
-    }
-
-    /// Removes the limits that an interrupted command has left.
-    async fn lift_old_throttles(&self, client: &Client) -> Result<(), Failure> {
-        let topics = Vec::from_iter(
-            client
-                .topics(None)
-                .await?
-                .into_iter()
-                .map(|topic| topic.name),
-        );
-        for (topic, settings) in client.settings_of_topics(&topics).await? {
-            if settings
-                .iter()
-                .flatten()
-                .any(|setting| setting.name == CATCH_UP_RATE && setting.set)
-            {
-                self.throttle(client, &topic, false).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn throttle(
-        &self,
-        client: &Client,
-        topic: &TopicName,
-        applies: bool,
-    ) -> Result<(), Failure> {
-        if self.rate.0 == 0 {
-            return Ok(());
-        }
-        let rate = applies.then(|| self.rate.0.to_string());
-        let changed = client
-            .alter_topic_config(topic, &[(CATCH_UP_RATE, rate.as_deref())])
-            .await;
-        changed.map_err(|error| Failure::from(error).try_this("the limit is a topic setting; without the right AlterConfigs, or with older brokers, use --rate 0"))
     }
 }
 
-async fn plan(client: &Client, drained: Option<i32>) -> Result<Vec<Move>, Failure> {
+/// Begins some moves of a topic. Returns false if that no longer exists.
+async fn begin(
+    client: &Client,
+    topic: &TopicName,
+    moves: &[Reassignment],
+) -> Result<bool, Failure> {
+    // The request would wait for an unknown topic to appear.
+    let found = client.topics(Some(std::slice::from_ref(topic))).await?;
+    if found
+        .iter()
+        .all(|topic| topic.error == Some(ErrorCode::UnknownTopicOrPartition))
+    {
+        return Ok(false);
+    }
+
+    let wanted = moves
+        .iter()
+        .map(|one| (one.now.partition, Some(one.to.clone())));
+    match client.reassign(topic, &Vec::from_iter(wanted)).await {
+        Ok(()) => Ok(true),
+        Err(error) if is_deleted(&error) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn by_topic(moves: &[Reassignment]) -> impl Iterator<Item = &[Reassignment]> {
+    moves.chunk_by(|one, next| one.now.topic == next.now.topic)
+}
+
+async fn confirm_drained(client: &Client, broker: i32) -> Result<(), Failure> {
+    let replicas = client.replicas().await?;
+    if replicas.iter().any(|one| one.brokers.contains(&broker)) {
+        let problem = anyhow!("broker {broker} has got new partitions meanwhile");
+        return Err(Failure::new(Exit::Partial, problem).try_this("repeat the command"));
+    }
+    Ok(out::line(&format!(
+        "broker {broker} has no replicas; stop it, or new topics will use it"
+    ))?)
+}
+
+async fn plan(
+    client: &Client,
+    disks: &Disks,
+    drained: Option<i32>,
+) -> Result<Vec<Reassignment>, Failure> {
     let (hosts, all) = (hosts(client).await?, client.replicas().await?);
     let is_running = |broker: &i32| hosts.iter().any(|(id, _)| id == broker);
     let mut used = all.iter().flat_map(|one| &one.brokers);
@@ -210,6 +234,7 @@ async fn plan(client: &Client, drained: Option<i32>) -> Result<Vec<Move>, Failur
                 .try_this("check its id with `logferry cluster status`"),
         );
     }
+    let sizes = disks.sizes();
     let mut moves = Vec::new();
     for (now, to) in all
         .iter()
@@ -223,21 +248,11 @@ async fn plan(client: &Client, drained: Option<i32>) -> Result<Vec<Move>, Failur
             )
             .try_this("see `logferry cluster status`"));
         }
-        moves.push(Move {
+        moves.push(Reassignment {
             now: now.clone(),
             to: to.brokers,
-            bytes: 0,
+            log_bytes: sizes.of(&now.topic, now.partition, None),
         });
-    }
-    for of_topic in moves.chunk_by_mut(|one, next| one.now.topic == next.now.topic) {
-        let Some(first) = of_topic.first() else {
-            continue;
-        };
-        let sizes = client.partition_sizes(&first.now.topic).await?;
-        for Move { now, to, bytes } in of_topic {
-            *bytes = sizes.get(&now.partition).unwrap_or(&0)
-                * to.iter().filter(|id| !now.brokers.contains(id)).count() as u64;
-        }
     }
     Ok(moves)
 }
@@ -280,7 +295,8 @@ fn placed(hosts: &Hosts, all: &[Replicas], drained: Option<i32>) -> Result<Vec<P
 }
 
 /// Waits until no partition is moving, and the metadata shows the moves that were `begun`.
-async fn wait(client: &Client, begun: &[Move]) -> Result<(), Failure> {
+async fn wait(client: &Client, begun: &[Reassignment]) -> Result<(), Failure> {
+    let mut progress = MoveProgress::begin();
     let mut problem = String::new();
     let mut polls = 0..MAX_ABSENT_POLLS;
     while polls.next().is_some() {
@@ -288,13 +304,13 @@ async fn wait(client: &Client, begun: &[Move]) -> Result<(), Failure> {
         let (moving, hosts) = (client.reassignments().await?, hosts(client).await?);
         if moving.is_empty() {
             let all = client.replicas().await?;
-            let differs = |one: &&Move| {
+            let differs = |one: &&Reassignment| {
                 all.iter().any(|now| {
                     (&now.topic, now.partition) == (&one.now.topic, one.now.partition)
                         && now.brokers != one.to
                 })
             };
-            let Some(Move { now, .. }) = begun.iter().find(differs) else {
+            let Some(Reassignment { now, .. }) = begun.iter().find(differs) else {
                 return Ok(());
             };
             problem = format!(
@@ -311,7 +327,27 @@ async fn wait(client: &Client, begun: &[Move]) -> Result<(), Failure> {
             );
         } else {
             polls = 0..MAX_ABSENT_POLLS;
+            if progress.is_due() {
+                let (bytes, slowest) = bytes_left(&Disks::read(client).await?, &moving);
+                progress.report(client, bytes, &slowest).await?;
+            }
         }
     }
     Err(Failure::new(Exit::Unavailable, anyhow!(problem)).try_this("repeat the command afterwards"))
+}
+
+/// Returns the bytes that the new replicas lack, and names the one that lacks most.
+fn bytes_left(disks: &Disks, moving: &[(TopicName, i32, Vec<i32>)]) -> (u64, String) {
+    let sizes = disks.sizes();
+    let mut missing = Vec::new();
+    for (topic, partition, adding) in moving {
+        let whole = sizes.of(topic, *partition, None);
+        for broker in adding {
+            let bytes = whole - sizes.of(topic, *partition, Some(*broker));
+            missing.push((bytes, format!("{topic}-{partition} to broker {broker}")));
+        }
+    }
+    let all = missing.iter().map(|(bytes, _)| bytes).sum();
+    let slowest = missing.into_iter().max().map(|(_, name)| name);
+    (all, slowest.unwrap_or_else(|| "a partition".to_owned()))
 }

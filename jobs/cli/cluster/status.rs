@@ -8,6 +8,7 @@ use loader_pipeline::error::Exit;
 use loader_pipeline::joined;
 use serde::Serialize;
 
+use super::disks::{Disk, DiskSummary, Disks};
 use super::out;
 use crate::cli::omissions::Omissions;
 use crate::failure::Outcome;
@@ -23,6 +24,8 @@ struct ClusterStatus {
     brokers: Vec<BrokerRow>,
     /// The troubles of running brokers, each as a sentence.
     faults: Vec<String>,
+    /// The disks of the brokers that describe them.
+    disks: Vec<DiskSummary>,
     partition_count: usize,
     /// The partitions that lack a leader or a replica, the former first.
     ailing: Vec<UnhealthyPartition>,
@@ -61,6 +64,9 @@ pub(super) async fn run(client: &Client, json: bool) -> Outcome {
         .incomplete
         .note(client.broker_faults().await)
         .unwrap_or_default();
+    let disks = Disks::read_or_warn(client).await?;
+    status.disks = disks.known.iter().map(Disk::summary).collect();
+
     if json {
         out::json(&status)?;
     } else {
@@ -116,6 +122,7 @@ impl ClusterStatus {
         Self {
             brokers: brokers.collect(),
             faults: Vec::new(),
+            disks: Vec::new(),
             cluster_id: cluster.cluster_id,
             controller: cluster.controller,
             partition_count: partitions.len(),
@@ -191,6 +198,7 @@ impl ClusterStatus {
                 self.ailing.len() - LISTED
             ));
         }
+        lines.extend(self.disks.iter().map(ToString::to_string));
         lines
     }
 }
