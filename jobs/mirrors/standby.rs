@@ -125,17 +125,35 @@ async fn serve<T: Target>(
     table.board.set_source_error(None);
     *table.active_since.lock() = Some(Instant::now());
     let is_fenced = mirror.fence_probe();
-    let replaced = async {
-        while candidate.next_result().await? {}
-        broker_client::Result::Ok("another process was elected")
-    };
     let reason = tokio::select! {
         () = mirror.run(stop.clone()) => return Ok(()),
-        reason = replaced => reason?,
+        () = replaced(table, candidate) => "another process was elected",
         reason = obstacle(table, is_fenced) => reason,
     };
     warn!(mirror = table.name, reason, "stepping down");
     Ok(())
+}
+
+/// Waits until another process is elected. While the election fails, none can be, so this one goes on copying.
+async fn replaced(table: &ConfiguredMirror, candidate: &mut Candidate) {
+    let mut is_logged = false;
+    loop {
+        match candidate.next_result().await {
+            Ok(true) => is_logged = false,
+            Ok(false) => return,
+            Err(error) => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    let reason = in_full(&error);
+                    warn!(
+                        mirror = table.name,
+                        reason, "the election has failed; copying goes on"
+                    );
+                }
+                sleep(RETRY).await;
+                candidate.rejoin();
+            }
+        }
+    }
 }
 
 /// Waits until a new connection to the source fails, which a standby should not find out only when it is needed.

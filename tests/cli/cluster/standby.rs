@@ -1,6 +1,6 @@
 //! Two processes with one `[[mirror]]` table.
 
-use test_support::{kafka, random_topic};
+use test_support::{ZooKeeper, ZooKeeperOptions, kafka, random_topic};
 
 use super::{PATIENCE, Site, printed, start};
 use crate::ends;
@@ -68,6 +68,32 @@ fn a_standby_takes_over_at_our_broker() {
     drop(waiting);
     let _broker = start(&site.file(1, ""));
     takes_over(&site);
+}
+
+#[test]
+fn the_elected_mirror_goes_on_while_the_targets_zookeeper_is_down() {
+    let mut zookeeper = ZooKeeper::start(&ZooKeeperOptions::default()).unwrap();
+    let (source, target) = (Site::new(1), Site::new(1));
+    let cluster = format!(
+        "[broker.cluster]\nzookeeper = '{}/target'\nreplication_factor = 1\n",
+        zookeeper.address()
+    );
+    let _brokers = [source.file(1, ""), target.file(1, &cluster)].map(|file| start(&file));
+    source.fill();
+    let first = target.named_mirror("first", &source, "standby = true");
+    target.has_records(1);
+    let _second = target.named_mirror("second", &source, "standby = true");
+    target.shows("mirror status second.toml", "standing by");
+
+    zookeeper.kill(0).unwrap();
+    let has_failed = || first.output().unwrap().contains("the election has failed");
+    test_support::wait_until(PATIENCE * 3, has_failed).unwrap();
+    source.produce();
+    target.has_records(2);
+
+    zookeeper.restart(0).unwrap();
+    source.produce();
+    target.catches_up(&source, 600);
 }
 
 #[test]
