@@ -1,5 +1,6 @@
 //! `logferry init`
 
+mod backup;
 mod pattern;
 mod policies;
 mod topic;
@@ -16,6 +17,7 @@ use clap::Args;
 use loader_pipeline::columns::TableSchema;
 use loader_pipeline::decode::ValueFormat;
 use loader_pipeline::job::DriftConfig;
+use loader_pipeline::job::placeholders::{ORIGINAL, TOPIC};
 use loader_pipeline::job::{
     CurrentConfig, IcebergConfig, JobConfig, OutputConfig, RecordFormat, RecordFraming,
     RecordsConfig, SourceConfig,
@@ -64,10 +66,11 @@ follow_schema = true";
 pub(super) struct Init {
     /// Topic, or a pattern such as `app.*`, whose topics each get a dataset.
     topic: String,
-    /// Directory of the dataset, local, on HDFS or at `s3://` [default: warehouse/TOPIC in this directory].
+    /// Directory of the dataset, local, on HDFS or at `s3://` [default: warehouse/TOPIC in this directory, or
+    /// backup/TOPIC].
     #[arg(long, value_name = "LOCATION")]
     dataset: Option<String>,
-    /// The file to write, which must not exist; - is standard output [default: TOPIC.toml].
+    /// The file to write, which must not exist; - is standard output [default: TOPIC.toml, or backup.toml].
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
     /// Keep the dataset as an Iceberg table, whose files can be merged and expired.
@@ -76,6 +79,9 @@ pub(super) struct Init {
     /// Also keep a table with the newest row of each key. It implies --iceberg.
     #[arg(long)]
     current: bool,
+    /// Write a backup: the whole records, the topics' settings and the groups' offsets, for `logferry restore`.
+    #[arg(long, conflicts_with_all = ["current", "no_guess", "format", "registry", "schema", "envelope", "key_format"])]
+    backup: bool,
     /// Keep JSON's own types and names, guess no event time, and leave `[drift]` out.
     #[arg(long)]
     no_guess: bool,
@@ -131,41 +137,59 @@ impl Init {
         Ok(())
     }
 
-    pub(super) async fn run(self) -> Outcome {
-        let topic = self.topic.as_str();
-        let directory = if is_pattern(topic) { "{topic}" } else { topic };
-        let dataset = match &self.dataset {
-            Some(dataset) => dataset.clone(),
-            None => std::path::absolute(Path::new("warehouse").join(directory))?
-                .display()
-                .to_string(),
+    fn dataset(&self) -> std::io::Result<String> {
+        let is_pattern = is_pattern(&self.topic);
+        match &self.dataset {
+            Some(dataset)
+                if is_pattern && ![TOPIC, ORIGINAL].iter().any(|name| dataset.contains(name)) =>
+            {
+                Ok(format!("{}/{TOPIC}", dataset.trim_end_matches('/')))
+            }
+            Some(dataset) => Ok(dataset.clone()),
+            None => {
+                let parent = Path::new(if self.backup { "backup" } else { "warehouse" });
+                let directory = parent.join(if is_pattern { TOPIC } else { &self.topic });
+                Ok(std::path::absolute(directory)?.display().to_string())
+            }
+        }
+    }
+
+    fn default_file(&self) -> PathBuf {
+        let prefix = self.topic.split_once(['*', '?']);
+        let stem = match prefix.map(|(prefix, _)| prefix.trim_end_matches(['.', '-', '_'])) {
+            _ if self.backup => "backup",
+            Some("") => "topics",
+            prefix => prefix.unwrap_or(&self.topic),
         };
+        format!("{stem}.toml").into()
+    }
+
+    async fn draft(&self) -> Result<Draft, Failure> {
         let config = self.brokers.config()?;
-        let source = SourceConfig::new(config.bootstrap.clone(), vec![topic.to_owned()]);
-        let mut job = JobConfig::new(String::new(), source, OutputConfig::new(dataset));
+        let mut source = SourceConfig::new(config.bootstrap.clone(), vec![self.topic.clone()]);
+        (source.tls, source.sasl) = (config.tls.clone(), config.sasl.clone());
+        let mut job = JobConfig::new(String::new(), source, OutputConfig::new(self.dataset()?));
+        if self.backup {
+            return self.draft_backup(&config, job).await;
+        }
+
         job.iceberg = (self.iceberg || self.current).then(IcebergConfig::default);
         self.describe_records(&mut job)?;
         job.current = self.current.then(CurrentConfig::default);
         job.drift = (!self.no_guess).then(DriftConfig::default);
+        match is_pattern(&self.topic) {
+            true => self.draft_for_pattern(&config, job).await,
+            false => self.draft_for_topic(&config, job).await,
+        }
+    }
 
-        let draft = if is_pattern(topic) {
-            self.draft_for_pattern(&config, job).await?
-        } else {
-            self.draft_for_topic(&config, job).await?
-        };
+    pub(super) async fn run(self) -> Outcome {
         let Draft {
             text,
             contents,
             preview,
-        } = draft;
-        let stem = match topic
-            .split_once(['*', '?'])
-            .map(|(prefix, _)| prefix.trim_end_matches(['.', '-', '_']))
-        {
-            Some("") => "topics",
-            prefix => prefix.unwrap_or(topic),
-        };
-        let file = self.output.unwrap_or_else(|| format!("{stem}.toml").into());
+        } = Box::pin(self.draft()).await?;
+        let file = self.output.clone().unwrap_or_else(|| self.default_file());
         if file == Path::new("-") {
             out::verbatim(&text)?;
             return Ok(None);

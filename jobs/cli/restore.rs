@@ -1,7 +1,11 @@
 //! `logferry restore`
 
 mod destination;
+mod existing;
+mod groups;
+mod settings;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use broker_client::Client;
@@ -22,13 +26,14 @@ use logferry_common::position::{next_millisecond, time_or_day};
 use logferry_common::stderr::warn;
 use serde::Serialize;
 
-use self::destination::Destination;
+use self::destination::{Destination, Filled};
+use self::settings::OmittedSetting;
 use super::change::DryRunFlag;
 use super::job_bar::JobBar;
 use super::out;
 use super::rewind::run_number;
 
-/// Fill a topic from a raw dataset, each record exactly once.
+/// Fill topics from raw datasets, each record exactly once. A backup also gives them their settings and groups.
 ///
 /// logferry's broker gets the old offsets, and any other Kafka new ones. The command can be killed and repeated. See
 /// `logferry docs restore-a-topic`.
@@ -63,9 +68,9 @@ pub(super) struct Restore {
     /// The most bytes to send each second, such as 20MiB.
     #[arg(long, value_name = "SIZE")]
     rate: Option<ByteSize>,
-    /// Codec of the batches: none, gzip, snappy, lz4 or zstd.
-    #[arg(long, default_value = "none")]
-    compression: Compression,
+    /// Codec of the batches: none, gzip, snappy, lz4 or zstd [default: the one that a backup has recorded, or none].
+    #[arg(long)]
+    compression: Option<Compression>,
     #[command(flatten)]
     change: DryRunFlag,
     /// Print the result as JSON, and no progress.
@@ -79,8 +84,8 @@ struct Restored {
     dataset: String,
     dry_run: bool,
     topic: String,
-    /// Those that this command has written; `None` if an earlier one has completed the topic.
-    records: Option<u64>,
+    #[serde(flatten)]
+    filled: Filled,
     keeps_offsets: bool,
     /// The dataset's end offset in each partition.
     ends: Vec<i64>,
@@ -88,6 +93,19 @@ struct Restored {
     continues_cluster: Option<String>,
     #[serde(flatten)]
     missing: MissingRecords,
+}
+
+/// The results of all topics.
+#[derive(Default)]
+struct Summary {
+    worst: Worst,
+    /// The clusters that the destination now continues.
+    old_clusters: BTreeSet<String>,
+}
+
+/// Also takes the names that teams give to the topic of a second registry.
+fn is_of_registry(topic: &TopicName) -> bool {
+    topic.as_str().ends_with("schemas")
 }
 
 impl Restore {
@@ -107,7 +125,9 @@ impl Restore {
             .topic
             .as_ref()
             .filter(|_| placeholder(&job.config).is_some());
-        let datasets = job.datasets(of_topic.map(TopicName::as_str)).await?;
+        let mut datasets = job.datasets(of_topic.map(TopicName::as_str)).await?;
+        // No consumer can decode a record before the registry has its schema.
+        datasets.sort_by_key(|(target, _)| !target.topics.iter().any(is_of_registry));
         self.require_one_name(datasets.len())?;
         let config = match self.brokers.clone() {
             brokers @ Some(_) => Brokers {
@@ -126,18 +146,23 @@ impl Restore {
             job.config.source.retry_deadline.as_duration(),
         )
         .await?;
-        let mut worst = Worst::default();
+        let mut summary = Summary::default();
         for (target, dataset) in &datasets {
-            if let Err(failure) =
-                Box::pin(self.restore((&job, &target.location, dataset), &destination, &mut worst))
-                    .await
-            {
-                worst.add(Err(
-                    failure.concerning(format!("cannot restore {}", target.location))
-                ));
+            let restored =
+                self.restore(&job, &target.location, dataset, &destination, &mut summary);
+            if let Err(failure) = Box::pin(restored).await {
+                let failure = failure.concerning(format!("cannot restore {}", target.location));
+                summary.worst.add(Err(failure));
             }
         }
-        worst.outcome()
+        if !self.json && !self.change.dry_run {
+            out::lines(summary.old_clusters.iter().map(|id| {
+                format!(
+                    "to go on loading from these brokers, set `source.continues_cluster = \"{id}\"`"
+                )
+            }))?;
+        }
+        summary.worst.outcome()
     }
 
     fn selection(&self) -> RecordSelection {
@@ -162,12 +187,14 @@ impl Restore {
 
     async fn restore(
         &self,
-        (job, location, dataset): (&Job, &str, &OpenDataset),
+        job: &Job,
+        location: &str,
+        dataset: &OpenDataset,
         destination: &Destination<'_>,
-        worst: &mut Worst,
+        summary: &mut Summary,
     ) -> Result<(), Failure> {
         let backup = Backup::open(dataset, self.selection()).await?;
-        let topics = Vec::from_iter(
+        let mut topics = Vec::from_iter(
             backup
                 .topics
                 .iter()
@@ -179,6 +206,13 @@ impl Restore {
         }
         self.require_one_name(topics.len())?;
         warn_of_missing(location, backup.missing);
+        for omission in &backup.omissions {
+            warn(&format!(
+                "{location} may lack settings or groups, or have old ones: {omission}"
+            ));
+        }
+
+        topics.sort_by_key(|topic| !is_of_registry(&topic.name));
         for topic in topics {
             let name = self.into.as_ref().unwrap_or(&topic.name);
             let filled = Box::pin(destination.fill(&backup, topic, name)).await;
@@ -186,57 +220,93 @@ impl Restore {
             let has_moved = destination.keeps_offsets
                 && self.into.is_none()
                 && destination.cluster_id != topic.cluster_id;
-            match filled {
-                Ok(records) => self.print(&Restored {
-                    dataset: location.to_owned(),
-                    dry_run: self.change.dry_run,
-                    topic: name.to_string(),
-                    records,
-                    keeps_offsets: destination.keeps_offsets,
-                    ends: topic.ends.clone(),
-                    continues_cluster: has_moved.then(|| topic.cluster_id.clone()),
-                    missing: backup.missing,
-                })?,
+            let filled = match filled {
+                Ok(filled) => filled,
                 Err(failure) => {
-                    worst.add(Err(failure.concerning(format!("cannot restore {name}"))));
+                    summary
+                        .worst
+                        .add(Err(failure.concerning(format!("cannot restore {name}"))));
+                    continue;
                 }
+            };
+
+            for failure in filled.placed.failures(name) {
+                summary.worst.add(Err(failure));
+            }
+            let continues_cluster = has_moved.then(|| topic.cluster_id.clone());
+            summary.old_clusters.extend(continues_cluster.clone());
+            let restored = Restored {
+                dataset: location.to_owned(),
+                dry_run: self.change.dry_run,
+                topic: name.to_string(),
+                filled,
+                keeps_offsets: destination.keeps_offsets,
+                ends: topic.ends.clone(),
+                continues_cluster,
+                missing: backup.missing,
+            };
+            match self.json {
+                true => out::json(&restored)?,
+                false => out::lines(restored.lines())?,
             }
         }
         Ok(())
     }
+}
 
-    fn print(&self, restored: &Restored) -> std::io::Result<()> {
-        if self.json {
-            return out::json(restored);
-        }
-        let (topic, partitions) = (&restored.topic, counted(restored.ends.len(), "partition"));
-        let offsets = if restored.keeps_offsets {
-            "their old offsets"
-        } else {
-            "new offsets"
+impl Restored {
+    fn lines(&self) -> Vec<String> {
+        let Self { topic, filled, .. } = self;
+        let partitions = counted(self.ends.len(), "partition");
+        let offsets = match self.keeps_offsets {
+            true => "their old offsets",
+            false => "new offsets",
         };
-        match restored.records {
-            None => out::line(&format!("{topic} was restored before; nothing to do"))?,
-            Some(records) if restored.dry_run => {
-                return out::line(&format!(
-                    "{topic}: would have {} in {partitions}, at {offsets}",
-                    counted(records, "record")
-                ));
+        let mut lines = vec![match filled.records.map(|count| counted(count, "record")) {
+            None => format!("{topic} was restored before; no record to write"),
+            Some(records) if self.dry_run => {
+                format!("{topic}: would have {records} in {partitions}, at {offsets}")
             }
-            Some(records) => out::lines([
-                &*format!(
-                    "{topic}: restored {} into {partitions}, at {offsets}",
-                    counted(records, "record")
+            Some(records) => format!("{topic}: restored {records} into {partitions}, at {offsets}"),
+        }];
+
+        if !filled.placed.groups.is_empty() {
+            let groups = filled.placed.groups.join(", ");
+            lines.push(match self.keeps_offsets {
+                true => format!("  with the offsets of {groups}"),
+                false => format!(
+                    "  with the offsets of {groups}; a group that lagged rereads some records"
                 ),
-                "  it keeps its records for ever; topic settings, consumer groups and schemas are not restored",
-                if restored.keeps_offsets {
-                    "  reset any group that is beyond its end, or that group skips new records"
-                } else {
-                    "  read it with isolation.level=read_committed, and reset its groups"
-                },
-            ])?,
+            });
         }
-        out::lines(restored.continues_cluster.iter().map(|id| format!("  to go on loading it from these brokers, set `source.continues_cluster = \"{id}\"`")))
+        for OmittedSetting {
+            name,
+            value,
+            reason,
+            held_back,
+        } in &filled.omitted_settings
+        {
+            lines.push(match held_back {
+                true => format!(
+                    "  {name}={value} is held back, because {reason}; to set it, run `logferry topics config {topic} --set {name}={value}`"
+                ),
+                false => format!("  {name}={value} is left out: {reason}"),
+            });
+        }
+        if filled.records.is_none() || self.dry_run {
+            return lines;
+        }
+
+        if !filled.restores_settings {
+            lines.push("  it keeps its records for ever; its settings are not restored".to_owned());
+            if filled.placed.groups.is_empty() {
+                lines.push("  reset its groups, or they may skip records".to_owned());
+            }
+        }
+        if !self.keeps_offsets {
+            lines.push("  read it with isolation.level=read_committed".to_owned());
+        }
+        lines
     }
 }
 

@@ -52,13 +52,15 @@ impl StatusCommand {
     }
 }
 
-/// Describes the last load's failure and the alert on bad records.
+/// Describes the last load's failure, the alert on bad records, and what a backup lacks.
 fn open_problems(status: &Status) -> impl Iterator<Item = String> {
+    let omissions = status.backup_omissions.iter();
     status
         .failure
         .iter()
         .map(ToString::to_string)
         .chain(status.alert.map(|alert| alert.to_string()))
+        .chain(omissions.map(|omission| format!("the backup is incomplete: {omission}")))
 }
 
 fn print(job: &JobConfig, dataset: &str, status: &Status) -> std::io::Result<()> {

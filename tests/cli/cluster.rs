@@ -1,7 +1,9 @@
 //! `logferry cluster`, and a load from a cluster, by the steps of `docs/reference/cluster.md`.
 
+mod backup;
 mod copies;
 mod credentials;
+mod disk_moves;
 mod disks;
 mod losses;
 mod migration;

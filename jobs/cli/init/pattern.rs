@@ -3,7 +3,6 @@
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::run::targets::at_source;
 use loader_pipeline::source::infer;
 
@@ -21,9 +20,6 @@ impl Init {
         config: &ClientConfig,
         mut job: JobConfig,
     ) -> Result<Draft, Failure> {
-        if placeholder(&job).is_none() {
-            job.output.dataset = format!("{}/{{topic}}", job.output.dataset.trim_end_matches('/'));
-        }
         let session = loader_job::Job::from(job.clone()).session();
         let topics = Vec::from_iter(
             at_source(&session)

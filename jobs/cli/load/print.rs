@@ -60,7 +60,7 @@ pub(super) fn print_plan(job: &JobConfig, location: &str, plan: &Plan) -> std::i
 }
 
 fn print_inferred(job: &JobConfig, schema: &TableSchema) -> std::io::Result<()> {
-    if !job.declares_columns() && schema.source_table.is_none() {
+    if !job.declares_columns() && schema.source_table.is_none() && job.backup.is_none() {
         out::line(
             "# The job declares no columns. To keep exactly these, paste them into its file:",
         )?;

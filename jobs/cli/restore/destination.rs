@@ -1,27 +1,36 @@
 //! Writes a dataset's topic into a cluster, as a mirror writes its copy.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use broker_client::protocol::ErrorCode;
+use broker_client::Client;
 use broker_client::protocol::ids::{InvalidTopicName, TopicId, TopicName};
 use broker_client::protocol::record::Compression;
 use broker_client::protocol::topic_settings::{
     MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS, RESTORED_FIRST_RUN,
 };
-use broker_client::{Client, TopicSetting};
+use broker_registry::server::DEFAULT_TOPIC as REGISTRY_TOPIC;
 use futures::TryStreamExt;
+use loader_dataset::topic_states::TopicState;
 use loader_job::{Exit, Failure};
 use loader_pipeline::joined;
 use loader_pipeline::maintenance::restore::{ArchivedTopic, Backup};
-use mirror::{Refill, RefillError, SourceTopic, TargetError};
+use mirror::{Refill, RefillError, SourceTopic, Target, TargetError};
 use mirror_targets::{Ends, Kafka, Naming, Remote};
+use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use super::Restore;
+use super::existing::{ExistingTopic, RestoreState};
+use super::groups::PlacedGroups;
+use super::settings::{self, OmittedSetting};
 
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+/// The recorded settings that a logferry broker gets before the records: a registry does not start without the first, and
+/// the second does not apply to written segments. Apache Kafka would refuse old records without a key in a compacted topic.
+const EARLY_SETTINGS: [&str; 2] = ["cleanup.policy", "segment.bytes"];
 const OTHER_TOPIC: &str = "choose another name with --into or another topic with --topic, or delete it; to continue a restore, repeat its options, with fixed times";
 
 pub(super) struct Destination<'a> {
@@ -32,36 +41,16 @@ pub(super) struct Destination<'a> {
     pub(super) keeps_offsets: bool,
 }
 
-/// The progress of this restore in the destination topic.
-enum RestoreState {
-    Unfinished,
-    Complete,
-    OtherTopic,
-}
-
-struct ExistingTopic {
-    id: Option<TopicId>,
-    settings: Vec<TopicSetting>,
-}
-
-impl ExistingTopic {
-    /// Judges a topic of a logferry broker. `completion` has the settings with which this restore ends.
-    fn state(&self, wanted: &SourceTopic, completion: &[(&str, Option<&str>)]) -> RestoreState {
-        if self.id != Some(wanted.topic_id) {
-            return RestoreState::OtherTopic;
-        }
-
-        let setting =
-            |name| TopicSetting::value_in(&self.settings, name).filter(|value| !value.is_empty());
-        let is_complete = completion
-            .iter()
-            .all(|(name, value)| setting(name) == *value);
-        match setting(MIRROR) {
-            Some(source) if source == wanted.cluster_id => RestoreState::Unfinished,
-            None if is_complete => RestoreState::Complete,
-            _ => RestoreState::OtherTopic,
-        }
-    }
+/// The things that a command has restored of one topic.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Filled {
+    /// Those that this command has written; `None` if an earlier one has completed the topic.
+    pub(super) records: Option<u64>,
+    /// True if the topic gets recorded settings.
+    pub(super) restores_settings: bool,
+    pub(super) omitted_settings: Vec<OmittedSetting>,
+    #[serde(flatten)]
+    pub(super) placed: PlacedGroups,
 }
 
 #[derive(Debug, Clone)]
@@ -93,17 +82,21 @@ impl<'a> Destination<'a> {
         })
     }
 
-    /// Returns the number of records that it has written; `None` if the topic was complete and open to producers.
     pub(super) async fn fill(
         &self,
         backup: &Backup,
         topic: &ArchivedTopic,
         name: &TopicName,
-    ) -> Result<Option<u64>, Failure> {
-        let existing = self.find_topic(name).await?;
-        let settings = existing.as_ref().map_or(&[][..], |topic| &topic.settings);
-        let wanted = self.describe(backup, topic, name, settings);
+    ) -> Result<Filled, Failure> {
+        let existing = ExistingTopic::find(&self.client, name).await?;
+        let wanted = self.describe(backup, topic, name, existing.as_ref());
         let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName);
+        let remote = Remote::new(
+            self.client.clone(),
+            self.cluster_id.clone(),
+            0,
+            Ends::new(CancellationToken::new()),
+        );
 
         let ends = joined(&topic.ends, ",");
         let first_run = self.options.from_run.0.to_string();
@@ -112,62 +105,126 @@ impl<'a> Destination<'a> {
             (RESTORED_FIRST_RUN, Some(&*first_run)),
         ];
 
-        let state = match existing {
+        let state = match &existing {
             None => RestoreState::Unfinished,
-            Some(existing) if self.keeps_offsets => existing.state(&wanted, &completion),
+            Some(existing) if self.keeps_offsets => {
+                existing.state(&self.client, &wanted, &completion).await?
+            }
             Some(_) => match kafka.check(&wanted).await {
                 Err(TargetError::Refused(_)) => RestoreState::OtherTopic,
                 _ => RestoreState::Unfinished,
             },
         };
         match state {
-            RestoreState::Unfinished => {}
-            RestoreState::Complete => return Ok(None),
-            RestoreState::OtherTopic => {
-                let problem =
-                    "a topic of that name exists, and is not from this restore of these runs";
-                return Err(Failure::usage(problem).try_this(OTHER_TOPIC));
+            RestoreState::OtherTopic => return Err(other_topic()),
+            RestoreState::Complete if self.options.change.dry_run => return Ok(Filled::default()),
+            RestoreState::Complete => {
+                return Ok(Filled {
+                    placed: self.place_groups(&remote, topic, false).await?,
+                    ..Filled::default()
+                });
             }
+            _ if self.options.change.dry_run => return self.preview(backup, topic).await,
+            RestoreState::Empty | RestoreState::Unfinished => {}
         }
-        if self.options.change.dry_run {
-            return count_records(backup, topic).await.map(Some);
+        if let Some(empty) = existing.filter(|_| state == RestoreState::Empty)
+            && !empty.delete_if_empty(&self.client, &wanted).await?
+        {
+            return Err(other_topic());
         }
 
-        let rate = self.options.rate.and_then(|rate| NonZeroU64::new(rate.0));
-        let refill = Refill::new(wanted, rate, self.patience);
-        let read = |starts| backup.read(topic, starts, self.options.compression);
         if !self.keeps_offsets {
-            let records = Box::pin(refill.run(&kafka, read)).await.map_err(failure)?;
-            return Ok(Some(records));
+            return Box::pin(self.write(&kafka, backup, topic, wanted)).await;
         }
-
-        let remote = Remote::new(
-            self.client.clone(),
-            self.cluster_id.clone(),
-            0,
-            Ends::new(CancellationToken::new()),
-        );
-        let records = Box::pin(refill.run(&remote, read)).await.map_err(failure)?;
+        let filled = Box::pin(self.write(&remote, backup, topic, wanted)).await?;
 
         // The topic opens to producers last. An open topic without the note of completion would be taken for another one.
         self.client.alter_topic_config(name, &completion).await?;
         self.client
             .alter_topic_config(name, &[(MIRROR, None)])
             .await?;
-        Ok(Some(records))
+        Ok(filled)
     }
 
-    async fn find_topic(&self, name: &TopicName) -> Result<Option<ExistingTopic>, Failure> {
-        let mut topics = self.client.topics(Some(std::slice::from_ref(name))).await?;
-        match topics.pop() {
-            Some(topic) if topic.error != Some(ErrorCode::UnknownTopicOrPartition) => {
-                let settings = self.client.topic_settings(name).await?;
-                Ok(Some(ExistingTopic {
-                    id: topic.topic_id,
-                    settings,
-                }))
+    /// Writes the records, then the settings and the groups.
+    async fn write<T: Target>(
+        &self,
+        target: &T,
+        backup: &Backup,
+        topic: &ArchivedTopic,
+        wanted: SourceTopic,
+    ) -> Result<Filled, Failure> {
+        let name = wanted.name.clone();
+        let recorded_codec = topic.state.as_ref().and_then(|state| state.codec);
+        let codec = self
+            .options
+            .compression
+            .or(recorded_codec)
+            .unwrap_or_default();
+        let rate = self.options.rate.and_then(|rate| NonZeroU64::new(rate.0));
+        let refill = Refill::new(wanted, rate, self.patience);
+        let read = |starts| backup.read(topic, starts, codec);
+        let records = Box::pin(refill.run(target, read)).await.map_err(failure)?;
+
+        let mut omitted_settings = Vec::new();
+        if let Some(recorded) = self.settings_of(topic) {
+            let temporary: &[&str] = if T::KEEPS_OFFSETS {
+                &[]
+            } else {
+                &Kafka::FIXED_SETTINGS
+            };
+            omitted_settings = settings::apply(&self.client, &name, &recorded, temporary).await?;
+        }
+        Ok(Filled {
+            records: Some(records),
+            restores_settings: self
+                .recorded(topic)
+                .is_some_and(|state| state.settings.is_some()),
+            omitted_settings,
+            placed: self.place_groups(target, topic, records > 0).await?,
+        })
+    }
+
+    async fn preview(&self, backup: &Backup, topic: &ArchivedTopic) -> Result<Filled, Failure> {
+        let mut filled = Filled {
+            records: Some(count_records(backup, topic).await?),
+            ..Filled::default()
+        };
+        if let Some(state) = self.recorded(topic) {
+            filled.restores_settings = state.settings.is_some();
+            filled.placed.groups.extend(state.groups.keys().cloned());
+        }
+        Ok(filled)
+    }
+
+    /// A copy under another name gets only the records.
+    fn recorded<'t>(&self, topic: &'t ArchivedTopic) -> Option<&'t TopicState> {
+        topic.state.as_ref().filter(|_| self.options.into.is_none())
+    }
+
+    fn settings_of(&self, topic: &ArchivedTopic) -> Option<BTreeMap<String, String>> {
+        let recorded = self
+            .recorded(topic)
+            .and_then(|state| state.settings.clone());
+        let name = self.options.into.as_ref().unwrap_or(&topic.name);
+        match recorded {
+            // No registry starts on a topic that deletes old records.
+            None if name.as_str() == REGISTRY_TOPIC => {
+                Some([("cleanup.policy".to_owned(), "compact".to_owned())].into())
             }
-            _ => Ok(None),
+            recorded => recorded,
+        }
+    }
+
+    async fn place_groups(
+        &self,
+        target: &impl Target,
+        topic: &ArchivedTopic,
+        is_fresh: bool,
+    ) -> Result<PlacedGroups, Failure> {
+        match self.recorded(topic) {
+            Some(_) => Box::pin(PlacedGroups::place(&self.client, target, topic, is_fresh)).await,
+            None => Ok(PlacedGroups::default()),
         }
     }
 
@@ -177,7 +234,7 @@ impl<'a> Destination<'a> {
         backup: &Backup,
         topic: &ArchivedTopic,
         name: &TopicName,
-        present: &[TopicSetting],
+        existing: Option<&ExistingTopic>,
     ) -> SourceTopic {
         let selection = self.options.selection();
         let times = selection
@@ -198,24 +255,36 @@ impl<'a> Destination<'a> {
         };
 
         // The topic keeps its settings, except for a retention that would delete the old records at once.
-        let own = present.iter().filter(|setting| {
-            setting.set
-                && !setting.name.starts_with("logferry.")
-                && !RETENTION.contains(&&*setting.name)
-        });
-        let mut settings = Vec::from_iter(
-            own.filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?))),
-        );
+        let present = existing.iter().flat_map(|topic| &topic.settings);
+        let own = present.filter(|setting| setting.set && !setting.name.starts_with("logferry."));
+        let mut settings: BTreeMap<_, _> = own
+            .filter_map(|setting| Some((setting.name.clone(), setting.value.clone()?)))
+            .collect();
+        if self.keeps_offsets {
+            let recorded = self.settings_of(topic).into_iter().flatten();
+            settings.extend(recorded.filter(|(name, _)| EARLY_SETTINGS.contains(&name.as_str())));
+        }
         settings.extend(RETENTION.map(|name| (name.to_owned(), "-1".to_owned())));
 
+        let recorded_partitions = self.recorded(topic).map_or(0, |state| state.partitions);
+        let present_partitions = existing.map_or(0, |topic| topic.partitions.len());
         SourceTopic {
             name: name.clone(),
             topic_id,
             cluster_id,
-            partitions: topic.ends.len(),
-            settings: Some(settings),
+            partitions: topic
+                .ends
+                .len()
+                .max(recorded_partitions)
+                .max(present_partitions),
+            settings: Some(settings.into_iter().collect()),
         }
     }
+}
+
+fn other_topic() -> Failure {
+    Failure::usage("a topic of that name exists, and is not from this restore of these runs")
+        .try_this(OTHER_TOPIC)
 }
 
 /// Reads all of a topic, which checks its files.

@@ -155,6 +155,12 @@ impl Layout {
         self.hidden().join("dataset.json")
     }
 
+    /// `<dataset>/.logferry/backup.json`: the settings of the topics, and the offsets of their groups
+    #[must_use]
+    pub fn topic_states(&self) -> StorePath {
+        self.hidden().join("backup.json")
+    }
+
     /// `<dataset>/.logferry/last`
     #[must_use]
     pub fn last(&self) -> StorePath {

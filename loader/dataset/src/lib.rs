@@ -7,7 +7,8 @@
 //! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
 //! - [`history`] lists the published runs, and [`removals`] the rows that were taken out of them;
-//! - [`data_file`] reads and rewrites the files of rows.
+//! - [`data_file`] reads and rewrites the files of rows;
+//! - [`topic_states`] holds the settings and the groups that a backup records.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
 //!
@@ -42,6 +43,8 @@ pub mod report;
 pub mod run_files;
 mod serde_text;
 pub mod skip;
+#[cfg_attr(doc, doc(hidden))]
+pub mod topic_states;
 
 pub use error::Error;
 pub use layout::DatasetLocation;

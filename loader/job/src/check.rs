@@ -111,6 +111,7 @@ impl Job {
             let every = options.every.unwrap_or(Period::from_ms(3_600_000));
             if has_source {
                 source::retention(&session, &targets, every, &mut findings).await;
+                findings.add("backup", source::backup(&session, &targets).await);
             }
             if has_store && has_source && has_schemas {
                 for target in targets {

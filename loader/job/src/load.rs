@@ -267,7 +267,13 @@ async fn load_dataset(session: &Session, load: &Load, reads_drift: bool) -> (Loa
     };
 
     let updated = load.update_tables(session, &loaded).await;
-    let (mut report, outcome) = LoadReport::new(loaded, updated);
+    let (mut report, mut outcome) = LoadReport::new(loaded, updated);
+    if outcome.is_ok()
+        && let Err(error) = load.record_topic_states(session, report.rows > 0).await
+    {
+        report.fail(&error);
+        outcome = Err(error.into());
+    }
 
     let mut newest_run = report.manifest.as_ref().map(|run| run.number);
     if let Some(run) = &report.manifest

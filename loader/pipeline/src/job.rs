@@ -3,6 +3,7 @@
 //! Every table rejects unknown keys. Sizes and durations are strings (`"256MiB"`, `"30s"`).
 
 mod audit;
+mod backup;
 pub mod clients;
 mod current;
 mod drift;
@@ -37,6 +38,7 @@ pub use loader_dataset::manifest::{FileFormat, QuarantineConfig};
 pub use loader_dataset::plan::Isolation;
 
 pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
+pub use self::backup::BackupConfig;
 pub use self::current::CurrentConfig;
 pub use self::drift::DriftConfig;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
@@ -124,6 +126,9 @@ pub struct JobConfig {
     /// The settings of the audit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditConfig>,
+    /// Records the topics' settings and their groups' offsets, for `logferry restore`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupConfig>,
 }
 
 /// `[source]`
@@ -455,6 +460,7 @@ impl JobConfig {
             hooks: None,
             metrics: None,
             audit: None,
+            backup: None,
         }
     }
 
@@ -531,6 +537,7 @@ impl JobConfig {
         problems.extend(current::problems(self));
         problems.extend(self.schema_problem());
         problems.extend(quarantine::problem(self).map(str::to_owned));
+        problems.extend(backup::problem(self).map(str::to_owned));
         problems.extend(self.ineffective_keys().map(str::to_owned));
         problems.extend(self.audit.iter().flat_map(AuditConfig::problems));
         let mut check = |fits: bool, problem: &str| {

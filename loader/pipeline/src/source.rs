@@ -10,3 +10,4 @@ pub(crate) mod one_registry;
 pub(crate) mod schemas;
 pub mod snapshot;
 mod start_offsets;
+pub(crate) mod topic_state;

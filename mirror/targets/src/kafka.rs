@@ -89,6 +89,16 @@ impl PartialEq for KafkaPartition {
 }
 
 impl Kafka {
+    /// The settings that each copy gets, whatever its source has.
+    #[doc(hidden)]
+    pub const FIXED_SETTINGS: [&str; 5] = [
+        "message.timestamp.type",
+        "message.timestamp.difference.max.ms",
+        "message.timestamp.before.max.ms",
+        "message.timestamp.after.max.ms",
+        "max.message.bytes",
+    ];
+
     /// The cluster that `client` is connected to, as the target of one mirror.
     #[must_use]
     pub fn new(
@@ -270,13 +280,8 @@ fn changes(
     wanted: Option<&TopicSettings>,
 ) -> (Vec<(String, Option<String>)>, Vec<String>) {
     let (largest, any_time) = (LARGEST_BATCH.to_string(), i64::MAX.to_string());
-    let always = [
-        ("message.timestamp.type", "CreateTime"),
-        ("message.timestamp.difference.max.ms", &any_time),
-        ("message.timestamp.before.max.ms", &any_time),
-        ("message.timestamp.after.max.ms", &any_time),
-        ("max.message.bytes", &largest),
-    ];
+    let values = ["CreateTime", &any_time, &any_time, &any_time, &largest];
+    let always = Vec::from_iter(Kafka::FIXED_SETTINGS.into_iter().zip(values));
     let (mut changes, mut left_out) = (Vec::new(), Vec::new());
     for setting in there {
         let always = always.iter().find(|(name, _)| *name == setting.name);

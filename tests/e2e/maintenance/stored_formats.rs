@@ -415,3 +415,16 @@ fn a_table_with_packs_opens() {
         assert_eq!([&report["runs"], &report["table"]["rows"]], [6, 6]);
     });
 }
+
+#[test]
+fn a_backup_with_settings_and_groups_is_restored() {
+    let broker = OurBroker::start();
+    let report = copy_of("backup-1", &broker)
+        .run("restore", &[])
+        .expect(0)
+        .json;
+    assert_eq!(
+        ["records", "restores_settings", "groups"].map(|field| &report[field]),
+        [&json!(6), &json!(true), &json!(["readers"])]
+    );
+}

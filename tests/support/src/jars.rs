@@ -246,6 +246,18 @@ pub const CONFLUENT_CLIENT: Jars = Jars {
     ],
 };
 
+/// The same, with Apache Kafka's client.
+pub const CONFLUENT_CONSUMER: Jars = Jars {
+    name: "flink-confluent-kafka",
+    artifacts: &[
+        "org.apache.flink:flink-sql-avro-confluent-registry:$",
+        "org.apache.flink:flink-core:$",
+        "org.apache.kafka:kafka-clients:4.4.0",
+        "org.slf4j:slf4j-nop:1.7.36",
+    ],
+    ..CONFLUENT_CLIENT
+};
+
 /// Debezium's embedded engine for Postgres, and Apicurio's conversion of Connect's data to Avro.
 pub const DEBEZIUM: Jars = Jars {
     name: "debezium",

@@ -8,7 +8,9 @@ use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, Retention};
 use broker_registry::client::{RegistryClient, Timeouts};
 use loader_pipeline::job::JobConfig;
+use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
+use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
 
@@ -56,6 +58,19 @@ pub(super) async fn registry(job: &JobConfig) -> Result<CheckResult, Failure> {
         }
     }
     Ok(result)
+}
+
+pub(super) async fn backup(session: &Session, targets: &[Target]) -> Result<CheckResult, Failure> {
+    if session.job().backup.is_none() {
+        return Ok(CheckResult::Unused);
+    }
+    for target in targets {
+        let load = Load::new(session.job(), target, now_ms());
+        load.check_backup(session).await?;
+    }
+    Ok(CheckResult::Fine(
+        "the topics' settings and the groups' offsets can be read".to_owned(),
+    ))
 }
 
 /// Reports each topic whose records may expire before they are loaded, and the others in one line.

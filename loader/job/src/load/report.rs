@@ -63,7 +63,7 @@ pub struct LoadReport {
     /// The state of the job's tables.
     #[serde(flatten)]
     pub tables: TableUpdates,
-    /// The failure of the load, or else of a table's update.
+    /// The failure of the load, or else of a table's update or a backup's record of the topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The partitions that could not be read.
@@ -99,11 +99,16 @@ impl LoadReport {
             (report.run, report.bytes) = (Some(run.number.0), bytes_in(&run.files));
             (report.rows, report.rejected) = (run.counts().rows, run.counts().rejected);
         }
-        (report.exit, report.error) = match &outcome {
-            Ok(exit) => (exit.map_or(0, Exit::code), None),
-            Err(error) => (error.exit().code(), Some(chain(error))),
-        };
+        match &outcome {
+            Ok(exit) => report.exit = exit.map_or(0, Exit::code),
+            Err(error) => report.fail(error),
+        }
         (report, outcome.map_err(Into::into))
+    }
+
+    pub(super) fn fail(&mut self, error: &Error) {
+        self.exit = error.exit().code();
+        self.error = Some(chain(error));
     }
 }
 

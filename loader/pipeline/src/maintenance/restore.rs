@@ -15,6 +15,7 @@ use std::ops::Range;
 
 use broker_client::protocol::ids::{TopicId, TopicName};
 use loader_dataset::layout::RunNumber;
+use loader_dataset::topic_states::TopicState;
 
 pub use self::backup::{Backup, MissingRecords};
 
@@ -43,6 +44,8 @@ pub struct ArchivedTopic {
     pub cluster_id: String,
     /// The end offset of each partition.
     pub ends: Vec<i64>,
+    /// Its settings, and the groups whose offsets refer to the selected records, if a backup has recorded them.
+    pub state: Option<TopicState>,
     /// Its names in all runs.
     names: BTreeSet<String>,
     /// The run and the last leader epoch of each loaded range, by its partition and its end.

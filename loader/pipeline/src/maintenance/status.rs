@@ -15,6 +15,7 @@ use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
     Alert, CompleteHour, Drift, DriftSum, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
 };
+use loader_dataset::topic_states::TopicStates;
 use serde::Serialize;
 
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
@@ -92,6 +93,9 @@ pub struct Status {
     /// The state of the current-state table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<CurrentStatus>,
+    /// Describes the settings and groups that a backup lacks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backup_omissions: Vec<String>,
 }
 
 /// Position of one partition.
@@ -161,6 +165,17 @@ impl OpenDataset {
         )
     }
 
+    async fn backup_omissions(&self) -> Vec<String> {
+        if self.session.job().backup.is_none() {
+            return Vec::new();
+        }
+        match TopicStates::read(&self.place).await {
+            Ok(Some(states)) => states.omissions,
+            Ok(None) => vec!["no load has recorded the settings and groups".to_owned()],
+            Err(error) => vec![chain(&error)],
+        }
+    }
+
     /// See [`status`].
     #[doc(hidden)]
     pub fn status<'a>(
@@ -199,6 +214,7 @@ impl OpenDataset {
                 current: held.current_status().await?,
                 table: Box::pin(TableStatus::of(&mut held)).await?,
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
+                backup_omissions: self.backup_omissions().await,
                 ..Status::default()
             };
             let Some(newest) = held.next_after(RunNumber(0)).await? else {

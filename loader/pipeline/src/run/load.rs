@@ -5,6 +5,7 @@
 //! ```
 //! This file has the entry points. `steps` has that sequence, and `planning` the questions to the source.
 
+mod backup;
 mod change_log;
 mod failure;
 mod idle;

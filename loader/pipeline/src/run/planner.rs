@@ -125,6 +125,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         hooks: None,
         metrics: None,
         audit: None,
+        backup: None,
         ..job.clone()
     };
     let text = serde_json::to_vec(&(shape, job.schema_omits_columns)).map_err(|source| {

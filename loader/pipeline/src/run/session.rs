@@ -25,6 +25,7 @@ use crate::run::engine::Engine;
 use crate::run::memory::TaskMemory;
 use crate::run::task::TaskContext;
 use crate::run::yarn;
+use crate::source::topic_state::{ClusterGroups, GroupCache};
 
 /// The most memory that a dataset takes outside its tasks, for samples, plan and manifest.
 const MEMORY_OF_DRIVER: usize = 64 << 20;
@@ -49,6 +50,7 @@ struct SessionResources {
     slots: Arc<Semaphore>,
     memory: TaskMemory,
     metastore: Option<Metastore>,
+    groups: GroupCache,
 }
 
 impl Session {
@@ -61,7 +63,8 @@ impl Session {
             job.output.parquet.row_group_bytes,
         );
         let slots = Semaphore::new(job.engine.thread_count().min(memory.max_tasks));
-        Self::sharing(job, patience, Arc::new(slots), memory)
+        let iceberg = |stores| IcebergContext::new(Some(job), stores);
+        Self::sharing(job, patience, Arc::new(slots), memory, iceberg)
     }
 
     fn sharing(
@@ -69,15 +72,17 @@ impl Session {
         patience: Patience,
         slots: Arc<Semaphore>,
         memory: TaskMemory,
+        iceberg: impl FnOnce(Arc<Stores>) -> IcebergContext,
     ) -> Self {
         let stores = Arc::new(crate::job::clients::stores(job, patience));
         let shared = SessionResources {
-            iceberg: IcebergContext::new(Some(job), Arc::clone(&stores)),
+            iceberg: iceberg(Arc::clone(&stores)),
             stores,
             client: OnceCell::new(),
             slots,
             memory,
             metastore: metastore(job),
+            groups: GroupCache::default(),
         };
         Self {
             job: Arc::new(job.clone()),
@@ -95,6 +100,7 @@ impl Session {
             patience,
             self.slots(),
             self.shared.memory.clone(),
+            |stores| self.shared.iceberg.reconnected(stores),
         )
     }
 
@@ -151,6 +157,16 @@ impl Session {
     pub async fn client(&self) -> Result<Client, broker_client::Error> {
         let connect = || Client::connect(client_config(self.job()));
         self.shared.client.get_or_init(connect).await.clone()
+    }
+
+    /// Returns the offsets of the groups that the job backs up. They may be a minute old.
+    pub(crate) async fn groups(&self, client: &Client) -> Arc<ClusterGroups> {
+        let patterns = self
+            .job
+            .backup
+            .as_ref()
+            .map_or(&[][..], |backup| &backup.groups);
+        self.shared.groups.get(client, patterns).await
     }
 
     /// The stores.

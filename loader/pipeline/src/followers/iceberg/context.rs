@@ -33,7 +33,7 @@ pub struct IcebergContext {
     stores: Arc<Stores>,
     catalog: OnceCell<Catalog>,
     /// Held during a step of a current-state table, which may take all of `engine.memory`.
-    pub(super) memory: tokio::sync::Mutex<()>,
+    pub(super) memory: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Clone)]
@@ -51,7 +51,15 @@ impl IcebergContext {
             job: job.cloned(),
             stores,
             catalog: OnceCell::new(),
-            memory: tokio::sync::Mutex::default(),
+            memory: Arc::default(),
+        }
+    }
+
+    /// Returns a context that connects again, but shares the memory of this one.
+    pub(crate) fn reconnected(&self, stores: Arc<Stores>) -> Self {
+        Self {
+            memory: Arc::clone(&self.memory),
+            ..Self::new(self.job.as_ref(), stores)
         }
     }
 

@@ -9,6 +9,7 @@ use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::topic_states::TopicStates;
 use loader_rows::columns::VALUE;
 use loader_rows::partitioner::EventTimeSource;
 use serde::Serialize;
@@ -17,7 +18,7 @@ use uuid::Uuid;
 use super::file::BackupFile;
 use super::{ArchivedTopic, RecordSelection};
 use crate::dataset::{DatasetFile, OpenDataset, Snapshot};
-use crate::error::{Error, Exit, refused};
+use crate::error::{Error, Exit, chain, refused};
 
 /// The records that a dataset has.
 #[derive(Debug)]
@@ -28,6 +29,8 @@ pub struct Backup {
     pub uuid: Uuid,
     pub topics: Vec<ArchivedTopic>,
     pub missing: MissingRecords,
+    /// Describes the settings and groups that the last load could not read.
+    pub omissions: Vec<String>,
 }
 
 /// The records that a dataset lacks on purpose.
@@ -89,7 +92,9 @@ impl Backup {
                 uuid: Dataset::require(&dataset.place).await?.uuid,
                 topics: topics_of(&newest)?,
                 missing: MissingRecords::default(),
+                omissions: Vec::new(),
             };
+            backup.add_topic_states().await?;
             let loaded = backup.add_runs(&mut snapshot, &newest).await?;
             backup.add_table(&snapshot, &newest).await?;
             let stored = backup.files.iter().map(|file| file.rows).sum();
@@ -106,6 +111,31 @@ impl Backup {
             }
             Ok(backup)
         })
+    }
+
+    async fn add_topic_states(&mut self) -> Result<(), Error> {
+        let states = match TopicStates::read(&self.dataset.place).await {
+            Err(damaged @ loader_dataset::Error::Damaged { .. }) => {
+                return Err(Error::Table {
+                    exit: Exit::Data,
+                    problem: chain(&damaged),
+                    remedy: "bring that file back, or delete it to restore the records without their settings and groups".to_owned(),
+                });
+            }
+            read => read?.unwrap_or_default(),
+        };
+        for topic in &mut self.topics {
+            topic.state = states.of(&topic.name).cloned();
+            // Earlier runs may be of a topic that has been recreated or truncated since.
+            if let Some(state) = &mut topic.state
+                && (self.selection.last_run.is_some()
+                    || state.topic_id.is_some_and(|id| id != topic.topic_id))
+            {
+                state.groups.clear();
+            }
+        }
+        self.omissions = states.omissions;
+        Ok(())
     }
 
     /// Returns the number of records that the selected runs have loaded.
@@ -213,6 +243,7 @@ fn topics_of(newest: &Manifest) -> Result<Vec<ArchivedTopic>, Error> {
                 .unwrap_or_else(|| TopicId::derived(cluster_id, name)),
             cluster_id: cluster_id.clone(),
             ends: Vec::new(),
+            state: None,
             names: [].into(),
             ranges: BTreeMap::new(),
         });

@@ -63,6 +63,10 @@ impl Load {
         session: &'a Session,
     ) -> BoxFuture<'a, Result<Option<Manifest>, Error>> {
         Box::pin(async move {
+            // A backup records its groups even if no record is new.
+            if self.job.backup.is_some() {
+                return Ok(None);
+            }
             let place = self.open(session).await?;
             let Some(newest) = latest_manifest(&place).await? else {
                 return Ok(None);

@@ -1,0 +1,115 @@
+//! Judges a topic that a restore finds under its name, and makes way if that is empty.
+
+use std::time::Duration;
+
+use broker_client::protocol::ErrorCode;
+use broker_client::protocol::ids::{TopicId, TopicName};
+use broker_client::protocol::topic_settings::MIRROR;
+use broker_client::{Client, IsolationLevel, TopicSetting};
+use loader_job::Failure;
+use mirror::SourceTopic;
+
+/// The pause between two looks at a deleted topic, and the most looks.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_POLLS: usize = 200;
+
+/// The progress of this restore in the destination topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RestoreState {
+    /// The topic is another one, but has never had a record.
+    Empty,
+    Unfinished,
+    Complete,
+    OtherTopic,
+}
+
+pub(super) struct ExistingTopic {
+    id: Option<TopicId>,
+    pub(super) partitions: Vec<i32>,
+    pub(super) settings: Vec<TopicSetting>,
+}
+
+impl ExistingTopic {
+    pub(super) async fn find(client: &Client, name: &TopicName) -> Result<Option<Self>, Failure> {
+        let mut topics = client.topics(Some(std::slice::from_ref(name))).await?;
+        match topics.pop() {
+            Some(topic) if topic.error != Some(ErrorCode::UnknownTopicOrPartition) => {
+                Ok(Some(Self {
+                    id: topic.topic_id,
+                    partitions: topic.partitions.iter().map(|one| one.partition).collect(),
+                    settings: client.topic_settings(name).await?,
+                }))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Judges a topic of a logferry broker. `completion` has the settings with which this restore ends.
+    pub(super) async fn state(
+        &self,
+        client: &Client,
+        wanted: &SourceTopic,
+        completion: &[(&str, Option<&str>)],
+    ) -> Result<RestoreState, Failure> {
+        let setting =
+            |name| TopicSetting::value_in(&self.settings, name).filter(|value| !value.is_empty());
+        let is_same = self.id == Some(wanted.topic_id);
+        let is_complete = completion
+            .iter()
+            .all(|(name, value)| setting(name) == *value);
+        Ok(match setting(MIRROR) {
+            Some(source) if source != wanted.cluster_id => RestoreState::OtherTopic,
+            Some(_) if is_same => RestoreState::Unfinished,
+            None if is_same && is_complete => RestoreState::Complete,
+            _ if self.is_empty(client, &wanted.name).await? => RestoreState::Empty,
+            _ => RestoreState::OtherTopic,
+        })
+    }
+
+    async fn is_empty(&self, client: &Client, name: &TopicName) -> Result<bool, Failure> {
+        let isolation = IsolationLevel::ReadUncommitted;
+        for log in client
+            .log_ranges(name, &self.partitions, isolation)
+            .await?
+            .into_values()
+        {
+            if log?.end > 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Deletes an empty topic, because the restored one needs its old id. Returns false if a producer was faster.
+    pub(super) async fn delete_if_empty(
+        &self,
+        client: &Client,
+        wanted: &SourceTopic,
+    ) -> Result<bool, Failure> {
+        // As a copy, the topic takes no more records, and no client creates it again by asking for it.
+        let name = &wanted.name;
+        client
+            .alter_topic_config(name, &[(MIRROR, Some(&wanted.cluster_id))])
+            .await?;
+        let deleted = match self.is_empty(client, name).await? {
+            true => client.delete_topic(name).await.map(|()| true),
+            false => Ok(false),
+        };
+        if !matches!(deleted, Ok(true)) {
+            let reopened = client.alter_topic_config(name, &[(MIRROR, None)]).await;
+            deleted?;
+            reopened?;
+            return Ok(false);
+        }
+
+        // The other brokers of a cluster learn of the deletion a moment later.
+        for _ in 0..MAX_POLLS {
+            let topics = client.topics(Some(std::slice::from_ref(name))).await?;
+            if topics.iter().all(|topic| topic.topic_id != self.id) {
+                break;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,148 @@
+//! Records the state of a dataset's topics, after a load of a job with `[backup]`.
+
+use broker_client::protocol::record::Compression;
+use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX};
+use broker_client::{Client, TopicMetadata, TopicSetting};
+use futures::future::BoxFuture;
+use loader_dataset::topic_states::{TopicState, TopicStates};
+
+use super::Load;
+use crate::error::{Error, chain, refused};
+use crate::joined;
+use crate::run::session::Session;
+use crate::source::topic_state::{ClusterGroups, lasting_settings, sample_codec};
+
+const REMEDY: &str = "if a right is missing, grant DescribeConfigs on the topics and Describe on the groups, or name fewer in `backup.groups`";
+
+#[doc(hidden)]
+impl Load {
+    /// Replaces the recorded state. Only a successful load may precede it: after a disaster, the brokers' address may lead to
+    /// an empty cluster. Unless the load `has_new_records`, a known codec stays.
+    pub fn record_topic_states<'a>(
+        &'a self,
+        session: &'a Session,
+        has_new_records: bool,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let record = async {
+                let place = session.locate(&self.location).await?;
+                let earlier = match TopicStates::read(&place).await {
+                    Err(loader_dataset::Error::Damaged { .. }) => None,
+                    read => read?,
+                };
+                let earlier = earlier.unwrap_or_default();
+                let states = self
+                    .read_topic_states(session, &earlier, has_new_records)
+                    .await?;
+                states.write(&place).await?;
+                require_whole(&states)
+            };
+            if self.job.backup.is_none() {
+                return Ok(());
+            }
+            let recorded = self.stop.run_until_cancelled(Box::pin(record)).await;
+            recorded.unwrap_or(Ok(())).map_err(|error| {
+                error.after_commit(
+                    "the backup's settings or groups are not up to date",
+                    "the records are safe, and the next load tries again",
+                )
+            })
+        })
+    }
+
+    /// Reads all that a backup records, and writes nothing.
+    pub fn check_backup<'a>(&'a self, session: &'a Session) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            require_whole(
+                &self
+                    .read_topic_states(session, &TopicStates::default(), false)
+                    .await?,
+            )
+        })
+    }
+
+    async fn read_topic_states(
+        &self,
+        session: &Session,
+        earlier: &TopicStates,
+        has_new_records: bool,
+    ) -> Result<TopicStates, Error> {
+        let client = session.client().await?;
+        let groups = session.groups(&client).await;
+        let mut states = TopicStates {
+            recorded_at_ms: self.now_ms,
+            topics: earlier.topics.clone(),
+            omissions: Vec::from_iter(groups.omission.clone()),
+        };
+
+        for topic in client.topics(Some(&self.topics)).await? {
+            if let Some(code) = topic.error {
+                states
+                    .omissions
+                    .push(format!("cannot describe {}: {code}", topic.name));
+                continue;
+            }
+            let known = earlier
+                .of(&topic.name)
+                .filter(|known| known.topic_id == topic.topic_id);
+            let mut state = known.cloned().unwrap_or_else(|| TopicState {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partitions: 0,
+                codec: None,
+                settings: None,
+                groups: [].into(),
+            });
+
+            match client.topic_settings(&topic.name).await {
+                Ok(settings) if is_being_restored(&settings) => continue,
+                Ok(settings) => state.settings = Some(lasting_settings(&settings)),
+                Err(error) => states.omissions.push(format!(
+                    "cannot read the settings of {}: {}",
+                    topic.name,
+                    chain(&error)
+                )),
+            }
+            state.partitions = topic.partitions.len();
+            update_groups(&mut state, &groups);
+            if has_new_records || state.codec.is_none() {
+                update_codec(&mut state, &client, &topic).await;
+            }
+
+            states.topics.retain(|known| known.name != topic.name);
+            states.topics.push(state);
+        }
+        Ok(states)
+    }
+}
+
+fn require_whole(states: &TopicStates) -> Result<(), Error> {
+    match states.omissions.is_empty() {
+        true => Ok(()),
+        false => Err(refused(joined(&states.omissions, "; "), REMEDY)),
+    }
+}
+
+/// Such a topic does not have its settings and groups yet.
+fn is_being_restored(settings: &[TopicSetting]) -> bool {
+    TopicSetting::value_in(settings, MIRROR)
+        .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
+}
+
+/// A group that may only be hidden keeps its earlier offsets, from which it would reread records but miss none.
+fn update_groups(state: &mut TopicState, groups: &ClusterGroups) {
+    if groups.omission.is_none() {
+        state.groups.clear();
+    }
+    let found = groups.offsets.get(&state.name).cloned();
+    state.groups.extend(found.into_iter().flatten());
+}
+
+/// A topic that once had compressed batches keeps a codec, because the backup still has their records.
+async fn update_codec(state: &mut TopicState, client: &Client, topic: &TopicMetadata) {
+    match sample_codec(client, topic).await {
+        Ok(None | Some(Compression::None)) if state.codec.is_some() => {}
+        Ok(codec) => state.codec = codec,
+        Err(error) => tracing::debug!(topic = %topic.name, %error, "cannot sample the codec"),
+    }
+}

@@ -1,0 +1,237 @@
+//! `init --backup`, and the `restore` of a whole cluster.
+
+mod drill;
+
+use serde_json::{Value, json};
+use test_support::{Process, kafka, random_topic};
+
+use super::{PATIENCE, Site, free_address, printed, start};
+use crate::{ends, write};
+
+impl Site {
+    /// Starts a broker with a registry, and returns that one's URL too.
+    fn with_registry() -> (Self, Process, String) {
+        let (site, registry) = (Self::new(1), free_address());
+        let broker = start(&site.file(1, &format!("[registry]\nlisten = '{registry}'")));
+        site.shows("topics describe _schemas", "_schemas");
+        (site, broker, format!("http://{registry}"))
+    }
+
+    fn restore_line(&self, target: &Self) -> String {
+        let job = self.path("backup.toml");
+        format!("restore {} -b {}", job.display(), target.brokers.concat())
+    }
+
+    /// Returns a group's offset in its only partition.
+    fn position(&self, group: &str) -> Value {
+        let described = self.ok(&format!("groups describe {group} --json"));
+        let described: Value = serde_json::from_str(&described).unwrap();
+        described
+            .pointer("/partitions/0/committed")
+            .unwrap()
+            .clone()
+    }
+
+    fn place(&self, group: &str, topic: &str, offset: usize) {
+        self.ok(&format!(
+            "groups reset {group} --topic {topic} --to {offset} --execute"
+        ));
+    }
+}
+
+/// Returns the bytes of the segments at or below a path.
+fn segment_bytes(path: &std::path::Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries
+            .map(|entry| segment_bytes(&entry.unwrap().path()))
+            .sum(),
+        Err(_) if path.extension().is_some_and(|end| end == "log") => {
+            path.metadata().unwrap().len()
+        }
+        Err(_) => 0,
+    }
+}
+
+#[test]
+fn a_cluster_returns_with_its_schemas_settings_codecs_and_groups() {
+    let (old, broker, registry) = Site::with_registry();
+    let schema = r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"long"}]}"#;
+    write(old.dir.path(), "order.avsc", schema);
+    old.ok("topics create orders --config max.message.bytes=2000000");
+    old.send(
+        &format!("orders --schema order.avsc --registry {registry}"),
+        0..10,
+    );
+    old.ok("topics create views");
+    old.send("views --compression zstd", 0..5_000);
+    old.ok("topics create unused --partitions 3 --config cleanup.policy=compact");
+    old.place("billing", "orders", 3);
+    old.ok("init * --backup");
+    old.ok("load backup.toml --create");
+
+    // No record is new.
+    old.place("billing", "orders", 7);
+    old.ok("topics config views --set retention.ms=86400000");
+    old.ok("load backup.toml");
+    drop(broker);
+
+    // The new broker's registry has made its topic, and so has an operator.
+    let (new, mut broker, registry) = Site::with_registry();
+    new.ok("topics create views");
+    let report = old.ok(&old.restore_line(&new));
+    assert!(report.starts_with("_schemas: restored"), "{report}");
+    broker.terminate(PATIENCE).unwrap();
+    let _broker = start(new.path("broker1.toml").to_str().unwrap());
+
+    new.shows(&format!("cat orders --registry {registry}"), r#"{"n":9}"#);
+    assert_eq!(new.position("billing"), 7);
+    for (topic, setting) in [
+        ("orders", "max.message.bytes=2000000\tset"),
+        ("views", "retention.ms=86400000\tset"),
+        ("unused", "cleanup.policy=compact\tset"),
+    ] {
+        let settings = new.ok(&format!("topics config {topic}"));
+        assert!(settings.contains(setting), "{settings}");
+    }
+    new.send("unused --partition 2", 0..1);
+    let [before, after] = [&old, &new].map(|site| segment_bytes(&site.path("data1/views-0")));
+    assert!(after * 10 <= before * 12, "{before} bytes became {after}");
+}
+
+#[test]
+fn a_retention_that_would_delete_the_records_is_held_back_and_no_group_passes_the_end() {
+    let old = Site::new(1);
+    let _broker = start(&old.file(1, ""));
+    old.ok("topics create events --config retention.ms=-1");
+    old.send("events --time 2020-01-01T00:00:00Z", 0..10);
+    old.ok("init events --backup");
+    old.ok("load backup.toml --create");
+
+    // This load records the settings and the groups, but takes only some of the records.
+    old.send("events --time 2020-01-01T00:00:00Z", 10..30);
+    old.place("ahead", "events", 30);
+    old.ok("topics config events --set retention.bytes=100000000 --set retention.ms=3600000");
+    let job = std::fs::read_to_string(old.path("backup.toml")).unwrap();
+    let limit = "\n[limits]\nmax_offsets_per_partition = 5\n";
+    write(old.dir.path(), "backup.toml", job + limit);
+    old.ok("load backup.toml");
+
+    let (new, _broker) = Site::with_views(1);
+    let report = old.ok(&old.restore_line(&new));
+    let advice = "`logferry topics config events --set retention.ms=3600000`";
+    assert!(
+        report.contains("is held back") && report.contains(advice),
+        "{report}"
+    );
+    assert!(
+        new.ok("topics config events")
+            .contains("retention.bytes=100000000")
+    );
+    assert_eq!(new.position("ahead"), 15);
+    new.holds("events", 15);
+
+    new.ok("topics config events --set retention.ms=3600000");
+    new.holds("events", 0);
+}
+
+#[test]
+fn a_group_with_members_keeps_its_offsets_until_the_advice_is_followed() {
+    let (old, _broker) = Site::with_views(1);
+    old.send("views", 0..10);
+    old.place("readers", "views", 4);
+    old.ok("init * --backup");
+    old.ok("load backup.toml --create");
+
+    let (new, _broker) = Site::with_views(1);
+    let mut kcat = std::process::Command::new("kcat");
+    kcat.args(["-Xsession.timeout.ms=6000", "-Xheartbeat.interval.ms=500"])
+        .args(["-b", &new.brokers.concat(), "-G", "readers", "views"]);
+    let mut member = Process::start("member", &kcat, &new.path("member.log")).unwrap();
+    new.wait_for(|| member.output().unwrap().contains("assigned: views"));
+    let advice = "groups reset readers --topic views --to earliest --execute";
+    let restore = old.restore_line(&new);
+    ends(&old.run(&restore), 76, &["readers has members", advice]);
+    new.holds("views", 10);
+
+    member.terminate(PATIENCE).unwrap();
+    new.wait_for(|| new.run(advice).status.success());
+    old.ok(&restore);
+    assert_eq!(new.position("readers"), 4);
+}
+
+#[test]
+fn apache_kafka_gets_translated_offsets_and_the_settings_that_it_has() {
+    let (old, _broker) = Site::with_views(1);
+    let [topic, lagging, current] = ["backup", "lagging", "current"].map(random_topic);
+    old.ok(&format!(
+        "topics create {topic} --config max.message.bytes=2000000 --config logferry.visibility=flushed"
+    ));
+    old.send(&topic, 0..10);
+    old.expire(&topic);
+    old.send(&topic, 10..30);
+    old.shows(&format!("cat {topic}"), r#"{"n":29}"#);
+    old.place(&lagging, &topic, 25);
+    old.place(&current, &topic, 30);
+    old.ok(&format!("init {topic} --backup"));
+    old.ok("load backup.toml --create");
+
+    let new = Site {
+        brokers: vec![kafka().bootstrap().to_owned()],
+        ..Site::new(0)
+    };
+    let report = old.ok(&old.restore_line(&new));
+    let omission = "logferry.visibility=flushed is left out: the cluster has no such setting";
+    assert!(report.contains(omission), "{report}");
+    let settings = new.ok(&format!("topics config {topic}"));
+    assert!(
+        settings.contains("max.message.bytes=2000000\tset"),
+        "{settings}"
+    );
+    let unread = |group| new.ok(&format!("cat {topic} --from {}", new.position(group)));
+    assert!(unread(&lagging).contains(r#"{"n":25}"#));
+    assert_eq!(unread(&current), "");
+}
+
+#[test]
+fn without_rights_the_records_are_loaded_and_the_gap_is_reported_until_they_are_granted() {
+    let site = Site::new(1);
+    let _broker = start(&site.file(
+        1,
+        "protocol = 'sasl_plaintext'\nacls = { enabled = true, super_users = ['User:admin'] }\n\
+         sasl = { mechanisms = ['PLAIN'], users = { admin = 'secret', alice = 'secret' } }",
+    ));
+    for user in ["admin", "alice"] {
+        let login = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username={user}\nsasl.password=secret\n"
+        );
+        write(site.dir.path(), user, login);
+    }
+    let by_admin = |line: &str| site.ok(&format!("{line} --client-config admin"));
+    let grant = |acl: &str| by_admin(&format!("acls add --principal User:alice {acl} --execute"));
+    by_admin("topics create views");
+    site.send("views --client-config admin", 0..10);
+    by_admin("groups reset readers --topic views --to 4 --execute");
+    grant("--topic * --operation read");
+    site.ok("init * --backup --client-config alice");
+    site.ok("init v* --client-config alice");
+
+    let causes = ["hide groups", "the settings of views", "DescribeConfigs"];
+    ends(&site.run("load backup.toml --create"), 76, &causes);
+    assert!(site.ok("verify backup.toml").contains("10 rows"));
+    for line in ["check backup.toml", "status backup.toml --max-age 1h"] {
+        let output = site.run(line);
+        assert!(
+            !output.status.success() && printed(&output).contains("hide groups"),
+            "{output:?}"
+        );
+    }
+
+    grant("--topic * --operation describe-configs");
+    grant("--group * --operation describe");
+    site.ok("load backup.toml");
+    site.ok("status backup.toml --max-age 1h");
+    let (new, _broker) = Site::with_views(1);
+    let report = site.ok(&(site.restore_line(&new) + " --json"));
+    let report: Value = serde_json::from_str(&report).unwrap();
+    assert_eq!(report.get("groups"), Some(&json!(["readers"])));
+}
