@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::compaction::{CLEANED, SWAP};
 use crate::disk::{Disk, FileInfo, OpenMode, read_exact_at, write_all_vectored};
 use crate::error::{Error, Result};
 use crate::file_pool::remove_if_there;
@@ -19,7 +20,7 @@ use crate::topic_partition::TopicPartition;
 /// The empty file that marks a complete copy until the original is gone.
 pub(crate) const MOVED: &str = "moved";
 /// The ends of the names of files that a log does not need.
-const TRANSIENT: [&str; 4] = [".cleaned", ".swap", ".tmp", MOVED];
+const TRANSIENT: [&str; 4] = [CLEANED, SWAP, ".tmp", MOVED];
 /// The most bytes of one step, which it holds in memory.
 const MAX_STEP_BYTES: u64 = 4 << 20;
 
@@ -112,7 +113,7 @@ impl LogCopy {
         segments.map(|(_, file)| file.bytes).sum()
     }
 
-    /// Plans the next round, and returns the bytes that it has to copy. The last round must have ended.
+    /// Plans the next round, and returns the bytes that it has to copy.
     ///
     /// # Errors
     /// [`Error::Io`] if the log's directory cannot be listed.
@@ -124,7 +125,17 @@ impl LogCopy {
     fn plan(&mut self, log: &PartitionLog, is_last: bool) -> Result<u64> {
         let files = list(&*self.disk, &log.dir)?;
         self.source_dir.clone_from(&log.dir);
-        self.pending.clear();
+        // An empty file that is still pending would pass as copied.
+        for file in self.pending.drain(..) {
+            if self
+                .copied
+                .get(&file.name)
+                .is_some_and(|part| part.bytes == 0)
+            {
+                self.copied.remove(&file.name);
+                self.obsolete.push(file.name);
+            }
+        }
 
         let mut earlier = std::mem::take(&mut self.copied);
         let mut missing_bytes = 0;

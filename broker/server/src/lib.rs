@@ -21,7 +21,7 @@
 //! - `metrics`, [`BrokerConfig`], [`Error`], and small helpers.
 //!
 //! Lock order: a group or a transactional id, the topic change lock or the queue of moves, a partition's flush lock, its log, its role, its
-//! waiter list, the topic index. Only the flush lock is held across an `.await`. With one replica, a partition is a
+//! waiter list, the topic index. Only the flush lock and the queue are held across an `.await`. With one replica, a partition is a
 //! log, a leader epoch, and a high watermark at either the log end or the flushed offset.
 //!
 //! A single broker's leader epoch starts at 0 and rises at each startup, to the number of seconds since 2026 or at

@@ -39,8 +39,8 @@ use std::sync::Arc;
 use offset_map::OffsetMap;
 use output::CleanedSegment;
 pub use pass::Compaction;
-pub(crate) use swap::finish_swaps;
-use swap::{CLEANED, SUFFIXES, SWAP, put_in_place, rename_all};
+pub(crate) use swap::{CLEANED, SWAP, finish_swaps};
+use swap::{SUFFIXES, put_in_place, rename_all};
 use tracing::info;
 
 use crate::error::Result;

@@ -27,9 +27,9 @@ use crate::segment::{
 use crate::transactions::TXN_INDEX_SUFFIX;
 
 /// The suffix of files that are being written.
-pub(super) const CLEANED: &str = ".cleaned";
+pub(crate) const CLEANED: &str = ".cleaned";
 /// The suffix of files that will replace others.
-pub(super) const SWAP: &str = ".swap";
+pub(crate) const SWAP: &str = ".swap";
 /// The files of a segment. The log file is last, because its name commits the swap. The transaction index is
 /// optional.
 pub(super) const SUFFIXES: [&str; 4] = [

@@ -112,8 +112,10 @@ impl LogDir {
 
         let opened = self.sync_names().and_then(|()| {
             let (moved, _) = self.open_partition(id, log.config.clone(), true)?;
-            if (moved.log_start, moved.log_end) != (log.log_start, log.log_end) {
-                let differs = io::Error::other("the copy has other offsets than the log");
+            // Recovery would extend a short copy to the recorded end, so the offsets alone prove nothing.
+            let extent = |log: &PartitionLog| (log.log_start, log.log_end, log.size_in_bytes());
+            if extent(&moved) != extent(log) {
+                let differs = io::Error::other("the copy has other offsets or bytes than the log");
                 return Err(Error::io("use", &dir, differs));
             }
             Ok(moved)
@@ -180,7 +182,10 @@ impl Opened {
                         others
                             .iter_mut()
                             .try_for_each(|other| other.delete_original(moved))?;
-                        moved.remove_marker()?;
+                        // An original that does not open now may do so at the next start.
+                        if !others.iter().any(|other| other.dir.holds(&moved.id)) {
+                            moved.remove_marker()?;
+                        }
                     }
                 }
             }

@@ -147,6 +147,33 @@ fn the_copy_follows_truncation_and_retention() {
 }
 
 #[test]
+fn a_segment_that_was_emptied_is_empty_in_the_copy_after_two_plans() {
+    let (disks, mut log) = TwoDisks::with_records();
+    let mut copy = disks.begin().unwrap();
+    copy_round(&mut copy, &log).unwrap();
+
+    log.truncate_to(log.active().unwrap().base_offset())
+        .unwrap();
+    let before = batches_of(&log);
+    copy.plan_round(&log).unwrap();
+    disks.finish(&mut copy, &mut log).unwrap();
+    assert_eq!(batches_of(&log), before);
+}
+
+#[test]
+fn a_copy_that_has_lost_a_segment_never_replaces_the_log() {
+    let (disks, mut log) = TwoDisks::with_records();
+    let before = batches_of(&log);
+    let mut copy = disks.begin().unwrap();
+    copy_round(&mut copy, &log).unwrap();
+
+    std::fs::remove_file(&files(&copy.dir, ".log")[1]).unwrap();
+    disks.finish(&mut copy, &mut log).unwrap_err();
+    assert_eq!(log.dir(), disks.source.partition_dir());
+    assert_eq!(batches_of(&log), before);
+}
+
+#[test]
 fn the_copy_follows_compaction() {
     let disks = TwoDisks::new(&compacted());
     let mut log = disks.source.create();

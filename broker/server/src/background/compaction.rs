@@ -128,11 +128,14 @@ fn compact_dirtiest(
         .filter(|partition| !left_alone.contains(partition.id()))
         .filter_map(|partition| Some((dirtiness(&partition, now_ms)?, partition)));
     let (_, partition) = due.max_by_key(|(dirty, _)| dirty.millionths)?;
+    let dir = shared.topics.dirs().of(partition.id());
     let outcome = match compact(shared, &partition, now_ms, stop) {
         Ok(true) => CompactionOutcome::Done,
         Ok(false) => CompactionOutcome::GivenUp,
-        // Its topic was deleted, or the broker stops.
-        Err(_) if partition.is_closed() => CompactionOutcome::GivenUp,
+        // Its topic was deleted, the broker stops, or the log has moved to another disk.
+        Err(_) if partition.is_closed() || !dir.logs.holds(partition.id()) => {
+            CompactionOutcome::GivenUp
+        }
         Err(error) => {
             warn!(
                 partition = %partition.id(), error = error.message(), retry = ?RETRY,

@@ -15,7 +15,7 @@ pub enum DataDirError {
     Missing { path: PathBuf },
     #[error(
         "the data directory {0} has lost its contents; mount its disk. If the disk has failed, remove it from the \
-         configuration, or confirm its replacement with `touch {0}/new-disk`",
+         configuration, or confirm its replacement with `mkdir -p {0} && touch {0}/new-disk`, as the broker's user",
         path.display()
     )]
     NotMounted { path: PathBuf },

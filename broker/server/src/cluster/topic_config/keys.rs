@@ -322,7 +322,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
         CATCH_UP_RATE,
         Allowed::LongAtLeast(0),
         DefaultValue::Fixed("0"),
-        "logferry only: bytes per second that a reassignment copies between two brokers or disks; 0 stands for the brokers' catch_up_rate.",
+        "logferry only: bytes per second that a reassignment copies between two brokers or disks; with 0, only catch_up_rate between brokers applies.",
     ),
     enforced(
         MIRROR_ACCEPT_GAPS,

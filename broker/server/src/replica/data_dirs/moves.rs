@@ -72,16 +72,21 @@ impl LogMove {
             return Ok(Some(Duration::from_micros(pause)));
         }
 
-        let missing_bytes = partition.with_log_for_long(|log| self.copy.plan_round(log))?;
-        if !std::mem::replace(&mut self.has_begun, true) || missing_bytes > MAX_LAST_ROUND_BYTES {
-            require_room(&self.target, missing_bytes)?;
-            return Ok(Some(Duration::ZERO));
-        }
-        partition.with_log_between_flushes(|log| {
+        // The first round never holds up appends.
+        let may_end = std::mem::replace(&mut self.has_begun, true);
+        let next_round = partition.with_log_between_flushes(|log| {
+            let missing_bytes = self.copy.plan_round(log)?;
+            if !may_end || missing_bytes > MAX_LAST_ROUND_BYTES {
+                return Ok(Some(missing_bytes));
+            }
             let target = &self.target.logs;
-            target.finish_move(&mut self.copy, &source.logs, log)
+            target.finish_move(&mut self.copy, &source.logs, log)?;
+            Ok(None)
         })?;
-        Ok(None)
+        if let Some(missing_bytes) = next_round {
+            require_room(&self.target, missing_bytes)?;
+        }
+        Ok(next_round.map(|_| Duration::ZERO))
     }
 
     fn remove_unused_files(self) {
