@@ -134,7 +134,7 @@ async fn serve<T: Target>(
     Ok(())
 }
 
-/// Waits until another process is elected. While the election fails, none can be, so this one goes on copying.
+/// Waits until another process is elected. While the election fails, this one goes on copying; a successor would fence it.
 async fn replaced(table: &ConfiguredMirror, candidate: &mut Candidate) {
     let mut is_logged = false;
     loop {

@@ -14,7 +14,7 @@ use loader_pipeline::error::Exit;
 use super::disks::{Disk, Disks};
 use super::progress::MoveProgress;
 use super::throttle::Throttle;
-use crate::cli::out;
+use crate::cli::{out, warn};
 use crate::failure::Failure;
 use crate::text::counted;
 
@@ -118,7 +118,9 @@ fn next_move<D: Copy, L>(disks: &mut [DiskSpace<D, L>]) -> Option<(L, D, D)> {
 
         let fuller_after = |bytes: u64| {
             let of_target = fill(target.total, target.room.checked_sub(bytes)?);
-            Some(of_target.max(fill(source.total, source.room + bytes)))
+            let of_source = fill(source.total, source.room + bytes);
+            // A move that loses most of its relief at the target only swaps the two disks' roles.
+            Some(of_target.max(of_source)).filter(|after| 2 * after <= before + of_source)
         };
         let candidates = source.logs.iter().enumerate();
         let best = candidates
@@ -144,43 +146,63 @@ async fn execute(
     for topic in &topics {
         throttle.apply(topic).await?;
     }
-    for DiskMove { log, to, .. } in moves {
-        let begun = client.move_log(&to.broker, &log.topic, log.partition, &to.directory.path);
-        // The check below tells a log that has stayed from one that was deleted.
-        if let Err(error) = begun.await
-            && !matches!(
-                error.code(),
-                Some(ErrorCode::ReplicaNotAvailable | ErrorCode::KafkaStorageError)
-            )
-        {
-            return Err(error.into());
-        }
-    }
+    let begun = begin(client, moves).await;
     let after = wait(client, disk_count).await?;
     for topic in topics {
         throttle.lift(topic).await?;
     }
 
-    let has_stayed = |one: &&DiskMove<'_>| {
-        let mut sources = after.known.iter().filter(|disk| {
-            disk.broker.node_id == one.from.broker.node_id
-                && disk.directory.path == one.from.directory.path
+    let has_log = |place: &Disk, wanted: &StoredLog| {
+        let mut same = after.known.iter().filter(|disk| {
+            disk.broker.node_id == place.broker.node_id
+                && disk.directory.path == place.directory.path
         });
-        let is_same =
-            |log: &StoredLog| log.topic == one.log.topic && log.partition == one.log.partition;
-        sources.any(|disk| disk.logs().any(is_same))
+        let is_wanted =
+            |log: &StoredLog| log.topic == wanted.topic && log.partition == wanted.partition;
+        same.any(|disk| disk.logs().any(is_wanted))
     };
-    if let Some(one) = moves.iter().find(has_stayed) {
+    let mut moved = begun?;
+    if let Some(one) = moved.iter().find(|one| has_log(one.from, one.log)) {
         let problem = anyhow!("{one} has not moved to {}", one.to.directory.path);
         return Err(Failure::new(Exit::Partial, problem).try_this(
             "that disk may have filled up; see the broker's log, and repeat the command",
         ));
     }
-    let bytes = ByteSize(moves.iter().map(|one| one.log.bytes).sum());
-    let logs = counted(moves.len(), "log");
+
+    // The others were deleted meanwhile.
+    moved.retain(|one| has_log(one.to, one.log));
+    let bytes = ByteSize(moved.iter().map(|one| one.log.bytes).sum());
+    let logs = counted(moved.len(), "log");
     Ok(out::line(&format!(
         "{logs} with {bytes} moved between disks"
     ))?)
+}
+
+/// Requests the moves, and returns those whose brokers know the request.
+async fn begin<'a>(
+    client: &Client,
+    moves: &'a [DiskMove<'a>],
+) -> Result<Vec<&'a DiskMove<'a>>, Failure> {
+    let mut begun = Vec::new();
+    for one @ DiskMove { log, to, .. } in moves {
+        let request = client.move_log(&to.broker, &log.topic, log.partition, &to.directory.path);
+        match request.await {
+            Err(error) if matches!(error.root(), broker_client::Error::UnsupportedApi { .. }) => {
+                warn(&format!("{one} stays, until that broker is upgraded"));
+            }
+            // The caller tells a log that has stayed from one that was deleted.
+            Err(error)
+                if !matches!(
+                    error.code(),
+                    Some(ErrorCode::ReplicaNotAvailable | ErrorCode::KafkaStorageError)
+                ) =>
+            {
+                return Err(error.into());
+            }
+            _ => begun.push(one),
+        }
+    }
+    Ok(begun)
 }
 
 /// Waits until no log is moving to any of so many disks, and returns those.
@@ -251,6 +273,7 @@ mod tests {
             [(45, 0, 1)]
         );
         assert_eq!(moves(&[(100, &[30, 25]), (100, &[50])]), []);
+        assert_eq!(moves(&[(100, &[26, 25, 21]), (100, &[])]), [(26, 0, 1)]);
         assert_eq!(moves(&[(1_000, &[250, 250]), (100, &[50])]), []);
     }
 

@@ -29,7 +29,7 @@ pub(super) struct MoveOptions {
     /// Make the moves, and wait for them; begun ones go on after Ctrl-C. Without it the command only shows them.
     #[arg(long)]
     execute: bool,
-    /// Bytes per second from one broker or disk to another; 0 leaves the limit to their `catch_up_rate`.
+    /// Bytes per second from one broker or disk to another; with 0, only the brokers' `catch_up_rate` limits moves between them.
     #[arg(long, value_name = "SIZE", default_value = "50MiB", value_parser = size)]
     rate: ByteSize,
     /// Partitions that move at once.
@@ -78,9 +78,10 @@ impl MoveOptions {
             ByteSize(moves.iter().map(Reassignment::bytes_to_copy).sum())
         );
         if !self.execute && (has_disk_moves || !moves.is_empty()) {
-            return Ok(out::line(&format!(
-                "{total}; nothing has changed, add --execute"
-            ))?);
+            if !moves.is_empty() {
+                out::line(&total)?;
+            }
+            return Ok(out::line("nothing has changed, add --execute")?);
         }
 
         self.execute(throttle, &moves, &total).await?;
