@@ -454,18 +454,20 @@ impl Plan {
         }
     }
 
-    /// Returns true if there is anything to publish: an end moves, a partition is new or renamed, a
+    /// Returns true if there is anything to publish: an end moves, a partition is new, renamed or in another cluster, a
     /// gap was accepted or an hour becomes complete.
     #[must_use]
     pub fn is_worth_publishing(&self) -> bool {
+        let keeps_key = |partition: &PlannedPartition| {
+            let previous = partition.previous.as_ref();
+            previous.is_some_and(|previous| previous.cluster_id == self.source.cluster_id)
+                && !partition.is_renamed()
+        };
         !self.tasks.is_empty()
             || !self.accepted_gaps.is_empty()
             || !self.complete_hours.is_empty()
             || self.current.iter().any(|current| current.is_awaited)
-            || self
-                .partitions
-                .iter()
-                .any(|p| p.previous.is_none() || p.is_renamed())
+            || !self.partitions.iter().all(keeps_key)
     }
 
     /// Returns true if this plan accepts a gap in the partition, whatever its cluster.
