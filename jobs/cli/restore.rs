@@ -206,6 +206,13 @@ impl Restore {
         }
         self.require_one_name(topics.len())?;
         warn_of_missing(location, backup.missing);
+        if backup.first_run() > self.from_run {
+            warn(&format!(
+                "the topic of {location} was recreated, so the records before {} are left out; to restore them, add --topic, --into and --to-run {}",
+                backup.first_run().directory(),
+                backup.first_run().0.saturating_sub(1)
+            ));
+        }
         for omission in &backup.omissions {
             warn(&format!(
                 "{location} may lack settings or groups, or have old ones: {omission}"

@@ -99,7 +99,7 @@ impl<'a> Destination<'a> {
         );
 
         let ends = joined(&topic.ends, ",");
-        let first_run = self.options.from_run.0.to_string();
+        let first_run = backup.first_run().0.to_string();
         let completion = [
             (RESTORED_ENDS, Some(&*ends)),
             (RESTORED_FIRST_RUN, Some(&*first_run)),
@@ -119,7 +119,9 @@ impl<'a> Destination<'a> {
             RestoreState::OtherTopic => return Err(other_topic()),
             RestoreState::Complete if self.options.change.dry_run => return Ok(Filled::default()),
             RestoreState::Complete => {
+                let recorded = self.settings_of(topic).unwrap_or_default();
                 return Ok(Filled {
+                    omitted_settings: settings::held_back(&self.client, name, &recorded).await?,
                     placed: self.place_groups(&remote, topic, false).await?,
                     ..Filled::default()
                 });
@@ -243,7 +245,8 @@ impl<'a> Destination<'a> {
             .unwrap_or_default();
         let cluster_id = format!(
             "{RESTORE_SOURCE_PREFIX}{}:{}{times}",
-            backup.uuid, selection.first_run.0
+            backup.uuid,
+            backup.first_run().0
         );
 
         let derived = TopicId::derived(&format!("{cluster_id}:{}", topic.topic_id), name);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
 use broker_client::protocol::topic_settings::MIRROR;
 use broker_client::{Client, IsolationLevel, TopicSetting};
-use loader_job::Failure;
+use loader_job::{Exit, Failure};
 use mirror::SourceTopic;
 
 /// The pause between two looks at a deleted topic, and the most looks.
@@ -34,6 +35,12 @@ impl ExistingTopic {
         let mut topics = client.topics(Some(std::slice::from_ref(name))).await?;
         match topics.pop() {
             Some(topic) if topic.error != Some(ErrorCode::UnknownTopicOrPartition) => {
+                if let Some(one) = topic.partitions.iter().find(|one| one.leader.is_none()) {
+                    let problem = anyhow!("{name}-{} has no leader", one.partition);
+                    return Err(Failure::new(Exit::Unavailable, problem).try_this(format!(
+                        "repeat the command once it has one. If its disk is lost, first run `logferry topics delete {name}`, which also deletes its other partitions"
+                    )));
+                }
                 Ok(Some(Self {
                     id: topic.topic_id,
                     partitions: topic.partitions.iter().map(|one| one.partition).collect(),
@@ -91,10 +98,14 @@ impl ExistingTopic {
         client
             .alter_topic_config(name, &[(MIRROR, Some(&wanted.cluster_id))])
             .await?;
-        let deleted = match self.is_empty(client, name).await? {
-            true => client.delete_topic(name).await.map(|()| true),
-            false => Ok(false),
+        let delete = async {
+            if !self.is_empty(client, name).await? {
+                return Ok(false);
+            }
+            client.delete_topic(name).await?;
+            Ok::<_, Failure>(true)
         };
+        let deleted = delete.await;
         if !matches!(deleted, Ok(true)) {
             let reopened = client.alter_topic_config(name, &[(MIRROR, None)]).await;
             deleted?;

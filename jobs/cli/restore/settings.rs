@@ -77,6 +77,26 @@ pub(super) async fn apply(
     Ok(omitted)
 }
 
+/// Returns the recorded settings that a complete topic still lacks, and that would still do harm.
+pub(super) async fn held_back(
+    client: &Client,
+    topic: &TopicName,
+    recorded: &BTreeMap<String, String>,
+) -> Result<Vec<OmittedSetting>, Failure> {
+    let present = client.topic_settings(topic).await?;
+    let harms = find_harms(client, topic, recorded).await?.into_iter();
+    let lacking = harms.filter_map(|(name, reason)| {
+        let value = recorded.get(name)?;
+        (TopicSetting::value_in(&present, name) != Some(value)).then(|| OmittedSetting {
+            name: name.to_owned(),
+            value: value.clone(),
+            reason,
+            held_back: true,
+        })
+    });
+    Ok(lacking.collect())
+}
+
 /// Returns the harm of each setting that would delete restored records at once, or refuse producers.
 async fn find_harms(
     client: &Client,

@@ -117,12 +117,14 @@ fn a_retention_that_would_delete_the_records_is_held_back_and_no_group_passes_th
     old.ok("load backup.toml");
 
     let (new, _broker) = Site::with_views(1);
-    let report = old.ok(&old.restore_line(&new));
     let advice = "`logferry topics config events --set retention.ms=3600000`";
-    assert!(
-        report.contains("is held back") && report.contains(advice),
-        "{report}"
-    );
+    for _ in 0..2 {
+        let report = old.ok(&old.restore_line(&new));
+        assert!(
+            report.contains("is held back") && report.contains(advice),
+            "{report}"
+        );
+    }
     assert!(
         new.ok("topics config events")
             .contains("retention.bytes=100000000")
@@ -132,6 +134,84 @@ fn a_retention_that_would_delete_the_records_is_held_back_and_no_group_passes_th
 
     new.ok("topics config events --set retention.ms=3600000");
     new.holds("events", 0);
+}
+
+#[test]
+fn a_recreated_topic_returns_as_it_is_now() {
+    let (old, _broker) = Site::with_views(3);
+    old.send("views", 0..30);
+    old.ok("init * --backup");
+    old.ok("load backup.toml --create");
+    old.ok("topics delete views");
+    old.ok("topics create views");
+    old.send("views", 30..35);
+    old.ok("load backup.toml --accept-gap");
+
+    let (new, _broker) = Site::with_views(1);
+    let restore = old.restore_line(&new);
+    let output = old.run(&restore);
+    ends(&output, 0, &["was recreated", "--to-run 1"]);
+    assert!(
+        printed(&output).contains("5 records into 1 partition,"),
+        "{output:?}"
+    );
+    assert!(old.ok(&restore).contains("was restored before"));
+    old.ok(&format!(
+        "{restore} --topic views --into earlier --to-run 1"
+    ));
+    new.holds("earlier", 30);
+}
+
+#[test]
+fn the_backup_of_an_idle_topic_follows_two_restores() {
+    let (old, _broker) = Site::with_views(1);
+    old.send("views", 0..5);
+    old.ok("init * --backup");
+    old.ok("load backup.toml --create");
+    let job = std::fs::read_to_string(old.path("backup.toml")).unwrap();
+
+    let mut replaced = old.ok("cluster status --json");
+    for _ in 0..2 {
+        let status: Value = serde_json::from_str(&replaced).unwrap();
+        let key = format!("continues_cluster = {}", status.get("cluster_id").unwrap());
+        let (new, _broker) = Site::with_views(1);
+        assert!(old.ok(&old.restore_line(&new)).contains(&key));
+
+        let moved = job.replace(&old.brokers.concat(), &new.brokers.concat());
+        write(
+            old.dir.path(),
+            "backup.toml",
+            moved.replace("[source]", &format!("[source]\n{key}")),
+        );
+        old.ok("load backup.toml");
+        replaced = new.ok("cluster status --json");
+    }
+}
+
+#[test]
+fn a_single_broker_that_has_lost_a_disk_gets_its_topics_back() {
+    let site = Site::new(1);
+    for disk in ["data1", "second"] {
+        std::fs::create_dir(site.path(disk)).unwrap();
+    }
+    write(site.dir.path(), "data1/new-disk", "");
+    let file = site.file(1, &format!("extra_data_dirs = [{:?}]", site.path("second")));
+    let mut broker = start(&file);
+    site.fill();
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+
+    broker.terminate(PATIENCE).unwrap();
+    std::fs::remove_dir_all(site.path("second")).unwrap();
+    std::fs::create_dir(site.path("second")).unwrap();
+    write(site.dir.path(), "second/new-disk", "");
+    let _broker = start(&file);
+    site.status_shows("no leader");
+    let restore = "restore backup.toml --topic views";
+    ends(&site.run(restore), 69, &["`logferry topics delete views`"]);
+    site.ok("topics delete views");
+    site.ok(restore);
+    site.has_records(1);
 }
 
 #[test]

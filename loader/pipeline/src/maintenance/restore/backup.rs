@@ -8,7 +8,7 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest};
+use loader_dataset::manifest::{FileKind, GapReason, Manifest};
 use loader_dataset::topic_states::TopicStates;
 use loader_rows::columns::VALUE;
 use loader_rows::partitioner::EventTimeSource;
@@ -95,6 +95,9 @@ impl Backup {
                 omissions: Vec::new(),
             };
             backup.add_topic_states().await?;
+            if let Some(first_run) = backup.last_recreation().await? {
+                backup.selection.first_run = first_run;
+            }
             let loaded = backup.add_runs(&mut snapshot, &newest).await?;
             backup.add_table(&snapshot, &newest).await?;
             let stored = backup.files.iter().map(|file| file.rows).sum();
@@ -113,6 +116,32 @@ impl Backup {
         })
     }
 
+    /// Returns the first run that it restores.
+    #[must_use]
+    pub const fn first_run(&self) -> RunNumber {
+        self.selection.first_run
+    }
+
+    /// Returns the run with which the present topic begins, if a backup's only topic was recreated and no run is selected.
+    async fn last_recreation(&self) -> Result<Option<RunNumber>, Error> {
+        let has_all_runs = self.selection.first_run.0 <= 1 && self.selection.last_run.is_none();
+        if !has_all_runs || !matches!(&self.topics[..], [only] if only.state.is_some()) {
+            return Ok(None);
+        }
+
+        let mut snapshot = self.dataset.snapshot().await?;
+        while let Some(live) = snapshot.next_after(RunNumber(0)).await? {
+            let run = &live.manifest;
+            let is_recreated = run.accepted_gaps.iter().any(|gap| {
+                gap.reason == GapReason::TopicRecreated && gap.reused_offsets().is_some()
+            });
+            if is_recreated && live.state != RunState::Rewound {
+                return Ok(Some(run.number));
+            }
+        }
+        Ok(None)
+    }
+
     async fn add_topic_states(&mut self) -> Result<(), Error> {
         let states = match TopicStates::read(&self.dataset.place).await {
             Err(damaged @ loader_dataset::Error::Damaged { .. }) => {
@@ -126,12 +155,19 @@ impl Backup {
         };
         for topic in &mut self.topics {
             topic.state = states.of(&topic.name).cloned();
+            let Some(state) = &mut topic.state else {
+                continue;
+            };
             // Earlier runs may be of a topic that has been recreated or truncated since.
-            if let Some(state) = &mut topic.state
-                && (self.selection.last_run.is_some()
-                    || state.topic_id.is_some_and(|id| id != topic.topic_id))
+            if self.selection.last_run.is_some()
+                || state.topic_id.is_some_and(|id| id != topic.topic_id)
             {
                 state.groups.clear();
+                state.partitions = topic.ends.len();
+            }
+            // The runs still list the partitions that a recreated topic lacks.
+            while topic.ends.len() > state.partitions && topic.ends.last() == Some(&0) {
+                topic.ends.pop();
             }
         }
         self.omissions = states.omissions;
