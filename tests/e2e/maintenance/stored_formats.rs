@@ -419,10 +419,9 @@ fn a_table_with_packs_opens() {
 #[test]
 fn a_backup_with_settings_and_groups_is_restored() {
     let broker = OurBroker::start();
-    let report = copy_of("backup-1", &broker)
-        .run("restore", &[])
-        .expect(0)
-        .json;
+    let job = copy_of("backup-1", &broker);
+    job.edit("[output]", "[records]\nformat = 'raw'\n[output]");
+    let report = job.run("restore", &[]).expect(0).json;
     assert_eq!(
         ["records", "restores_settings", "groups"].map(|field| &report[field]),
         [&json!(6), &json!(true), &json!(["readers"])]
