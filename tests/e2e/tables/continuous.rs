@@ -210,6 +210,8 @@ fn an_invalid_edit_pauses_the_loop_and_a_valid_one_applies() {
 fn outlive(table: &mut Fixture, set_away: impl Fn(&mut Fixture, bool)) {
     let service = Service::start(&table.job, &["--max-age=2s"]);
     service.loads_more(table);
+    // The table has the rows before the turn ends, and only a turn that has ended has an age.
+    service.serves("metrics", "logferry_load_exit_code{load=\"job\"} 0");
     set_away(table, true);
     service.wait_until(|| service.output().matches("\nerror: ").count() >= 3);
     service.serves("readyz", "is older than 2s");
