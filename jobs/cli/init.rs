@@ -167,7 +167,8 @@ impl Init {
     async fn draft(&self) -> Result<Draft, Failure> {
         let config = self.brokers.config()?;
         let mut source = SourceConfig::new(config.bootstrap.clone(), vec![self.topic.clone()]);
-        (source.tls, source.sasl) = (config.tls.clone(), config.sasl.clone());
+        source.tls.clone_from(&config.tls);
+        source.sasl.clone_from(&config.sasl);
         let mut job = JobConfig::new(String::new(), source, OutputConfig::new(self.dataset()?));
         if self.backup {
             return self.draft_backup(&config, job).await;

@@ -12,7 +12,7 @@ use bytesize::ByteSize;
 use loader_pipeline::error::Exit;
 
 use super::disks::{Disk, Disks};
-use super::progress::MoveProgress;
+use super::progress::{MoveProgress, total_and_slowest};
 use super::throttle::Throttle;
 use crate::cli::{out, warn};
 use crate::failure::Failure;
@@ -241,15 +241,14 @@ fn bytes_left(disks: &Disks) -> Option<(u64, String)> {
             missing.push((whole.saturating_sub(copy.bytes), name));
         }
     }
-    let all = missing.iter().map(|(bytes, _)| bytes).sum();
-    missing.into_iter().max().map(|(_, name)| (all, name))
+    total_and_slowest(missing)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Returns the size, the source and the target of each move. A disk is its size and those of its logs.
+    /// Returns the size, the source and the target of each move. Each input gives the size of a disk and the sizes of its logs.
     fn moves(disks: &[(u64, &[u64])]) -> Vec<(u64, usize, usize)> {
         let mut spaces =
             Vec::from_iter(

@@ -13,7 +13,7 @@ use loader_pipeline::error::Exit;
 
 use super::disks::{Disks, Reassignment};
 use super::placement::{self, Hosts, Placed, Shortage};
-use super::progress::MoveProgress;
+use super::progress::{MoveProgress, total_and_slowest};
 use super::throttle::{Throttle, is_deleted};
 use super::{counted, disk_moves, hosts, joined};
 use crate::cli::omissions::Omissions;
@@ -348,7 +348,5 @@ fn bytes_left(disks: &Disks, moving: &[(TopicName, i32, Vec<i32>)]) -> (u64, Str
             missing.push((bytes, format!("{topic}-{partition} to broker {broker}")));
         }
     }
-    let all = missing.iter().map(|(bytes, _)| bytes).sum();
-    let slowest = missing.into_iter().max().map(|(_, name)| name);
-    (all, slowest.unwrap_or_else(|| "a partition".to_owned()))
+    total_and_slowest(missing).unwrap_or_else(|| (0, "a partition".to_owned()))
 }

@@ -20,6 +20,12 @@ pub(super) struct MoveProgress {
     reported: Instant,
 }
 
+/// Sums the bytes that the named moves lack, and names the one that lacks most; `None` without a move.
+pub(super) fn total_and_slowest(missing: Vec<(u64, String)>) -> Option<(u64, String)> {
+    let total = missing.iter().map(|(bytes, _)| bytes).sum();
+    missing.into_iter().max().map(|(_, name)| (total, name))
+}
+
 impl MoveProgress {
     pub(super) fn begin() -> Self {
         Self {
