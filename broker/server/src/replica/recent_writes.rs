@@ -1,6 +1,6 @@
 //! Estimates who fills a disk, from samples of its appends.
 //!
-//! Samples age with the bytes that follow them, not with time, so a full disk still shows who has filled it.
+//! The counts are halved after each GiB of appends, not after a time. A full disk takes no appends, so it keeps its counts.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;

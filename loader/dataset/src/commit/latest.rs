@@ -117,7 +117,7 @@ pub(super) async fn run_entries(
         .collect())
 }
 
-/// Returns true if the key before this run's sorts before those of the next ten thousand, which have as many digits.
+/// Returns true if the previous run and the next ten thousand have equally long keys, which then sort like their numbers.
 fn sorts_before_its_successors(run: RunNumber) -> bool {
     let digits = |number| RunNumber(number).directory().len();
     run.0 > 1 && digits(run.0 - 1) == digits(run.0.saturating_add(10_000))
