@@ -37,6 +37,7 @@ mod headers;
 #[doc(hidden)]
 pub mod merge;
 pub mod partitioner;
+mod prefetch;
 pub mod privacy;
 #[doc(hidden)]
 pub mod raw_records;

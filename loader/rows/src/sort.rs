@@ -2,6 +2,8 @@
 //!
 //! Each row gets a key of bytes that compare like the row. It ends with the row's number, so that no two keys are equal.
 
+mod gather;
+
 use std::sync::Arc;
 
 use arrow_array::builder::BinaryBuilder;
@@ -9,9 +11,8 @@ use arrow_array::cast::AsArray as _;
 use arrow_array::types::{Float32Type, Float64Type};
 use arrow_array::{Array, ArrayRef, BinaryArray, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SortOptions};
-use arrow_select::concat::concat_batches;
-use arrow_select::interleave::interleave_record_batch;
 
+use self::gather::gather;
 use crate::conform::field_id;
 use crate::encode::bytes_of;
 use crate::partitioner::transforms::{Scalar, Transform};
@@ -273,27 +274,6 @@ pub fn sorted(
             return Some(batch);
         }
     })
-}
-
-/// Copies the rows at `places`. Rows that were loaded in the order of time mostly stay together, and are copied as slices.
-fn gather(sources: &[&RecordBatch], places: &[(usize, usize)]) -> Result<RecordBatch, ArrowError> {
-    const MIN_SLICE_ROWS: usize = 32;
-    let stretches = || places.chunk_by(|one, next| (one.0, one.1 + 1) == *next);
-    let Some(first) = sources
-        .first()
-        .filter(|_| stretches().nth(places.len() / MIN_SLICE_ROWS).is_none())
-    else {
-        return interleave_record_batch(sources, places);
-    };
-    let slices = stretches().filter_map(|rows| {
-        let (source, start) = *rows.first()?;
-        Some(sources.get(source)?.slice(start, rows.len()))
-    });
-    // `concat_batches` copies only if there are two, and a slice would keep its whole source in memory.
-    concat_batches(
-        first.schema_ref(),
-        &Vec::from_iter(slices.chain([first.slice(0, 0)])),
-    )
 }
 
 struct RowPlace {

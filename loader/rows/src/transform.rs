@@ -17,7 +17,6 @@ mod groups;
 mod ordered;
 mod pieces;
 mod policy;
-mod prefetch;
 mod reader;
 mod regrouping;
 mod rejects;
@@ -46,6 +45,7 @@ use crate::decode::{FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat,
 use crate::field_counts::FieldCounts;
 use crate::headers::HeadersBuilder;
 use crate::partitioner::{Assignment, OwnerPartitioner, Partitioner};
+use crate::prefetch::prefetch_after;
 use crate::privacy::MaskKey;
 use crate::untaken::Untaken;
 pub use coordinates::coordinates;
@@ -435,7 +435,7 @@ impl RecordTransform {
                 left_from = Some(record.offset);
                 break;
             }
-            prefetch::prefetch_after(record.value.unwrap_or_default());
+            prefetch_after(record.value.unwrap_or_default());
             self.take(&record, partition, &mut counts)?;
             if self.needed.is_some() || self.needs_memory {
                 left_from = Some(record.offset);

@@ -1,12 +1,12 @@
-//! Loads records into the CPU's cache before they are decoded. Another thread has received them, and each record's place
-//! depends on the length of the one before it, so the decoder would otherwise wait for memory at every record.
+//! Loads bytes into the CPU's cache before they are needed.
 
 const PREFETCH_DISTANCE_BYTES: usize = 2048;
 const CACHE_LINE_BYTES: usize = 64;
 
-/// Prefetches about as many bytes as `value` has, further on in its buffer.
+/// Prefetches about as many bytes as `value` has, further on in its buffer. Another thread has received the records, and
+/// each one's place depends on the length of the one before it, so a decoder would otherwise wait for memory at every record.
 #[inline(always)]
-pub(super) fn prefetch_after(value: &[u8]) {
+pub(crate) fn prefetch_after(value: &[u8]) {
     let ahead = value.as_ptr().wrapping_add(PREFETCH_DISTANCE_BYTES);
     for line in 0..=value
         .len()
@@ -15,6 +15,14 @@ pub(super) fn prefetch_after(value: &[u8]) {
     {
         prefetch(ahead.wrapping_add(line * CACHE_LINE_BYTES));
     }
+}
+
+/// Prefetches the first and the last bytes of `value`.
+#[inline(always)]
+pub(crate) fn prefetch_ends(value: &[u8]) {
+    let ends = value.as_ptr_range();
+    prefetch(ends.start);
+    prefetch(ends.end);
 }
 
 #[cfg(target_arch = "x86_64")]
