@@ -32,7 +32,7 @@ mod transactions;
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -59,9 +59,17 @@ struct Arguments {
 #[derive(Debug, Clone, Subcommand)]
 enum Part {
     /// Batches of 8, 66 and 550 KB, and one record per request.
-    Produce,
+    Produce {
+        /// Compare with this earlier build of logferry instead.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
     /// A topic read repeatedly over one connection.
-    Fetch,
+    Fetch {
+        /// Compare with this earlier build of logferry instead.
+        #[arg(long, value_name = "FILE")]
+        earlier: Option<PathBuf>,
+    },
     /// The 99th percentile of end-to-end latency.
     Latency,
     /// Resident memory: idle, after a load, with 5,000 partitions.
@@ -174,14 +182,14 @@ fn main() -> Result<()> {
     let rounds = usize::from(arguments.rounds);
     let Some(part) = arguments.part else {
         memory()?;
-        produce(rounds)?;
-        fetch(rounds)?;
+        produce(rounds, None)?;
+        fetch(rounds, None)?;
         latency(rounds)?;
         return documents();
     };
     match part {
-        Part::Produce => produce(rounds),
-        Part::Fetch => fetch(rounds),
+        Part::Produce { earlier } => produce(rounds, earlier.as_deref()),
+        Part::Fetch { earlier } => fetch(rounds, earlier.as_deref()),
         Part::Latency => latency(rounds),
         Part::Memory => memory(),
         Part::Documents => documents(),
@@ -208,9 +216,12 @@ fn main() -> Result<()> {
     }
 }
 
-fn produce(rounds: usize) -> Result<()> {
+fn produce(rounds: usize, earlier: Option<&Path>) -> Result<()> {
     let _pages = fill_page_cache()?;
-    let peers = [Peer::ours()?, Peer::kafka()?, Peer::floor()?];
+    let peers = match earlier {
+        Some(program) => vec![Peer::ours()?, Peer::earlier(program)?],
+        None => vec![Peer::ours()?, Peer::kafka()?, Peer::floor()?],
+    };
     let loads = [
         batches("8 KB batches", "small", 75),
         LARGE_BATCHES,
@@ -230,10 +241,13 @@ fn produce(rounds: usize) -> Result<()> {
     Ok(())
 }
 
-fn fetch(rounds: usize) -> Result<()> {
+fn fetch(rounds: usize, earlier: Option<&Path>) -> Result<()> {
     /// Often enough for the kernel's clock, which counts CPU time in steps of 10 ms.
     const TIMES: usize = 6;
-    let peers = [Peer::ours()?, Peer::kafka()?];
+    let peers = [
+        Peer::ours()?,
+        earlier.map_or_else(Peer::kafka, Peer::earlier)?,
+    ];
     let load = LARGE_BATCHES;
     for peer in &peers {
         peer.create_topic(load.topic, load.partitions)?;

@@ -1,6 +1,8 @@
 //! The servers that are measured, each a process of its own on the loopback address.
 
+use std::ffi::OsStr;
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -37,13 +39,21 @@ pub(crate) struct Spent {
 
 impl Peer {
     pub(crate) fn ours() -> Result<Self> {
+        Self::broker("logferry", logferry().get_program())
+    }
+
+    pub(crate) fn earlier(program: &Path) -> Result<Self> {
+        Self::broker("earlier build", program.as_os_str())
+    }
+
+    fn broker(name: &'static str, program: &OsStr) -> Result<Self> {
         let arguments = |address: &str| {
-            let mut command = logferry();
+            let mut command = Command::new(program);
             command.env("LOGFERRY__BROKER__MAX_PARTITIONS", "20000");
             command.args(["broker", "--listen", address, "--data-dir"]);
             command
         };
-        Self::start("logferry", true, arguments)
+        Self::start(name, true, arguments)
     }
 
     /// See [`crate::floor`].
