@@ -279,12 +279,7 @@ impl Restored {
 
         if !filled.placed.groups.is_empty() {
             let groups = filled.placed.groups.join(", ");
-            lines.push(match self.keeps_offsets {
-                true => format!("  with the offsets of {groups}"),
-                false => format!(
-                    "  with the offsets of {groups}; a group that lagged rereads some records"
-                ),
-            });
+            lines.push(format!("  with the offsets of {groups}"));
         }
         for OmittedSetting {
             name,

@@ -90,7 +90,8 @@ impl<'a> Destination<'a> {
     ) -> Result<Filled, Failure> {
         let existing = ExistingTopic::find(&self.client, name).await?;
         let wanted = self.describe(backup, topic, name, existing.as_ref());
-        let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName);
+        let kafka = Kafka::new(&self.client, &self.cluster_id, &self.client, &SameName)
+            .with_exact_offsets(topic.group_offsets());
         let remote = Remote::new(
             self.client.clone(),
             self.cluster_id.clone(),

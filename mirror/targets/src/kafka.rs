@@ -14,7 +14,7 @@
 mod offset_map;
 mod partition;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ use mirror::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use self::offset_map::OffsetMap;
+use self::offset_map::{MAX_EXACT_OFFSETS, OffsetMap};
 use self::partition::{PartitionWriter, PositionMetadata, write_error};
 use crate::groups;
 use crate::renaming::{Naming, name_of_copy};
@@ -46,6 +46,8 @@ const SET_AGAIN: Duration = Duration::from_secs(3600);
 #[derive(Debug, Clone)]
 pub struct Kafka {
     inner: Arc<KafkaState>,
+    /// See [`Self::with_exact_offsets`].
+    exact_offsets: Arc<BTreeMap<i32, BTreeSet<i64>>>,
 }
 
 #[derive(Debug)]
@@ -116,7 +118,17 @@ impl Kafka {
                 mirror: Uuid::new_v4(),
                 topics: Mutex::default(),
             }),
+            exact_offsets: Arc::default(),
         }
+    }
+
+    /// Makes the translation of these source offsets exact, provided that no batch has records on both sides of one. They are
+    /// by partition, so the target must get only one topic. Of too many offsets, it takes the earliest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_exact_offsets(mut self, offsets: BTreeMap<i32, BTreeSet<i64>>) -> Self {
+        self.exact_offsets = Arc::new(offsets);
+        self
     }
 
     fn topics(&self) -> MutexGuard<'_, BTreeMap<TopicName, FollowedTopic>> {
@@ -225,7 +237,10 @@ impl Kafka {
         };
         let place = |partition| {
             let client = self.inner.client.clone();
-            let place = PartitionWriter::new(client, there.name.clone(), partition, note.clone());
+            let exact = self.exact_offsets.get(&partition).into_iter().flatten();
+            let exact = exact.copied().take(MAX_EXACT_OFFSETS).collect();
+            let place =
+                PartitionWriter::new(client, there.name.clone(), partition, note.clone(), exact);
             KafkaPartition(Arc::new(place))
         };
         Ok((0..).take(count).skip(from).map(place).collect())

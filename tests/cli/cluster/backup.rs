@@ -268,7 +268,7 @@ fn apache_kafka_gets_translated_offsets_and_the_settings_that_it_has() {
         "{settings}"
     );
     let unread = |group| new.ok(&format!("cat {topic} --from {}", new.position(group)));
-    assert!(unread(&lagging).contains(r#"{"n":25}"#));
+    assert_eq!(unread(&lagging).lines().next(), Some(r#"{"n":25}"#));
     assert_eq!(unread(&current), "");
 }
 

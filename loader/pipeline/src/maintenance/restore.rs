@@ -53,6 +53,17 @@ pub struct ArchivedTopic {
 }
 
 impl ArchivedTopic {
+    /// Returns the offsets that any group has, by partition. No batch has records on both sides of one.
+    #[must_use]
+    pub fn group_offsets(&self) -> BTreeMap<i32, BTreeSet<i64>> {
+        let mut offsets = BTreeMap::<_, BTreeSet<_>>::new();
+        let groups = self.state.iter().flat_map(|state| state.groups.values());
+        for (partition, commit) in groups.flatten() {
+            offsets.entry(*partition).or_default().insert(commit.offset);
+        }
+        offsets
+    }
+
     /// Returns the end, the run and the leader epoch of the range that has an offset.
     fn range_at(&self, partition: i32, offset: i64) -> Option<(i64, RunNumber, i32)> {
         let ((_, end), (run, epoch)) = self

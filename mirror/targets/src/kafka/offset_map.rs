@@ -7,11 +7,17 @@
 //! A record that follows a pair at the source also follows it in the copy. So a consumer at source offset 950
 //! misses nothing if it continues at 930, and it rereads about as many records as it lagged.
 //!
+//! A restore knows its groups' offsets beforehand, and the map keeps the last pair before each of them.
+//!
 //! The map is committed in the same transaction as the position. A pair that is too early only causes
 //! rereading, whereas one that is too late would lose records.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+
+/// The most offsets to translate exactly. With them, a map still fits into Kafka's 4 KiB of offset metadata.
+pub(super) const MAX_EXACT_OFFSETS: usize = 100;
 
 /// Pairs of offsets, source and copy, in ascending order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,19 +29,19 @@ impl OffsetMap {
     }
 
     /// Records that exactly the records before `source_offset` lie before `copy_offset`. Drops the pairs
-    /// beyond the end of a copy that was truncated.
-    pub(super) fn add(&mut self, source_offset: i64, copy_offset: i64) {
+    /// beyond the end of a copy that was truncated. The `exact` source offsets keep their translation.
+    pub(super) fn add(&mut self, source_offset: i64, copy_offset: i64, exact: &BTreeSet<i64>) {
         let lies_before =
             |(source, copy): &(i64, i64)| *source < source_offset && *copy <= copy_offset;
         self.0.retain(lies_before);
         self.0.push((source_offset, copy_offset));
-        self.thin_out();
+        self.thin_out(exact);
     }
 
     /// Drops each pair whose neighbours are no further apart than the newer one is from the end. A group is
     /// then set back by about its lag at most, and the number of pairs stays below twice the logarithm of the
-    /// offsets.
-    fn thin_out(&mut self) {
+    /// offsets, plus one for each `exact` offset.
+    fn thin_out(&mut self, exact: &BTreeSet<i64>) {
         let Some(&(end, _)) = self.0.last() else {
             return;
         };
@@ -43,7 +49,9 @@ impl OffsetMap {
         let mut older = self.0.iter().rev().copied().peekable();
         while let Some(pair) = older.next() {
             let is_between = match (kept.last(), older.peek()) {
-                (Some((newer, _)), Some((next, _))) => newer - next <= end - newer,
+                (Some((newer, _)), Some((next, _))) => {
+                    newer - next <= end - newer && exact.range(pair.0..*newer).next().is_none()
+                }
                 _ => false,
             };
             if !is_between {
@@ -128,7 +136,7 @@ mod tests {
         // Each transaction has 1 to 50 records, and a marker in the copy.
         let (mut source, mut copy, mut all) = (0, 0, Vec::new());
         for number in 0..20_000 {
-            map.add(source, copy);
+            map.add(source, copy, &BTreeSet::new());
             all.push((source, copy));
             let records = number * 7 % 50 + 1;
             (source, copy) = (source + records, copy + records + 1);
@@ -155,12 +163,26 @@ mod tests {
     }
 
     #[test]
+    fn exact_offsets_keep_their_pairs_in_a_note_that_kafka_takes() {
+        const STEP: i64 = 1 << 30;
+        let exact = BTreeSet::from_iter((1..).take(MAX_EXACT_OFFSETS).map(|n| 7 * n * STEP + 1));
+        let mut map = OffsetMap::default();
+        for number in 0..5_000 {
+            map.add(number * STEP, 2 * number * STEP, &exact);
+        }
+        for offset in exact {
+            assert_eq!(map.translate(offset), 2 * (offset - 1));
+        }
+        assert!(map.to_string().len() < 3_500, "{map}");
+    }
+
+    #[test]
     fn a_copy_that_has_lost_its_end_continues_with_what_is_left() {
         let mut map = OffsetMap::default();
         for offset in [100, 200, 300] {
-            map.add(offset, offset);
+            map.add(offset, offset, &BTreeSet::new());
         }
-        map.add(310, 150);
+        map.add(310, 150, &BTreeSet::new());
         assert_eq!(map, OffsetMap(vec![(100, 100), (310, 150)]));
         assert_eq!(map.to_string().parse(), Ok(map));
     }

@@ -9,6 +9,7 @@
 //! transaction as the records before it, with a note that names the writer and maps source offsets to the
 //! copy's (`offset_map`).
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -117,6 +118,8 @@ pub(super) struct PartitionWriter {
     is_fenced: AtomicBool,
     /// The map of the last confirmed transaction; `None` until this mirror owns the partition.
     offsets: broker_common::sync::Mutex<Option<OffsetMap>>,
+    /// The source offsets whose translation must stay exact.
+    exact_offsets: BTreeSet<i64>,
 }
 
 #[derive(Debug, Default)]
@@ -139,6 +142,7 @@ impl PartitionWriter {
         topic: TopicName,
         partition: i32,
         note: PositionMetadata,
+        exact_offsets: BTreeSet<i64>,
     ) -> Self {
         Self {
             client,
@@ -148,6 +152,7 @@ impl PartitionWriter {
             state: Mutex::default(),
             is_fenced: AtomicBool::new(false),
             offsets: broker_common::sync::Mutex::default(),
+            exact_offsets,
         }
     }
 
@@ -202,7 +207,7 @@ impl PartitionWriter {
             None => (self.first().await?, OffsetMap::default()),
         };
         if offsets.is_empty() {
-            offsets.add(position.offset, self.log_end().await?);
+            offsets.add(position.offset, self.log_end().await?, &self.exact_offsets);
         }
         // Commit the position before the first record. Otherwise a mirror that is killed in between would find records
         // without a position, and attribute them to another producer.
@@ -438,7 +443,7 @@ impl PartitionWriter {
         let mut offsets = self.offsets.lock().clone().unwrap_or_default();
         let committed = |written: &[Written]| {
             for batch in written {
-                offsets.add(batch.source_end, batch.end);
+                offsets.add(batch.source_end, batch.end, &self.exact_offsets);
             }
             self.committed(position, &offsets)
         };

@@ -81,7 +81,6 @@ fn long_backup_drill_brings_fifty_topics_and_three_groups_back() {
         let line = old.restore_line(new) + " --rate 2MiB";
         run_through_kills(&old, &line, Duration::from_millis(60));
     };
-    // Returns the number of records that the groups read again.
     let compare = |name: &str, new: &Site, registry: &str, data: &Path| {
         let found = unread(new, registry);
         let missed = expected
@@ -92,15 +91,14 @@ fn long_backup_drill_brings_fifty_topics_and_three_groups_back() {
         println!(
             "{name}: {records} unread records, {reread} read again; {old_bytes} bytes of logs became {bytes}"
         );
-        assert!(bytes * 10 <= old_bytes * 12);
-        reread
+        assert!(bytes * 10 <= old_bytes * 12 && reread == 0);
     };
 
     let (new, mut broker, registry) = Site::with_registry();
     restore(&new);
     broker.terminate(PATIENCE).unwrap();
     let broker = start(new.path("broker1.toml").to_str().unwrap());
-    assert_eq!(compare("logferry", &new, &registry, &new.path("data1")), 0);
+    compare("logferry", &new, &registry, &new.path("data1"));
     drop(broker);
 
     let mut kafka = Kafka::start(&KafkaOptions::default()).unwrap();

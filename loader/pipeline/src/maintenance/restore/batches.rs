@@ -1,5 +1,7 @@
 //! Builds the batches of one partition, at their first offsets and leader epochs.
 
+use std::collections::BTreeSet;
+
 use broker_client::protocol::record::{self, BatchBuilder, Compression, RecordBatch, stamp};
 use loader_rows::raw_records::PackedRecord;
 
@@ -20,6 +22,8 @@ pub(super) struct PartitionBatches<'a> {
     topic: &'a ArchivedTopic,
     partition: i32,
     compression: Compression,
+    /// A batch ends before each of these, so that a target with other offsets can place the groups exactly.
+    group_offsets: BTreeSet<i64>,
     /// The offset after the last record, at first the target's position.
     next_offset: i64,
     open: Option<OpenBatch>,
@@ -36,11 +40,13 @@ impl<'a> PartitionBatches<'a> {
         partition: i32,
         next_offset: i64,
         compression: Compression,
+        group_offsets: BTreeSet<i64>,
     ) -> Self {
         Self {
             topic,
             partition,
             compression,
+            group_offsets,
             next_offset,
             open: None,
             finished: Vec::new(),
@@ -110,6 +116,11 @@ impl<'a> PartitionBatches<'a> {
             .topic
             .range_at(self.partition, base_offset)
             .unwrap_or_default();
+        let next_group = self
+            .group_offsets
+            .range(base_offset.saturating_add(1)..)
+            .next();
+        let end = next_group.map_or(end, |offset| end.min(*offset));
         self.open = Some(OpenBatch {
             builder: BatchBuilder::new(compression),
             base_offset,

@@ -126,9 +126,13 @@ impl<'a> TopicReader<'a> {
                     .map(move |(partition, span)| (*partition, span.start, index))
             })
             .collect();
+        let mut group_offsets = topic.group_offsets();
         let outputs = (0..)
             .zip(starts)
-            .map(|(partition, start)| PartitionBatches::new(topic, partition, start, compression))
+            .map(|(partition, start)| {
+                let groups = group_offsets.remove(&partition).unwrap_or_default();
+                PartitionBatches::new(topic, partition, start, compression, groups)
+            })
             .collect();
         Ok(Self {
             backup,
