@@ -156,6 +156,8 @@ mod tests {
             ("float64", "NaN", json!("NaN")),
             ("boolean", r#""true""#, json!(true)),
             ("string", "10.50", json!("10.50")),
+            ("string", "-1e3", json!("-1e3")),
+            ("string", "true", json!("true")),
             ("list<int64>", r#"[1,"2",3.0]"#, json!([1, 2, 3])),
             ("struct<n: int64>", r#""{\"n\":1}""#, json!({"n": 1})),
             (

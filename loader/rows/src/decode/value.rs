@@ -170,6 +170,12 @@ fn decode_strictly(
         Values::String(values) if scratch.has_lenient_text && cursor.peek() != Some(b'"') => {
             values.push(cursor.value_text(depth)?.as_bytes())?;
         }
+        // A shortcut for the conversion that a column of identifiers may need in every row.
+        Values::String(values)
+            if scratch.coerces && matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) =>
+        {
+            values.push(cursor.value_text(depth)?.as_bytes())?;
+        }
         Values::String(values) => {
             let text = string(cursor, scratch, at, "a string")?;
             values.push(text.as_bytes())?;
