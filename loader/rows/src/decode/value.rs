@@ -167,13 +167,7 @@ fn decode_strictly(
         Values::Int32(values) => values.push(int32(cursor, at)?),
         Values::Float64(values) => values.push(float64(cursor, scratch, at)?),
         Values::Boolean(values) => values.append(boolean(cursor, at)?),
-        Values::String(values) if scratch.has_lenient_text && cursor.peek() != Some(b'"') => {
-            values.push(cursor.value_text(depth)?.as_bytes())?;
-        }
-        // A shortcut for the conversion that a column of identifiers may need in every row.
-        Values::String(values)
-            if scratch.coerces && matches!(cursor.peek(), Some(b'-' | b'0'..=b'9')) =>
-        {
+        Values::String(values) if takes_json_as_text(scratch, cursor.peek()) => {
             values.push(cursor.value_text(depth)?.as_bytes())?;
         }
         Values::String(values) => {
@@ -233,6 +227,14 @@ fn decode_strictly(
     }
     column.mark_valid();
     Ok(())
+}
+
+/// Returns true if a text column takes the JSON of a value that begins with this byte. A coerced number needs no
+/// respelling, which matters because a column of identifiers may have one in every row.
+#[inline]
+fn takes_json_as_text(scratch: &Scratch, first: Option<u8>) -> bool {
+    (scratch.has_lenient_text && first != Some(b'"'))
+        || (scratch.coerces && matches!(first, Some(b'-' | b'0'..=b'9')))
 }
 
 fn decode_list(
