@@ -14,15 +14,24 @@ pub(crate) struct Rounds {
 }
 
 impl Rounds {
-    /// Runs one round to warm up the JVM, then `rounds` measured ones.
+    /// Runs one round to warm up the JVM, then `rounds` measured ones. Every second round runs in reverse, because a
+    /// peer may pay for the pages that the one before it has written.
     pub(crate) fn run(
         peers: &[Peer],
         rounds: usize,
         mut measure: impl FnMut(&Peer) -> Result<f64>,
     ) -> Result<Self> {
         let mut figures = Vec::new();
-        for _ in 0..=rounds {
-            figures.push(peers.iter().map(&mut measure).collect::<Result<Vec<_>>>()?);
+        for round in 0..=rounds {
+            let mut row = vec![f64::NAN; peers.len()];
+            let mut turns = Vec::from_iter(peers.iter().zip(&mut row));
+            if round % 2 == 1 {
+                turns.reverse();
+            }
+            for (peer, figure) in turns {
+                *figure = measure(peer)?;
+            }
+            figures.push(row);
         }
         figures.remove(0);
         let names = peers.iter().map(|peer| peer.name).collect();
