@@ -270,6 +270,9 @@ impl Restored {
             false => "new offsets",
         };
         let mut lines = vec![match filled.records.map(|count| counted(count, "record")) {
+            None if filled.is_original => format!(
+                "{topic} is still in this cluster, and gets no record; for those that it has deleted, use --into"
+            ),
             None => format!("{topic} was restored before; no record to write"),
             Some(records) if self.dry_run => {
                 format!("{topic}: would have {records} in {partitions}, at {offsets}")

@@ -45,6 +45,8 @@ pub struct Replicas {
     pub brokers: Vec<i32>,
     /// The brokers that have every committed record.
     pub in_sync: Vec<i32>,
+    /// The brokers that are not running, or that cannot use their log.
+    pub offline: Vec<i32>,
 }
 
 impl Replicas {
@@ -55,6 +57,7 @@ impl Replicas {
             leader: Some(partition.leader_id).filter(|leader| *leader >= 0),
             brokers: partition.replica_nodes,
             in_sync: partition.isr_nodes,
+            offline: partition.offline_replicas,
         }
     }
 }

@@ -216,6 +216,11 @@ impl UnhealthyPartition {
                 "when {} returned and caught up, or by `logferry cluster reassign`",
                 brokers_have(&down)
             ),
+            (None, [], _) if partition.offline.len() == partition.brokers.len() => format!(
+                "when {} restarted with its log; if that is lost, by `logferry topics delete {}` and then `logferry restore`",
+                brokers_have(&partition.offline),
+                partition.topic
+            ),
             (None, [], _) => {
                 "at the next election; if none comes, see the brokers' logs".to_owned()
             }

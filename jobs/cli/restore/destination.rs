@@ -44,8 +44,10 @@ pub(super) struct Destination<'a> {
 /// The things that a command has restored of one topic.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Filled {
-    /// Those that this command has written; `None` if an earlier one has completed the topic.
+    /// Those that this command has written; `None` if the topic was complete.
     pub(super) records: Option<u64>,
+    /// True if the cluster still has the topic that was loaded.
+    pub(super) is_original: bool,
     /// True if the topic gets recorded settings.
     pub(super) restores_settings: bool,
     pub(super) omitted_settings: Vec<OmittedSetting>,
@@ -108,6 +110,7 @@ impl<'a> Destination<'a> {
 
         let state = match &existing {
             None => RestoreState::Unfinished,
+            Some(existing) if self.has_survived(existing, topic).await? => RestoreState::Original,
             Some(existing) if self.keeps_offsets => {
                 existing.state(&self.client, &wanted, &completion).await?
             }
@@ -118,6 +121,7 @@ impl<'a> Destination<'a> {
         };
         match state {
             RestoreState::OtherTopic => return Err(other_topic()),
+            RestoreState::Original => return self.complete_original(&remote, topic).await,
             RestoreState::Complete if self.options.change.dry_run => return Ok(Filled::default()),
             RestoreState::Complete => {
                 let recorded = self.settings_of(topic).unwrap_or_default();
@@ -146,6 +150,34 @@ impl<'a> Destination<'a> {
         self.client
             .alter_topic_config(name, &[(MIRROR, None)])
             .await?;
+        Ok(filled)
+    }
+
+    /// Returns true if a backup's topic is still in the logferry cluster that it was loaded from.
+    async fn has_survived(
+        &self,
+        existing: &ExistingTopic,
+        topic: &ArchivedTopic,
+    ) -> Result<bool, Failure> {
+        Ok(self.keeps_offsets
+            && self.cluster_id == topic.cluster_id
+            && self.recorded(topic).is_some()
+            && existing.is_original(&self.client, topic).await?)
+    }
+
+    /// Places only the groups, whose offsets may have been on a disk that is lost.
+    async fn complete_original(
+        &self,
+        remote: &Remote,
+        topic: &ArchivedTopic,
+    ) -> Result<Filled, Failure> {
+        let mut filled = Filled {
+            is_original: true,
+            ..Filled::default()
+        };
+        if !self.options.change.dry_run {
+            filled.placed = self.place_groups(remote, topic, false).await?;
+        }
         Ok(filled)
     }
 
@@ -180,6 +212,7 @@ impl<'a> Destination<'a> {
         }
         Ok(Filled {
             records: Some(records),
+            is_original: false,
             restores_settings: self
                 .recorded(topic)
                 .is_some_and(|state| state.settings.is_some()),

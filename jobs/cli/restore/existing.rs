@@ -1,13 +1,15 @@
 //! Judges a topic that a restore finds under its name, and makes way if that is empty.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::protocol::topic_settings::MIRROR;
+use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
 use broker_client::{Client, IsolationLevel, TopicSetting};
 use loader_job::{Exit, Failure};
+use loader_pipeline::maintenance::restore::ArchivedTopic;
 use mirror::SourceTopic;
 
 /// The pause between two looks at a deleted topic, and the most looks.
@@ -21,6 +23,8 @@ pub(super) enum RestoreState {
     Empty,
     Unfinished,
     Complete,
+    /// The topic is the one that the backup was loaded from, and has lost none of its ends.
+    Original,
     OtherTopic,
 }
 
@@ -73,18 +77,36 @@ impl ExistingTopic {
         })
     }
 
-    async fn is_empty(&self, client: &Client, name: &TopicName) -> Result<bool, Failure> {
-        let isolation = IsolationLevel::ReadUncommitted;
-        for log in client
-            .log_ranges(name, &self.partitions, isolation)
-            .await?
-            .into_values()
+    /// Returns true if this is the topic that was loaded, and each partition reaches the backup's end.
+    pub(super) async fn is_original(
+        &self,
+        client: &Client,
+        archived: &ArchivedTopic,
+    ) -> Result<bool, Failure> {
+        // A restored topic has the old id too, but may have other records at the backup's offsets.
+        let setting = |name| TopicSetting::value_in(&self.settings, name).unwrap_or_default();
+        if self.id != Some(archived.topic_id)
+            || setting(MIRROR).starts_with(RESTORE_SOURCE_PREFIX)
+            || !setting(RESTORED_ENDS).is_empty()
         {
-            if log?.end > 0 {
-                return Ok(false);
-            }
+            return Ok(false);
         }
-        Ok(true)
+
+        let ends = self.ends(client, &archived.name).await?;
+        let mut loaded = (0..).zip(&archived.ends);
+        Ok(loaded.all(|(partition, end)| ends.get(&partition) >= Some(end)))
+    }
+
+    async fn is_empty(&self, client: &Client, name: &TopicName) -> Result<bool, Failure> {
+        Ok(self.ends(client, name).await?.values().all(|end| *end == 0))
+    }
+
+    async fn ends(&self, client: &Client, name: &TopicName) -> Result<BTreeMap<i32, i64>, Failure> {
+        let isolation = IsolationLevel::ReadUncommitted;
+        let logs = client.log_ranges(name, &self.partitions, isolation).await?;
+        let ends = logs.into_iter();
+        ends.map(|(partition, log)| Ok((partition, log?.end)))
+            .collect()
     }
 
     /// Deletes an empty topic, because the restored one needs its old id. Returns false if a producer was faster.

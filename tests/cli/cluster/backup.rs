@@ -2,6 +2,8 @@
 
 mod drill;
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use test_support::{Process, kafka, random_topic};
 
@@ -189,15 +191,33 @@ fn the_backup_of_an_idle_topic_follows_two_restores() {
 }
 
 #[test]
-fn a_single_broker_that_has_lost_a_disk_gets_its_topics_back() {
+fn a_single_broker_that_has_lost_a_disk_gets_its_topics_and_groups_back() {
     let site = Site::new(1);
     for disk in ["data1", "second"] {
         std::fs::create_dir(site.path(disk)).unwrap();
     }
     write(site.dir.path(), "data1/new-disk", "");
-    let file = site.file(1, &format!("extra_data_dirs = [{:?}]", site.path("second")));
+    let settings = format!(
+        "extra_data_dirs = [{:?}]\ngroups.offsets_partitions = 2",
+        site.path("second")
+    );
+    let file = site.file(1, &settings);
     let mut broker = start(&file);
     site.fill();
+    // One of these lies on each disk, as do half of the groups' offsets.
+    for topic in ["north", "south"] {
+        site.ok(&format!("topics create {topic}"));
+        site.send(topic, 0..10);
+    }
+    let groups = [
+        ("a", "north"),
+        ("b", "north"),
+        ("c", "south"),
+        ("d", "south"),
+    ];
+    for (group, topic) in groups {
+        site.place(group, topic, 4);
+    }
     site.ok("init * --backup");
     site.ok("load backup.toml --create");
 
@@ -207,11 +227,28 @@ fn a_single_broker_that_has_lost_a_disk_gets_its_topics_back() {
     write(site.dir.path(), "second/new-disk", "");
     let _broker = start(&file);
     site.status_shows("no leader");
-    let restore = "restore backup.toml --topic views";
-    ends(&site.run(restore), 69, &["`logferry topics delete views`"]);
-    site.ok("topics delete views");
-    site.ok(restore);
+    let refused = site.run("restore backup.toml --topic views");
+    ends(&refused, 69, &["`logferry topics delete views`"]);
+    ends(&site.run("load backup.toml"), 76, &[]);
+
+    let status = printed(&site.run("cluster status"));
+    let advice = status
+        .split('`')
+        .filter_map(|text| text.strip_prefix("logferry "));
+    let deletions = BTreeSet::from_iter(advice.filter(|line| line.starts_with("topics delete")));
+    assert_eq!(deletions.len(), 3, "{status}");
+    for deletion in deletions {
+        site.ok(deletion);
+    }
+    let report = site.ok("restore backup.toml");
+    assert_eq!(report.matches("is still in this cluster").count(), 1);
     site.has_records(1);
+    for (group, topic) in groups {
+        site.holds(topic, 10);
+        assert_eq!(site.position(group), 4);
+    }
+    site.ok("cluster status");
+    site.ok("load backup.toml");
 }
 
 #[test]
