@@ -111,7 +111,7 @@ impl Client {
     }
 
     /// Asks a broker once to move its log of a partition to the directory with this path, which it does by itself. The
-    /// log's present directory cancels a move.
+    /// log's present directory cancels a move. A broker that lacks the log refuses, but will create it there.
     ///
     /// # Errors
     /// `LOG_DIR_NOT_FOUND`; `REPLICA_NOT_AVAILABLE` if the broker has no such log; `KAFKA_STORAGE_ERROR` if the directory

@@ -42,6 +42,8 @@ pub(crate) struct DataDirs {
     /// Held for each step of a move, and locked before any partition.
     moves: Arc<tokio::sync::Mutex<MoveQueue>>,
     pub(crate) move_requested: Notify,
+    /// The directories that operators have chosen for logs that the broker does not have yet.
+    preferred: Mutex<HashMap<TopicPartition, Arc<DataDir>>>,
 }
 
 /// The sum of [`broker_log::Opened`] over all directories.
@@ -114,6 +116,7 @@ impl OpenedDirs {
                 extra: Vec::new(),
                 moves: Arc::default(),
                 move_requested: Notify::new(),
+                preferred: Mutex::default(),
             },
             partitions: first.partitions,
             failed: first.failed,
@@ -184,8 +187,13 @@ impl DataDirs {
             .unwrap_or(&self.first)
     }
 
-    /// Creates all partitions or none, and returns them in their order. Each goes to the directory with the most free
-    /// space for each of its partitions.
+    /// Chooses the directory in which a log will be created. A restart forgets it.
+    pub(crate) fn prefer(&self, id: TopicPartition, dir: Arc<DataDir>) {
+        self.preferred.lock().insert(id, dir);
+    }
+
+    /// Creates all partitions or none, and returns them in their order. Each goes to its preferred directory, or else to
+    /// the one with the most free space for each of its partitions.
     pub(crate) fn create_partitions(
         &self,
         ids: &[TopicPartition],
@@ -197,10 +205,12 @@ impl DataDirs {
                 .map(|dir| (&dir.logs, dir.room().unwrap_or(0), Vec::new())),
         );
         for id in ids {
+            let preferred = self.preferred.lock().remove(id);
             // A directory that has the name already refuses it.
             let best = shares.iter_mut().max_by_key(|(dir, room, new)| {
                 (
                     dir.holds(id),
+                    preferred.as_ref().map(|one| one.logs.path()) == Some(dir.path()),
                     *room / (dir.partition_count() + new.len() + 1) as u64,
                 )
             });

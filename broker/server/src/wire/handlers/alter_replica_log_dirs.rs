@@ -1,11 +1,12 @@
-//! `AlterReplicaLogDirs` 1–2: begins to move logs between this broker's directories.
+//! `AlterReplicaLogDirs` 1–2: begins to move logs between this broker's directories, or chooses the directory of a future
+//! replica.
 //!
-//! Deviations from Apache Kafka: a directory without room for the log gives `KAFKA_STORAGE_ERROR` at once, and the broker
-//! does not remember a directory for a replica that it lacks. Kafka's tool repeats that request until the replica exists.
+//! Deviation from Apache Kafka: a directory without room for the log gives `KAFKA_STORAGE_ERROR` at once.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use broker_common::causes::in_full;
+use broker_log::TopicPartition;
 use broker_protocol::{
     ByteString, ErrorCode,
     messages::{
@@ -67,7 +68,15 @@ async fn begin(
     let partition = match topic.partition(index) {
         Ok(partition) => Arc::clone(partition),
         Err(code @ ErrorCode::KafkaStorageError) if !topics.is_in_cluster() => return Err(code),
-        Err(_) => return Err(ErrorCode::ReplicaNotAvailable),
+        Err(ErrorCode::UnknownTopicOrPartition) => return Err(ErrorCode::ReplicaNotAvailable),
+        Err(_) => {
+            let id = TopicPartition {
+                topic: topic.name.clone(),
+                partition: index,
+            };
+            topics.dirs().prefer(id, target);
+            return Err(ErrorCode::ReplicaNotAvailable);
+        }
     };
 
     let mut moves = topics.dirs().lock_moves().await;
