@@ -9,9 +9,10 @@ use broker_client::{Client, Replicas};
 use clap::{Args, Subcommand};
 use loader_pipeline::error::Exit;
 
-use self::disks::{Disks, Reassignment};
+use self::disks::Disks;
 use self::moves::MoveOptions;
 use self::placement::{Hosts, is_same_rack};
+use self::reassignment::Reassignment;
 use super::broker::broker_failure;
 use super::topics::{existing, topic_name};
 use super::{Brokers, out};
@@ -24,6 +25,7 @@ mod disks;
 mod moves;
 mod placement;
 mod progress;
+mod reassignment;
 mod status;
 mod throttle;
 
@@ -231,22 +233,15 @@ impl Reassign {
         let sizes = disks.sizes();
         let mut planned = Vec::new();
         for (turn, now) in found.iter().enumerate() {
-            planned.push(Reassignment {
-                to: self
-                    .brokers_of(now, turn, &live, min_isr)
-                    .map_err(Failure::usage)?,
-                log_bytes: sizes.of(&topic, now.partition, None),
-                now: now.clone(),
-            });
+            let to = self
+                .brokers_of(now, turn, &live, min_isr)
+                .map_err(Failure::usage)?;
+            let log_bytes = sizes.of(&topic, now.partition, None);
+            planned.push(Reassignment::new(now.clone(), to, log_bytes));
         }
-        disks.require_room([&planned[..]])?;
+        reassignment::choose_disks(&disks, [&mut planned[..]])?;
 
-        let moves = Vec::from_iter(
-            planned
-                .into_iter()
-                .map(|one| (one.now.partition, Some(one.to))),
-        );
-        client.reassign(&topic, &moves).await?;
+        reassignment::begin(client, &topic, &planned).await?;
         Ok(out::line(&format!(
             "topic {topic}: {count} assigned; `logferry cluster status` shows the replicas that are catching up"
         ))?)

@@ -46,8 +46,7 @@ impl std::fmt::Display for DiskMove<'_> {
 pub(super) async fn level(throttle: Throttle<'_>, executes: bool) -> Result<bool, Failure> {
     let client = throttle.client;
     let mut disks = Disks::read_or_warn(client).await?;
-    let copies = disks.known.iter().flat_map(|disk| &disk.directory.logs);
-    let copies = Vec::from_iter(copies.filter(|log| log.is_future));
+    let copies = Vec::from_iter(disks.copies());
     if !copies.is_empty() {
         let logs = counted(copies.len(), "log");
         out::line(&format!("{logs} still moving between disks"))?;

@@ -8,7 +8,7 @@ use anyhow::anyhow;
 use broker_client::manage::{DataDirectory, StoredLog};
 use broker_client::protocol::TopicName;
 use broker_client::protocol::topic_settings::MIN_FREE_BYTES;
-use broker_client::{Broker, Client, Replicas};
+use broker_client::{Broker, Client};
 use bytesize::ByteSize;
 use futures::future::join_all;
 use loader_pipeline::error::Exit;
@@ -37,14 +37,6 @@ pub(super) struct Disks {
     unknown: Vec<Failure>,
 }
 
-/// The new replicas of one partition.
-pub(super) struct Reassignment {
-    pub(super) now: Replicas,
-    pub(super) to: Vec<i32>,
-    /// The size of one replica.
-    pub(super) log_bytes: u64,
-}
-
 /// One disk in `cluster status`.
 #[derive(Debug, Serialize)]
 pub(super) struct DiskSummary {
@@ -59,20 +51,6 @@ pub(super) struct DiskSummary {
 struct TopicSize {
     topic: String,
     bytes: u64,
-}
-
-impl Reassignment {
-    fn added(&self) -> impl Iterator<Item = &i32> {
-        self.to.iter().filter(|id| !self.now.brokers.contains(id))
-    }
-
-    fn removed(&self) -> impl Iterator<Item = &i32> {
-        self.now.brokers.iter().filter(|id| !self.to.contains(id))
-    }
-
-    pub(super) fn bytes_to_copy(&self) -> u64 {
-        self.log_bytes * self.added().count() as u64
-    }
 }
 
 impl Disk {
@@ -166,6 +144,12 @@ impl Disks {
         Ok(disks)
     }
 
+    /// The copies of logs that are moving to another disk.
+    pub(super) fn copies(&self) -> impl Iterator<Item = &StoredLog> {
+        let logs = self.known.iter().flat_map(|disk| &disk.directory.logs);
+        logs.filter(|log| log.is_future)
+    }
+
     pub(super) fn sizes(&self) -> LogSizes<'_> {
         let mut sizes = HashMap::<_, Vec<_>>::new();
         for disk in &self.known {
@@ -175,67 +159,6 @@ impl Disks {
             }
         }
         LogSizes(sizes)
-    }
-
-    /// Refuses moves that a broker has no room for. The moves of a batch run at once, and the batches one after another.
-    pub(super) fn require_room<'a>(
-        &self,
-        batches: impl IntoIterator<Item = &'a [Reassignment]>,
-    ) -> Result<(), Failure> {
-        let mut needs = BTreeMap::<i32, SpaceNeed>::new();
-        for batch in batches {
-            for one in batch {
-                one.added()
-                    .for_each(|id| needs.entry(*id).or_default().add(one.log_bytes));
-            }
-            for one in batch {
-                one.removed()
-                    .for_each(|id| needs.entry(*id).or_default().freed += one.log_bytes);
-            }
-        }
-
-        for (broker, need) in needs {
-            let own = self
-                .known
-                .iter()
-                .filter(|disk| disk.broker.node_id == broker);
-            let rooms = Vec::from_iter(own.filter_map(|disk| disk.room));
-            let Some(most) = rooms.iter().copied().max() else {
-                continue;
-            };
-            let all = rooms.iter().sum();
-            let (needed, room, place) = if need.peak > all {
-                (need.peak, all, "")
-            } else if need.largest_log > most + need.freed {
-                (need.largest_log, most, " on one disk")
-            } else {
-                continue;
-            };
-            return Err(Failure::usage(format!(
-                "broker {broker} would need {}{place}, but has only {} above its min_free_bytes",
-                ByteSize(needed),
-                ByteSize(room)
-            ))
-            .try_this("free space there, lower a retention, or add a disk or a broker; no replica has moved"));
-        }
-        Ok(())
-    }
-}
-
-/// The space that a series of moves takes on one broker.
-#[derive(Default)]
-struct SpaceNeed {
-    added: u64,
-    freed: u64,
-    peak: u64,
-    largest_log: u64,
-}
-
-impl SpaceNeed {
-    fn add(&mut self, log_bytes: u64) {
-        self.added += log_bytes;
-        self.peak = self.peak.max(self.added.saturating_sub(self.freed));
-        self.largest_log = self.largest_log.max(log_bytes);
     }
 }
 

@@ -1,19 +1,23 @@
 //! `logferry cluster rebalance` and `drain`. Both plan from the present placement, so they can be stopped and repeated.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use broker_client::manage::Listing;
+use broker_client::protocol::topic_settings::CATCH_UP_RATE;
 use broker_client::protocol::{ErrorCode, TopicName};
 use broker_client::{Client, Replicas};
 use broker_common::quantity::size;
 use bytesize::ByteSize;
 use clap::Args;
 use loader_pipeline::error::Exit;
+use logferry_common::shutdown;
 
-use super::disks::{Disks, Reassignment};
+use super::disks::Disks;
 use super::placement::{self, Hosts, Placed, Shortage};
 use super::progress::{MoveProgress, total_and_slowest};
+use super::reassignment::{self, Reassignment};
 use super::throttle::{Throttle, is_deleted};
 use super::{counted, disk_moves, hosts, joined};
 use crate::cli::omissions::Omissions;
@@ -23,6 +27,8 @@ use crate::failure::Failure;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The polls for which a broker that takes a replica may be away, as in a restart.
 const MAX_ABSENT_POLLS: u32 = 600;
+/// The time for which a stopped command tries to remove its limits.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Args)]
 pub(super) struct MoveOptions {
@@ -46,7 +52,23 @@ impl MoveOptions {
             client,
             bytes_per_second: self.rate.0,
         };
+        let moving = Box::pin(self.plan_and_move(throttle, drained));
+        if !self.execute {
+            return moving.await;
+        }
 
+        match shutdown::on_signal()?.run_until_cancelled(moving).await {
+            Some(outcome) => outcome,
+            None => Err(stopped(throttle).await),
+        }
+    }
+
+    async fn plan_and_move(
+        &self,
+        throttle: Throttle<'_>,
+        drained: Option<i32>,
+    ) -> Result<(), Failure> {
+        let client = throttle.client;
         // The disks come first, because a full one stalls the moves between brokers.
         let has_disk_moves = drained.is_none() && disk_moves::level(throttle, self.execute).await?;
         if !self.finish_earlier_moves(throttle, drained).await? {
@@ -54,7 +76,7 @@ impl MoveOptions {
         }
 
         let disks = Disks::read_or_warn(client).await?;
-        let moves = plan(client, &disks, drained).await?;
+        let mut moves = plan(client, &disks, drained).await?;
         for one in &moves {
             let Replicas {
                 topic,
@@ -69,9 +91,10 @@ impl MoveOptions {
                 joined(&one.to)
             ))?;
         }
-        disks.require_room(
-            by_topic(&moves).flat_map(|of_topic| of_topic.chunks(self.max_moves.into())),
-        )?;
+        let batches = moves
+            .chunk_by_mut(is_same_topic)
+            .flat_map(|of_topic| of_topic.chunks_mut(self.max_moves.into()));
+        reassignment::choose_disks(&disks, batches)?;
         let total = format!(
             "{} between brokers with {} to copy",
             counted(moves.len(), "move"),
@@ -135,7 +158,7 @@ impl MoveOptions {
             }
             wait(throttle.client, &[]).await?;
         }
-        throttle.lift_all().await?;
+        throttle.lift_except(&BTreeSet::new()).await?;
         Ok(true)
     }
 
@@ -147,7 +170,7 @@ impl MoveOptions {
     ) -> Result<(), Failure> {
         let mut done = 0;
         let mut bytes = 0;
-        for of_topic in by_topic(moves) {
+        for of_topic in moves.chunk_by(is_same_topic) {
             let Some(topic) = of_topic.first().map(|one| &one.now.topic) else {
                 continue;
             };
@@ -169,6 +192,34 @@ impl MoveOptions {
     }
 }
 
+/// Ends the command after a signal. Begun moves keep their limit, because they would otherwise go on at full speed.
+async fn stopped(throttle: Throttle<'_>) -> Failure {
+    let lift_unused = async {
+        let moving = moving_topics(throttle.client).await?;
+        throttle.lift_except(&moving).await?;
+        Ok::<_, Failure>(moving)
+    };
+    let problem = match tokio::time::timeout(STOP_TIMEOUT, lift_unused).await {
+        Ok(Ok(moving)) if moving.is_empty() => anyhow!("stopped by a signal; nothing is moving"),
+        Ok(Ok(moving)) => anyhow!(
+            "stopped by a signal; the begun moves of {} go on at their rate",
+            loader_pipeline::joined(&moving, ", ")
+        ),
+        _ => anyhow!("stopped by a signal; any begun moves go on at their rate"),
+    };
+    Failure::new(Exit::Stopped, problem).try_this(format!(
+        "repeat the command, which makes the remaining moves and removes {CATCH_UP_RATE} from the topics"
+    ))
+}
+
+/// Returns the topics that are moving between brokers or between disks.
+async fn moving_topics(client: &Client) -> Result<BTreeSet<TopicName>, Failure> {
+    let (partitions, disks) = (client.reassignments().await?, Disks::read(client).await?);
+    let between_brokers = partitions.into_iter().map(|(topic, ..)| topic);
+    let between_disks = disks.copies().map(|log| log.topic.clone());
+    Ok(between_brokers.chain(between_disks).collect())
+}
+
 /// Begins some moves of a topic. Returns false if that no longer exists.
 async fn begin(
     client: &Client,
@@ -184,18 +235,15 @@ async fn begin(
         return Ok(false);
     }
 
-    let wanted = moves
-        .iter()
-        .map(|one| (one.now.partition, Some(one.to.clone())));
-    match client.reassign(topic, &Vec::from_iter(wanted)).await {
+    match reassignment::begin(client, topic, moves).await {
         Ok(()) => Ok(true),
         Err(error) if is_deleted(&error) => Ok(false),
         Err(error) => Err(error.into()),
     }
 }
 
-fn by_topic(moves: &[Reassignment]) -> impl Iterator<Item = &[Reassignment]> {
-    moves.chunk_by(|one, next| one.now.topic == next.now.topic)
+fn is_same_topic(one: &Reassignment, next: &Reassignment) -> bool {
+    one.now.topic == next.now.topic
 }
 
 async fn confirm_drained(client: &Client, broker: i32) -> Result<(), Failure> {
@@ -249,11 +297,8 @@ async fn plan(
             )
             .try_this("see `logferry cluster status`"));
         }
-        moves.push(Reassignment {
-            now: now.clone(),
-            to: to.brokers,
-            log_bytes: sizes.of(&now.topic, now.partition, None),
-        });
+        let log_bytes = sizes.of(&now.topic, now.partition, None);
+        moves.push(Reassignment::new(now.clone(), to.brokers, log_bytes));
     }
     Ok(moves)
 }

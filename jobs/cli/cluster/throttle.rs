@@ -1,5 +1,7 @@
 //! Limits the rate of a topic's moves through one of its settings.
 
+use std::collections::BTreeSet;
+
 use broker_client::Client;
 use broker_client::protocol::topic_settings::CATCH_UP_RATE;
 use broker_client::protocol::{ErrorCode, TopicName};
@@ -23,10 +25,11 @@ impl Throttle<'_> {
         self.set(topic, None).await
     }
 
-    /// Removes all limits, including those that an interrupted command has left.
-    pub(super) async fn lift_all(self) -> Result<(), Failure> {
+    /// Removes the limits of all other topics, including those that an interrupted command has left.
+    pub(super) async fn lift_except(self, moving: &BTreeSet<TopicName>) -> Result<(), Failure> {
         let topics = self.client.topics(None).await?.into_iter();
-        let topics = Vec::from_iter(topics.map(|topic| topic.name));
+        let names = topics.map(|topic| topic.name);
+        let topics = Vec::from_iter(names.filter(|name| !moving.contains(name)));
         for (topic, settings) in self.client.settings_of_topics(&topics).await? {
             let mut settings = settings.iter().flatten();
             if settings.any(|setting| setting.name == CATCH_UP_RATE && setting.set) {

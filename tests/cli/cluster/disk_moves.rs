@@ -95,7 +95,7 @@ fn a_drain_needs_room_reports_a_stall_and_skips_a_deleted_topic() {
 
     let ballast = disk.path().join("ballast");
     fill_up(&disk, 10 * MIB);
-    let refusal = ["broker 2 would need 13.", "has only 9.0 MiB"];
+    let refusal = ["broker 2 would need 12.", "for a-0", "only 9.0 MiB in "];
     ends(&site.run("cluster drain 1 --execute"), 2, &refusal);
     assert!(site.ok("cluster replicas a").contains("replicas 1, "));
 
@@ -113,6 +113,73 @@ fn a_drain_needs_room_reports_a_stall_and_skips_a_deleted_topic() {
     says("b was deleted meanwhile, and is skipped");
     says("broker 1 has no replicas");
     site.holds("a", 12 << 10);
+}
+
+#[test]
+fn each_new_replica_needs_room_on_one_disk_and_goes_there() {
+    let (site, cluster) = (Site::new(2), new_cluster() + "replication_factor = 1\n");
+    let _first = start(&site.file(1, &cluster));
+    site.wait_for(|| site.run("topics create a --partitions 3").status.success());
+    for partition in 0..3 {
+        site.send_mib(&format!("a --partition {partition}"), 8);
+    }
+    let disks = [40 * MIB, 8 * MIB].map(|bytes| Tmpfs::mount(bytes).unwrap());
+    let paths = disks.each_ref().map(Tmpfs::path);
+    fs::write(paths[0].join("new-disk"), "").unwrap();
+    let _second = start(&site.file_on(2, &paths, &cluster));
+    site.status_shows("broker 2: ");
+
+    // The two disks together have the room, and the first has it for any one log.
+    fill_up(&disks[0], 22 * MIB);
+    let small = format!("MiB in {}", paths[1].display());
+    let refused = site.run("cluster drain 1 --execute");
+    ends(&refused, 2, &["for a-2", &small]);
+
+    // By free space for each partition, the broker itself would choose the small disk for some log.
+    fs::remove_file(paths[0].join("ballast")).unwrap();
+    site.ok("topics create idle --partitions 16");
+    site.ok("cluster reassign idle --to 2");
+    fill_up(&disks[0], 32 * MIB);
+    site.ok("cluster drain 1 --execute --rate 0");
+    assert!((0..3).all(|partition| paths[0].join(format!("a-{partition}")).is_dir()));
+    site.holds("a", 24 << 10);
+}
+
+#[test]
+fn a_stopped_rebalance_leaves_its_rate_only_on_what_still_moves() {
+    let site = Site::new(1);
+    let disks = [48 * MIB; 2].map(|bytes| Tmpfs::mount(bytes).unwrap());
+    let paths = disks.each_ref().map(Tmpfs::path);
+    fs::write(paths[0].join("new-disk"), "").unwrap();
+    let _broker = start(&site.file_on(1, &paths, ""));
+    // With the second disk nearly full, both logs go to the first.
+    fill_up(&disks[1], 12 * MIB);
+    for topic in ["a", "b"] {
+        site.ok(&format!("topics create {topic}"));
+        site.send_mib(topic, 6);
+    }
+    fs::remove_file(paths[1].join("ballast")).unwrap();
+    fill_up(&disks[0], 12 * MIB);
+
+    let mut rebalance = site.spawn("rebalance", "cluster rebalance --execute --rate 1MiB");
+    let has_moved = |topic: &&str| paths[1].join(format!("{topic}-0")).is_dir();
+    site.wait_for(|| ["a", "b"].iter().any(has_moved));
+    let (moved, moving) = if has_moved(&"a") {
+        ("a", "b")
+    } else {
+        ("b", "a")
+    };
+    let has_rate = |topic| {
+        site.ok(&format!("topics config {topic}"))
+            .contains("rate=1048576")
+    };
+    rebalance.terminate(PATIENCE).unwrap();
+    let said = rebalance.output().unwrap();
+    assert!(said.contains(&format!("moves of {moving} go on")), "{said}");
+    assert!(has_rate(moving) && !has_rate(moved));
+
+    site.ok("cluster rebalance --execute");
+    assert!(has_moved(&moving) && !has_rate(moving));
 }
 
 /// Asks Kafka's tool to move `views-0` of broker 1 into a directory.
