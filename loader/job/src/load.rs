@@ -81,7 +81,13 @@ impl LoadOptions {
             return Err(Failure::usage(problem).try_this("name one of `source.topics`"));
         }
         for pattern in targets.unmatched.iter().filter(|_| self.topic.is_none()) {
-            worst.add(Err(unmatched(pattern)));
+            let mut failure = unmatched(pattern);
+            if has_begun && session.job().backup.is_some() {
+                failure = failure.and_then_try(
+                    "if this cluster replaces a lost one, run `logferry restore` on this job first",
+                );
+            }
+            worst.add(Err(failure));
         }
 
         let load = |target: &Target| {

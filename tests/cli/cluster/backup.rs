@@ -191,6 +191,23 @@ fn the_backup_of_an_idle_topic_follows_two_restores() {
 }
 
 #[test]
+fn a_load_from_the_empty_successor_of_a_lost_broker_advises_the_restore() {
+    let (site, mut broker) = Site::with_views(1);
+    site.send("views", 0..5);
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+    broker.terminate(PATIENCE).unwrap();
+    std::fs::remove_dir_all(site.path("data1")).unwrap();
+
+    let _broker = start(&site.file(1, ""));
+    ends(&site.run("load backup.toml"), 2, &["`logferry restore`"]);
+    site.ok("topics create views");
+    ends(&site.run("load backup.toml"), 2, &["`logferry restore`"]);
+    site.ok("restore backup.toml");
+    site.holds("views", 5);
+}
+
+#[test]
 fn a_single_broker_that_has_lost_a_disk_gets_its_topics_and_groups_back() {
     let site = Site::new(1);
     for disk in ["data1", "second"] {

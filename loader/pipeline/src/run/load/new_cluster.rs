@@ -82,6 +82,13 @@ impl Load {
                 "job `{}` has loaded this dataset from cluster `{old}`, but its brokers now belong to cluster `{new}`",
                 self.job.name
             );
+            if self.job.backup.is_some() && !migration.reloads_records {
+                let remedy = format!(
+                    "if this cluster replaces a lost one, run `logferry restore` on this job first; otherwise {}",
+                    other_cluster_remedy()
+                );
+                return Err(refused(changed, remedy));
+            }
             return Err(migration.refusal(&changed, old));
         }
 
@@ -256,6 +263,13 @@ fn probes(runs: &[Manifest], positions: &[&PartitionState]) -> LoadedRecords {
     probes
 }
 
+fn other_cluster_remedy() -> String {
+    format!(
+        "correct `source.brokers`; or, if this cluster has only other records, as a further datacentre does, run once with \
+         --accept-cluster; or, if the old cluster is being copied there, wait until the copy has caught up, and see {GUIDE}"
+    )
+}
+
 impl Migration {
     fn refusal(&self, changed: &str, old: &str) -> Error {
         if !self.reloads_records {
@@ -263,11 +277,7 @@ impl Migration {
                 format!(
                     "{changed}, where the last loaded records were not found among those to load"
                 ),
-                format!(
-                    "correct `source.brokers`; or, if this cluster has only other records, as a further datacentre does, \
-                     run once with --accept-cluster; or, if the old cluster is being copied there, wait until the copy has \
-                     caught up, and see {GUIDE}"
-                ),
+                other_cluster_remedy(),
             );
         }
 
