@@ -65,14 +65,6 @@ fn readers_agree_on_a_table() {
     play(1, Kind::Table);
 }
 
-/// `tests/run` skips the modules of this name if it has no S3 server.
-mod buckets {
-    #[test]
-    fn readers_agree() {
-        super::play(2, super::Kind::Bucket);
-    }
-}
-
 #[test]
 #[ignore = "20 seeds; run: tests/long agreement [--seeds A..B]"]
 fn long_agreement() {

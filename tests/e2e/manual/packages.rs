@@ -64,7 +64,8 @@ print(*container["args"])
 "#;
 
 #[test]
-fn packages_are_installed_used_and_removed() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_packages_of_the_debug_binary_are_installed_used_and_removed() {
     let packages = build(&["--fast", "--binary", env!("CARGO_BIN_EXE_logferry")]);
     check_on_debian(packages.path());
 }

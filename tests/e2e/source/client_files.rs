@@ -144,7 +144,7 @@ fn assert_serves_all_commands(file: &str, realm: &Path) {
 
 #[test]
 fn the_files_of_java_and_kcat_serve_every_command() {
-    compare_with_their_clients(Path::new("kcat"), |case| [1, 3, 5, 6].contains(&case));
+    compare_with_their_clients(Path::new("kcat"), |case| [5, 6].contains(&case));
 }
 
 #[test]

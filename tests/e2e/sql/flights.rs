@@ -18,7 +18,8 @@ const FILES: [(&str, &str); 3] = [
 ];
 
 #[test]
-fn a_sample_of_the_flights_gives_the_results_of_duckdb() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_sample_of_the_flights_gives_the_results_of_duckdb() {
     compare(&OurBroker::start().address, 0, 2_000);
 }
 
