@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig};
+use broker_client::{Client, ClientConfig, ErrorKind};
 use broker_common::causes::in_full;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -115,15 +115,27 @@ impl Server {
     }
 
     async fn open(&self, brokers: &ClientConfig, topic: &TopicName) -> Result<Journal, Error> {
-        let mut logged = String::new();
+        let (mut logged, mut has_found_topic) = (String::new(), false);
         loop {
             let opened = async {
                 let client = Client::connect(brokers.clone()).await?;
-                topic::prepare(&client, topic, self.replicas).await?;
+                // In place of a lost topic, an empty one would give out its ids again.
+                if !has_found_topic {
+                    topic::prepare(&client, topic, self.replicas).await?;
+                    has_found_topic = true;
+                }
                 Journal::open(client, topic.clone()).await
             };
             let error = match opened.await {
-                Err(Error::Brokers(error)) if self.replicas.is_some() => in_full(&error),
+                Err(Error::Brokers(error @ broker_client::Error::UnknownTopic { .. })) => {
+                    format!("{error}; restore it, or restart the registry to begin with no schemas")
+                }
+                Err(Error::Brokers(error))
+                    if self.replicas.is_some()
+                        || (has_found_topic && error.kind() == ErrorKind::Retriable) =>
+                {
+                    in_full(&error)
+                }
                 opened => return opened,
             };
             if error != logged {
@@ -143,7 +155,8 @@ impl Server {
     /// Creates or reads the topic, then answers requests until `stop`. Requests wait until the topic is read.
     ///
     /// # Errors
-    /// The topic cannot be read at the start. Later trouble with the brokers fails only single requests.
+    /// The topic cannot be read at the start, other than because it is offline. Later trouble with the brokers fails only
+    /// single requests.
     #[must_use]
     pub fn serve(
         self,
