@@ -43,6 +43,9 @@ pub struct TopicState {
     pub settings: Option<BTreeMap<String, String>>,
     /// The committed offsets, by group.
     pub groups: BTreeMap<String, GroupOffsets>,
+    /// The groups among these that the cluster no longer has, each with the time of the first load that missed it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_since_ms: BTreeMap<String, i64>,
 }
 
 /// A group's commits in one topic, by partition.

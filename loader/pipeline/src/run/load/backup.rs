@@ -12,7 +12,9 @@ use crate::joined;
 use crate::run::session::Session;
 use crate::source::topic_state::{ClusterGroups, lasting_settings, sample_codec};
 
-const REMEDY: &str = "if a right is missing, grant DescribeConfigs on the topics and Describe on the groups, or name fewer in `backup.groups`";
+const REMEDY: &str = "if a partition has no leader, see `logferry cluster status`; if a right is missing, grant DescribeConfigs on the topics and Describe on the groups, or name fewer in `backup.groups`";
+/// The time for which a backup keeps a group that the cluster has lost or deleted: Kafka's default retention of offsets.
+const MISSING_GROUP_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 #[doc(hidden)]
 impl Load {
@@ -92,6 +94,7 @@ impl Load {
                 codec: None,
                 settings: None,
                 groups: [].into(),
+                missing_since_ms: [].into(),
             });
 
             match client.topic_settings(&topic.name).await {
@@ -104,7 +107,7 @@ impl Load {
                 )),
             }
             state.partitions = topic.partitions.len();
-            update_groups(&mut state, &groups);
+            update_groups(&mut state, &groups, self.now_ms);
             if has_new_records || state.codec.is_none() {
                 update_codec(&mut state, &client, &topic).await;
             }
@@ -129,13 +132,22 @@ fn is_being_restored(settings: &[TopicSetting]) -> bool {
         .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
 }
 
-/// A group that may only be hidden keeps its earlier offsets, from which it would reread records but miss none.
-fn update_groups(state: &mut TopicState, groups: &ClusterGroups) {
+/// A missing group keeps its earlier offsets, from which it would reread records but miss none. They expire only if the
+/// group cannot be hidden.
+fn update_groups(state: &mut TopicState, groups: &ClusterGroups, now_ms: i64) {
+    let found = groups.offsets.get(&state.name).cloned().unwrap_or_default();
     if groups.omission.is_none() {
-        state.groups.clear();
+        let missing_since_ms = &mut state.missing_since_ms;
+        state.groups.retain(|name, _| {
+            !found.contains_key(name)
+                && now_ms.saturating_sub(*missing_since_ms.entry(name.clone()).or_insert(now_ms))
+                    < MISSING_GROUP_RETENTION_MS
+        });
     }
-    let found = groups.offsets.get(&state.name).cloned();
-    state.groups.extend(found.into_iter().flatten());
+    state
+        .missing_since_ms
+        .retain(|name, _| state.groups.contains_key(name) && !found.contains_key(name));
+    state.groups.extend(found);
 }
 
 /// A topic that once had compressed batches keeps a codec, because the backup still has their records.
@@ -144,5 +156,46 @@ async fn update_codec(state: &mut TopicState, client: &Client, topic: &TopicMeta
         Ok(None | Some(Compression::None)) if state.codec.is_some() => {}
         Ok(codec) => state.codec = codec,
         Err(error) => tracing::debug!(topic = %topic.name, %error, "cannot sample the codec"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_expires_when_it_has_been_missing_for_a_week() {
+        let mut state = TopicState {
+            name: "views".parse().unwrap(),
+            topic_id: None,
+            partitions: 1,
+            codec: None,
+            settings: None,
+            groups: [].into(),
+            missing_since_ms: [].into(),
+        };
+        let present = ClusterGroups {
+            offsets: [(state.name.clone(), [("a".to_owned(), [].into())].into())].into(),
+            omission: None,
+        };
+        let missing = ClusterGroups::default();
+        let hidden = ClusterGroups {
+            omission: Some("denied".to_owned()),
+            ..ClusterGroups::default()
+        };
+
+        for (day, groups, is_kept) in [
+            (0, &present, true),
+            (1, &missing, true),
+            (2, &present, true),
+            (3, &hidden, true),
+            (20, &missing, true),
+            (26, &missing, true),
+            (27, &missing, false),
+        ] {
+            update_groups(&mut state, groups, day * 24 * 3_600_000);
+            assert_eq!(state.groups.contains_key("a"), is_kept, "day {day}");
+        }
+        assert!(state.missing_since_ms.is_empty());
     }
 }
