@@ -237,7 +237,7 @@ impl Restore {
                 }
             };
 
-            for failure in filled.placed.failures(name) {
+            for failure in filled.placed.failures(name, filled.is_original) {
                 summary.worst.add(Err(failure));
             }
             let continues_cluster = has_moved.then(|| topic.cluster_id.clone());
@@ -270,9 +270,9 @@ impl Restored {
             false => "new offsets",
         };
         let mut lines = vec![match filled.records.map(|count| counted(count, "record")) {
-            None if filled.is_original => format!(
-                "{topic} is still in this cluster, and gets no record; for those that it has deleted, use --into"
-            ),
+            None if filled.is_original => {
+                format!("{topic} is still in this cluster; no record to write")
+            }
             None => format!("{topic} was restored before; no record to write"),
             Some(records) if self.dry_run => {
                 format!("{topic}: would have {records} in {partitions}, at {offsets}")

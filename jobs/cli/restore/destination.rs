@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Restore;
 use super::existing::{ExistingTopic, RestoreState};
-use super::groups::PlacedGroups;
+use super::groups::{PlacedGroups, WantedGroups};
 use super::settings::{self, OmittedSetting};
 
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
@@ -171,14 +171,16 @@ impl<'a> Destination<'a> {
         remote: &Remote,
         topic: &ArchivedTopic,
     ) -> Result<Filled, Failure> {
-        let mut filled = Filled {
-            is_original: true,
-            ..Filled::default()
+        let lost = WantedGroups::lost(&self.client, topic).await?;
+        let placed = match self.options.change.dry_run {
+            true => lost.preview(),
+            false => Box::pin(lost.place(&self.client, remote, false)).await?,
         };
-        if !self.options.change.dry_run {
-            filled.placed = self.place_groups(remote, topic, false).await?;
-        }
-        Ok(filled)
+        Ok(Filled {
+            is_original: true,
+            placed,
+            ..Filled::default()
+        })
     }
 
     /// Writes the records, then the settings and the groups.
@@ -228,7 +230,7 @@ impl<'a> Destination<'a> {
         };
         if let Some(state) = self.recorded(topic) {
             filled.restores_settings = state.settings.is_some();
-            filled.placed.groups.extend(state.groups.keys().cloned());
+            filled.placed = WantedGroups::recorded(topic).preview();
         }
         Ok(filled)
     }
@@ -258,10 +260,10 @@ impl<'a> Destination<'a> {
         topic: &ArchivedTopic,
         is_fresh: bool,
     ) -> Result<PlacedGroups, Failure> {
-        match self.recorded(topic) {
-            Some(_) => Box::pin(PlacedGroups::place(&self.client, target, topic, is_fresh)).await,
-            None => Ok(PlacedGroups::default()),
+        if self.recorded(topic).is_none() {
+            return Ok(PlacedGroups::default());
         }
+        Box::pin(WantedGroups::recorded(topic).place(&self.client, target, is_fresh)).await
     }
 
     /// The source's name and the id of a copy depend on the selection, so that another selection cannot continue it.
