@@ -42,6 +42,18 @@ impl Limits {
     }
 }
 
+/// Describes a partition that the newest run has left out and that is still unavailable, which the run's age would hide.
+fn lasting_outage(status: &Status) -> Option<String> {
+    let stuck = status.unavailable.iter().find(|now| {
+        let mut left_out = status.left_out.iter();
+        left_out.any(|then| then.topic == now.topic && then.partition == now.partition)
+    })?;
+    Some(format!(
+        "the newest run has left out {}-{}, which is still unavailable: {}",
+        stuck.topic, stuck.partition, stuck.reason
+    ))
+}
+
 /// The comparison of all datasets with the limits.
 #[derive(Debug)]
 struct LimitsVerdict<'a> {
@@ -115,7 +127,9 @@ impl<'a> LimitsVerdict<'a> {
                 status
                     .failure
                     .take_if(|failure| failure.exit == Exit::Unavailable.code());
-                [self.age_problem(&status), self.lag_problem(&status)]
+                let age = self.age_problem(&status);
+                let lag = self.lag_problem(&status);
+                [age, lag.or_else(|| lasting_outage(&status))]
                     .into_iter()
                     .flatten()
                     .chain(super::open_problems(&status))

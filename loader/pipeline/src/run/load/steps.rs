@@ -82,7 +82,7 @@ impl Load {
         };
         let plan = &planned.plan;
         if !plan.is_worth_publishing() {
-            if plan.current.iter().all(|current| !current.is_behind) {
+            if plan.left_out.is_empty() && plan.current.iter().all(|current| !current.is_behind) {
                 markers::write_last_checked(&driver.place, self.now_ms).await;
             }
             return Ok(Outcome::Nothing(planned.plan.left_out));
