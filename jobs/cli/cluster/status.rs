@@ -217,7 +217,7 @@ impl UnhealthyPartition {
                 brokers_have(&down)
             ),
             (None, [], _) if partition.offline.len() == partition.brokers.len() => format!(
-                "when {} restarted with its log; if that is lost, by `logferry topics delete {}` and then `logferry restore`",
+                "when {} restarted with its log; if that is lost, by a last `logferry load JOB` of the backup, `logferry topics delete {}` and `logferry restore JOB`",
                 brokers_have(&partition.offline),
                 partition.topic
             ),

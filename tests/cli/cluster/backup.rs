@@ -19,6 +19,17 @@ impl Site {
         (site, broker, format!("http://{registry}"))
     }
 
+    /// Creates the topic `orders` with ten Avro records.
+    fn send_orders(&self, registry: &str) {
+        let schema = r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"long"}]}"#;
+        write(self.dir.path(), "order.avsc", schema);
+        self.ok("topics create orders --config max.message.bytes=2000000");
+        self.send(
+            &format!("orders --schema order.avsc --registry {registry}"),
+            0..10,
+        );
+    }
+
     fn restore_line(&self, target: &Self) -> String {
         let job = self.path("backup.toml");
         format!("restore {} -b {}", job.display(), target.brokers.concat())
@@ -57,13 +68,7 @@ fn segment_bytes(path: &std::path::Path) -> u64 {
 #[test]
 fn a_cluster_returns_with_its_schemas_settings_codecs_and_groups() {
     let (old, broker, registry) = Site::with_registry();
-    let schema = r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"long"}]}"#;
-    write(old.dir.path(), "order.avsc", schema);
-    old.ok("topics create orders --config max.message.bytes=2000000");
-    old.send(
-        &format!("orders --schema order.avsc --registry {registry}"),
-        0..10,
-    );
+    old.send_orders(&registry);
     old.ok("topics create views");
     old.send("views --compression zstd", 0..5_000);
     old.ok("topics create unused --partitions 3 --config cleanup.policy=compact");
@@ -257,8 +262,14 @@ fn a_single_broker_that_has_lost_a_disk_gets_its_topics_and_groups_back() {
     for deletion in deletions {
         site.ok(deletion);
     }
+    // A scheduled load finds no groups, and must not forget them.
+    site.run("load backup.toml");
+    let preview = site.ok("restore backup.toml --dry-run");
     let report = site.ok("restore backup.toml");
     assert_eq!(report.matches("is still in this cluster").count(), 1);
+    for printed in [preview, report] {
+        assert_eq!(printed.matches("the offsets of").count(), 2, "{printed}");
+    }
     site.has_records(1);
     for (group, topic) in groups {
         site.holds(topic, 10);
@@ -266,6 +277,58 @@ fn a_single_broker_that_has_lost_a_disk_gets_its_topics_and_groups_back() {
     }
     site.ok("cluster status");
     site.ok("load backup.toml");
+}
+
+#[test]
+fn a_rewound_group_of_a_surviving_topic_stays_where_it_is() {
+    let (site, _broker) = Site::with_views(1);
+    site.send("views", 0..10);
+    site.place("readers", "views", 8);
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+
+    site.place("readers", "views", 2);
+    assert!(!site.ok("restore backup.toml").contains("readers"));
+    assert_eq!(site.position("readers"), 2);
+}
+
+#[test]
+fn a_registry_waits_for_the_restore_of_its_lost_topic() {
+    let (site, mut broker, registry) = Site::with_registry();
+    site.send_orders(&registry);
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+    broker.terminate(PATIENCE).unwrap();
+    std::fs::remove_dir_all(site.path("data1/_schemas-0")).unwrap();
+
+    let _broker = start(site.path("broker1.toml").to_str().unwrap());
+    site.status_shows("topics delete _schemas");
+    ends(&site.run("load backup.toml"), 76, &[]);
+    site.ok("topics delete _schemas");
+    site.wait_for(|| site.logs().contains("_schemas does not exist; restore it"));
+    site.ok("restore backup.toml");
+    site.shows(&format!("cat orders --registry {registry}"), r#"{"n":9}"#);
+}
+
+#[test]
+fn the_check_of_a_backups_age_fails_while_its_loads_leave_a_partition_out() {
+    let (site, mut broker) = Site::with_views(2);
+    site.send("views --partition 0", 0..5);
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+    broker.terminate(PATIENCE).unwrap();
+    std::fs::remove_dir_all(site.path("data1/views-1")).unwrap();
+    let _broker = start(&site.file(1, ""));
+
+    ends(&site.run("load backup.toml"), 76, &[]);
+    let status = printed(&site.run("status backup.toml"));
+    assert!(!status.contains("found nothing to do"), "{status}");
+
+    site.send("views --partition 0", 5..10);
+    ends(&site.run("load backup.toml"), 76, &[]);
+    let verdict = site.run("status backup.toml --max-age 1h");
+    assert_eq!(verdict.status.code(), Some(2));
+    assert!(printed(&verdict).contains("has left out views-1"));
 }
 
 #[test]

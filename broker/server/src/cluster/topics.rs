@@ -215,9 +215,8 @@ impl Topics {
                 partition,
             };
             let Some(mut log) = found.remove(&id) else {
-                let path = self.dirs.of(&id).logs.path().join(id.directory_name());
                 error!(
-                    partition = %id, path = %path.display(),
+                    partition = %id, directory = %id.directory_name(),
                     "no usable directory for this partition; it is offline. Restore the directory and restart the \
                      broker, or delete the topic"
                 );

@@ -147,7 +147,8 @@ pub(super) fn lost_remedy(lost: &[LostOffsets]) -> String {
          any that the dataset already has"
             .to_owned()
     } else if has_gap(GapReason::TopicRecreated) {
-        "if the new log repeats loaded records, run once with --continue-at FILE; in a new cluster, a load without \
+        "if the topic was lost and is still empty, `logferry restore` brings it back from a raw dataset; \
+         if the new log repeats loaded records, run once with --continue-at FILE; in a new cluster, a load without \
          `source.continues_cluster` prints the offsets. Otherwise run once with --accept-gap, which loads the log from its \
          start, including any records that the dataset already has"
             .to_owned()
