@@ -144,6 +144,12 @@ impl Disks {
         Ok(disks)
     }
 
+    /// Like [`Self::read`], but fails if a broker does not answer.
+    pub(super) async fn read_or_fail(client: &Client) -> Result<Self, Failure> {
+        let mut disks = Self::read(client).await?;
+        disks.unknown.pop().map_or(Ok(disks), Err)
+    }
+
     /// The copies of logs that are moving to another disk.
     pub(super) fn copies(&self) -> impl Iterator<Item = &StoredLog> {
         let logs = self.known.iter().flat_map(|disk| &disk.directory.logs);

@@ -214,7 +214,8 @@ async fn stopped(throttle: Throttle<'_>) -> Failure {
 
 /// Returns the topics that are moving between brokers or between disks.
 async fn moving_topics(client: &Client) -> Result<BTreeSet<TopicName>, Failure> {
-    let (partitions, disks) = (client.reassignments().await?, Disks::read(client).await?);
+    let partitions = client.reassignments().await?;
+    let disks = Disks::read_or_fail(client).await?;
     let between_brokers = partitions.into_iter().map(|(topic, ..)| topic);
     let between_disks = disks.copies().map(|log| log.topic.clone());
     Ok(between_brokers.chain(between_disks).collect())

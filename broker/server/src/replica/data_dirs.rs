@@ -192,8 +192,8 @@ impl DataDirs {
         self.preferred.lock().insert(id, dir);
     }
 
-    /// Creates all partitions or none, and returns them in their order. Each goes to its preferred directory, or else to
-    /// the one with the most free space for each of its partitions.
+    /// Creates all partitions or none, and returns them in their order. Each goes to its preferred directory if that has
+    /// room, or else to the one with the most free space for each of its partitions.
     pub(crate) fn create_partitions(
         &self,
         ids: &[TopicPartition],
@@ -210,7 +210,7 @@ impl DataDirs {
             let best = shares.iter_mut().max_by_key(|(dir, room, new)| {
                 (
                     dir.holds(id),
-                    preferred.as_ref().map(|one| one.logs.path()) == Some(dir.path()),
+                    *room > 0 && preferred.as_ref().map(|one| one.logs.path()) == Some(dir.path()),
                     *room / (dir.partition_count() + new.len() + 1) as u64,
                 )
             });
