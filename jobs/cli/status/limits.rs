@@ -42,8 +42,12 @@ impl Limits {
     }
 }
 
-/// Describes a partition that the newest run has left out and that is still unavailable, which the run's age would hide.
-fn lasting_outage(status: &Status) -> Option<String> {
+/// Describes a partition that the last load has left out and that is still unavailable. That load has reset the age, which
+/// therefore cannot report it.
+fn still_left_out(status: &Status) -> Option<String> {
+    if status.last_load_ms > status.planned_at_ms {
+        return None;
+    }
     let stuck = status.unavailable.iter().find(|now| {
         let mut left_out = status.left_out.iter();
         left_out.any(|then| then.topic == now.topic && then.partition == now.partition)
@@ -129,7 +133,7 @@ impl<'a> LimitsVerdict<'a> {
                     .take_if(|failure| failure.exit == Exit::Unavailable.code());
                 let age = self.age_problem(&status);
                 let lag = self.lag_problem(&status);
-                [age, lag.or_else(|| lasting_outage(&status))]
+                [age, lag.or_else(|| still_left_out(&status))]
                     .into_iter()
                     .flatten()
                     .chain(super::open_problems(&status))
