@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::{Client, ClientConfig, ErrorKind};
+use broker_client::{Client, ClientConfig};
 use broker_common::causes::in_full;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
@@ -115,28 +115,24 @@ impl Server {
     }
 
     async fn open(&self, brokers: &ClientConfig, topic: &TopicName) -> Result<Journal, Error> {
-        let (mut logged, mut has_found_topic) = (String::new(), false);
+        let (mut logged, mut first_found) = (String::new(), None);
         loop {
             let opened = async {
                 let client = Client::connect(brokers.clone()).await?;
                 // In place of a lost topic, an empty one would give out its ids again.
-                if !has_found_topic {
+                if first_found.is_none() {
                     topic::prepare(&client, topic, self.replicas).await?;
-                    has_found_topic = true;
                 }
-                Journal::open(client, topic.clone()).await
+                match topic::reason_to_wait(&client, topic, &mut first_found).await? {
+                    Some(reason) => Ok(Err(reason)),
+                    None => Journal::open(client, topic.clone()).await.map(Ok),
+                }
             };
             let error = match opened.await {
-                Err(Error::Brokers(error @ broker_client::Error::UnknownTopic { .. })) => {
-                    format!("{error}; restore it, or restart the registry to begin with no schemas")
-                }
-                Err(Error::Brokers(error))
-                    if self.replicas.is_some()
-                        || (has_found_topic && error.kind() == ErrorKind::Retriable) =>
-                {
-                    in_full(&error)
-                }
-                opened => return opened,
+                Ok(Ok(journal)) => return Ok(journal),
+                Ok(Err(reason)) => format!("topic {topic} {reason}"),
+                Err(Error::Brokers(error)) if self.replicas.is_some() => in_full(&error),
+                Err(error) => return Err(error),
             };
             if error != logged {
                 tracing::warn!(error, "the registry cannot use its topic yet, retrying");

@@ -226,6 +226,14 @@ impl Catalog {
             .filter(|context| !context.is_empty())
     }
 
+    /// Leaves the next `count` ids of each context unused.
+    pub(super) fn skip_ids(&mut self, count: i32) {
+        self.contexts.entry(String::new()).or_default();
+        for ids in self.contexts.values_mut() {
+            ids.highest = ids.highest.saturating_add(count);
+        }
+    }
+
     pub(super) fn highest_id(&self, context: &str) -> i32 {
         self.contexts.get(context).map_or(0, |ids| ids.highest)
     }

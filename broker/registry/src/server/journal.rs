@@ -19,7 +19,7 @@ use super::Error;
 use super::api::{self, ApiError, ApiResponse, Request};
 use super::catalog::{Catalog, OnConflict};
 use super::records::{CatalogChange, RecordKey};
-use super::topic::{log_range, read_records, unusable};
+use super::topic::{log_range, read_records, restored_end, unusable};
 
 /// The time that a request may wait for the brokers.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -29,6 +29,8 @@ const FALLBACK_TIMEOUT: Duration = Duration::from_secs(1);
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
 /// The attempts at a change while other registries win the race for its id or version.
 const ATTEMPTS: usize = 20;
+/// The ids above a restored topic's highest that stay unused, because records may have ids that the backup lacks.
+const IDS_SKIPPED_AFTER_RESTORE: i32 = 1_000;
 
 /// The reads of each kind that are worked on at once.
 const MAX_CONCURRENT_READS: usize = 4;
@@ -69,6 +71,10 @@ impl Journal {
             workers: [1, MAX_CONCURRENT_READS, MAX_CONCURRENT_READS]
                 .map(|permits| Arc::new(Semaphore::new(permits))),
         };
+        if let Some(end) = restored_end(&journal.client, &journal.topic).await {
+            journal.read_until(end).await?;
+            journal.update(|catalog| catalog.skip_ids(IDS_SKIPPED_AFTER_RESTORE));
+        }
         journal.catch_up().await?;
         // Starting on another registry's topic changes nothing in it.
         journal.tail.lock().await.overruled.clear();
@@ -230,12 +236,17 @@ impl Journal {
 
     /// Reads to the end of the topic. Cancel safe.
     async fn catch_up(&self) -> Result<(), Error> {
+        self.read_until(i64::MAX).await
+    }
+
+    async fn read_until(&self, limit: i64) -> Result<(), Error> {
         let tail = &mut *self.tail.lock().await;
         let log = log_range(&self.client, &self.topic).await?;
         if log.end < tail.position {
             return Err(self.unusable("it has lost records since the registry started; restore it, and restart the registry"));
         }
-        let wanted = tail.position.max(log.start)..log.end;
+        let end = log.end.min(limit);
+        let wanted = tail.position.max(log.start).min(end)..end;
         read_records(&self.client, &self.topic, wanted, |record| {
             if let Err(reason) = self.apply(record, tail) {
                 tracing::warn!(
@@ -247,7 +258,7 @@ impl Journal {
             tail.position = record.offset + 1;
         })
         .await?;
-        tail.position = log.end;
+        tail.position = end;
         Ok(())
     }
 

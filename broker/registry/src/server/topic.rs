@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use broker_client::protocol::record::Record;
+use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
 use broker_client::protocol::{ErrorCode, TopicName};
-use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel};
+use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, TopicMetadata};
 
 use super::Error;
 
@@ -53,6 +54,38 @@ pub(super) async fn prepare(
         // The registry's user may lack the right to describe the topic.
         _ => Ok(()),
     }
+}
+
+/// Returns the reason to wait, if the topic is offline or being restored, or if the one that was `first_found` is gone. A
+/// restored topic has its old id.
+pub(super) async fn reason_to_wait(
+    client: &Client,
+    topic: &TopicName,
+    first_found: &mut Option<TopicMetadata>,
+) -> Result<Option<&'static str>, Error> {
+    const AWAITS_RESTORE: &str =
+        "awaits its restore; without a backup, restart the registry to begin with no schemas";
+    let found = client.topics(Some(std::slice::from_ref(topic))).await?;
+    let Some(found) = found.into_iter().find(|found| found.error.is_none()) else {
+        return Ok(first_found.is_some().then_some(AWAITS_RESTORE));
+    };
+    if first_found.get_or_insert_with(|| found.clone()).topic_id != found.topic_id {
+        return Ok(Some(AWAITS_RESTORE));
+    }
+    if found.partitions.iter().any(|one| one.leader.is_none()) {
+        return Ok(Some("has no leader"));
+    }
+
+    // The registry's user may lack the right to describe the topic.
+    let source = client.topic_config(topic, MIRROR).await.ok().flatten();
+    let is_being_restored = source.is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX));
+    Ok(is_being_restored.then_some("is being restored"))
+}
+
+/// Returns the offset at which a restore has ended, if one has made the topic and this user may describe it.
+pub(super) async fn restored_end(client: &Client, topic: &TopicName) -> Option<i64> {
+    let end = client.topic_config(topic, RESTORED_ENDS).await.ok()??;
+    end.parse().ok()
 }
 
 pub(super) async fn log_range(client: &Client, topic: &TopicName) -> Result<Range<i64>, Error> {
