@@ -271,7 +271,9 @@ impl Restored {
         };
         let mut lines = vec![match filled.records.map(|count| counted(count, "record")) {
             None if filled.is_original => {
-                format!("{topic} is still in this cluster; no record to write")
+                format!(
+                    "{topic} is still in this cluster; no record to write, unless to a copy with --into"
+                )
             }
             None => format!("{topic} was restored before; no record to write"),
             Some(records) if self.dry_run => {

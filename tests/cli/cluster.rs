@@ -120,6 +120,11 @@ impl Site {
         self.command(line).output().unwrap()
     }
 
+    fn spawn(&self, name: &str, line: &str) -> Process {
+        let log = self.path(&format!("{name}.log"));
+        Process::start(name, &self.command(line), &log).unwrap()
+    }
+
     fn command(&self, line: &str) -> Command {
         let mut command = logferry();
         command

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Restore;
 use super::existing::{ExistingTopic, RestoreState};
-use super::groups::{PlacedGroups, WantedGroups};
+use super::groups::{PlacedGroups, WantedOffsets};
 use super::settings::{self, OmittedSetting};
 
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
@@ -110,7 +110,7 @@ impl<'a> Destination<'a> {
 
         let state = match &existing {
             None => RestoreState::Unfinished,
-            Some(existing) if self.has_survived(existing, topic).await? => RestoreState::Original,
+            Some(existing) if self.is_original(existing, topic).await? => RestoreState::Original,
             Some(existing) if self.keeps_offsets => {
                 existing.state(&self.client, &wanted, &completion).await?
             }
@@ -121,7 +121,7 @@ impl<'a> Destination<'a> {
         };
         match state {
             RestoreState::OtherTopic => return Err(other_topic()),
-            RestoreState::Original => return self.complete_original(&remote, topic).await,
+            RestoreState::Original => return self.place_lost_groups(&remote, topic).await,
             RestoreState::Complete if self.options.change.dry_run => return Ok(Filled::default()),
             RestoreState::Complete => {
                 let recorded = self.settings_of(topic).unwrap_or_default();
@@ -154,7 +154,7 @@ impl<'a> Destination<'a> {
     }
 
     /// Returns true if a backup's topic is still in the logferry cluster that it was loaded from.
-    async fn has_survived(
+    async fn is_original(
         &self,
         existing: &ExistingTopic,
         topic: &ArchivedTopic,
@@ -166,12 +166,12 @@ impl<'a> Destination<'a> {
     }
 
     /// Places only the groups, whose offsets may have been on a disk that is lost.
-    async fn complete_original(
+    async fn place_lost_groups(
         &self,
         remote: &Remote,
         topic: &ArchivedTopic,
     ) -> Result<Filled, Failure> {
-        let lost = WantedGroups::lost(&self.client, topic).await?;
+        let lost = WantedOffsets::lost(&self.client, topic).await?;
         let placed = match self.options.change.dry_run {
             true => lost.preview(),
             false => Box::pin(lost.place(&self.client, remote, false)).await?,
@@ -230,7 +230,7 @@ impl<'a> Destination<'a> {
         };
         if let Some(state) = self.recorded(topic) {
             filled.restores_settings = state.settings.is_some();
-            filled.placed = WantedGroups::recorded(topic).preview();
+            filled.placed = WantedOffsets::recorded(topic).preview();
         }
         Ok(filled)
     }
@@ -263,7 +263,7 @@ impl<'a> Destination<'a> {
         if self.recorded(topic).is_none() {
             return Ok(PlacedGroups::default());
         }
-        Box::pin(WantedGroups::recorded(topic).place(&self.client, target, is_fresh)).await
+        Box::pin(WantedOffsets::recorded(topic).place(&self.client, target, is_fresh)).await
     }
 
     /// The source's name and the id of a copy depend on the selection, so that another selection cannot continue it.

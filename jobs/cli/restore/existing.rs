@@ -23,7 +23,7 @@ pub(super) enum RestoreState {
     Empty,
     Unfinished,
     Complete,
-    /// The topic is the one that the backup was loaded from, and has lost none of its ends.
+    /// The topic is the one that the backup was loaded from, and each partition reaches the backup's end.
     Original,
     OtherTopic,
 }
@@ -83,11 +83,13 @@ impl ExistingTopic {
         client: &Client,
         archived: &ArchivedTopic,
     ) -> Result<bool, Failure> {
-        // A restored topic has the old id too, but may have other records at the backup's offsets.
+        // A topic that was restored since the last load has the old id too, but may have other records at its offsets.
         let setting = |name| TopicSetting::value_in(&self.settings, name).unwrap_or_default();
+        let state = archived.state.as_ref();
+        let loaded_restore = state.and_then(|state| state.restored_ends.as_deref());
         if self.id != Some(archived.topic_id)
             || setting(MIRROR).starts_with(RESTORE_SOURCE_PREFIX)
-            || !setting(RESTORED_ENDS).is_empty()
+            || setting(RESTORED_ENDS) != loaded_restore.unwrap_or_default()
         {
             return Ok(false);
         }

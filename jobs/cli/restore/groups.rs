@@ -20,9 +20,9 @@ pub(super) struct PlacedGroups {
 
 /// The offsets that a restore gives to each group in one topic.
 #[derive(Debug, Default)]
-pub(super) struct WantedGroups(BTreeMap<String, GroupOffsets>);
+pub(super) struct WantedOffsets(BTreeMap<String, GroupOffsets>);
 
-impl WantedGroups {
+impl WantedOffsets {
     /// Returns the recorded offsets, or the restored ends where those are earlier.
     pub(super) fn recorded(topic: &ArchivedTopic) -> Self {
         let mut wanted = Self::default();
@@ -51,7 +51,12 @@ impl WantedGroups {
             let partitions = Vec::from_iter(offsets.keys().map(|(_, partition)| *partition));
             let present = client
                 .committed_offsets(group, &topic.name, &partitions)
-                .await?;
+                .await
+                .map_err(|error| {
+                    Failure::from(error)
+                        .concerning(format!("cannot read the group {group}"))
+                        .try_this("follow the advice of `logferry cluster status`, or check that this user may read the group")
+                })?;
             offsets.retain(|(_, partition), _| present.get(partition).is_none_or(Option::is_none));
         }
         wanted.0.retain(|_, offsets| !offsets.is_empty());
@@ -92,8 +97,8 @@ impl WantedGroups {
 }
 
 impl PlacedGroups {
-    /// Returns a failure for each group that was left alone. In a topic that `is_original`, a reset would count as the
-    /// group's own offsets.
+    /// Returns a failure for each group that was left alone. For a topic that `is_original` it advises no reset, because
+    /// the restore fills in only missing offsets there.
     pub(super) fn failures(
         &self,
         topic: &TopicName,

@@ -41,6 +41,9 @@ pub struct TopicState {
     pub codec: Option<Compression>,
     /// Its own settings, and its effective retention; `None` until they could be read.
     pub settings: Option<BTreeMap<String, String>>,
+    /// Its setting `logferry.restored.ends`, if a restore has made it. That tells it from a later restore with the same id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_ends: Option<String>,
     /// The committed offsets, by group.
     pub groups: BTreeMap<String, GroupOffsets>,
     /// The groups among these that the cluster no longer has, each with the time of the first load that missed it.

@@ -19,13 +19,16 @@ impl Site {
         (site, broker, format!("http://{registry}"))
     }
 
-    /// Creates the topic `orders` with ten Avro records.
-    fn send_orders(&self, registry: &str) {
-        let schema = r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"long"}]}"#;
-        write(self.dir.path(), "order.avsc", schema);
-        self.ok("topics create orders --config max.message.bytes=2000000");
+    /// Creates a topic with ten Avro records, whose schema has its name.
+    fn send_avro(&self, topic: &str, registry: &str) {
+        let fields = json!([{"name": "n", "type": "long"}]);
+        let schema = json!({"type": "record", "name": topic, "fields": fields});
+        write(self.dir.path(), "schema.avsc", schema.to_string());
+        self.ok(&format!(
+            "topics create {topic} --config max.message.bytes=2000000"
+        ));
         self.send(
-            &format!("orders --schema order.avsc --registry {registry}"),
+            &format!("{topic} --schema schema.avsc --registry {registry}"),
             0..10,
         );
     }
@@ -68,7 +71,7 @@ fn segment_bytes(path: &std::path::Path) -> u64 {
 #[test]
 fn a_cluster_returns_with_its_schemas_settings_codecs_and_groups() {
     let (old, broker, registry) = Site::with_registry();
-    old.send_orders(&registry);
+    old.send_avro("orders", &registry);
     old.ok("topics create views");
     old.send("views --compression zstd", 0..5_000);
     old.ok("topics create unused --partitions 3 --config cleanup.policy=compact");
@@ -287,17 +290,48 @@ fn a_rewound_group_of_a_surviving_topic_stays_where_it_is() {
     site.ok("init * --backup");
     site.ok("load backup.toml --create");
 
-    site.place("readers", "views", 2);
-    assert!(!site.ok("restore backup.toml").contains("readers"));
-    assert_eq!(site.position("readers"), 2);
+    let rewind_and_restore = || {
+        site.place("readers", "views", 2);
+        assert!(!site.ok("restore backup.toml").contains("readers"));
+        assert_eq!(site.position("readers"), 2);
+    };
+    rewind_and_restore();
+
+    // A restored topic counts as well, once a load has read it.
+    site.ok("topics delete views");
+    site.ok("restore backup.toml");
+    site.send("views", 10..20);
+    site.ok("load backup.toml");
+    rewind_and_restore();
 }
 
 #[test]
-fn a_registry_waits_for_the_restore_of_its_lost_topic() {
-    let (site, mut broker, registry) = Site::with_registry();
-    site.send_orders(&registry);
+fn a_deleted_group_stays_in_the_backup_unless_the_job_no_longer_names_it() {
+    let (site, _broker) = Site::with_views(1);
+    site.send("views", 0..10);
+    site.place("readers", "views", 8);
     site.ok("init * --backup");
     site.ok("load backup.toml --create");
+    site.ok("groups delete readers --execute");
+    let is_kept = || {
+        site.ok("load backup.toml");
+        site.ok("restore backup.toml --dry-run").contains("readers")
+    };
+    assert!(is_kept());
+
+    let job = std::fs::read_to_string(site.path("backup.toml")).unwrap();
+    let job = job.replace(r#"groups = ["*"]"#, "groups = []");
+    write(site.dir.path(), "backup.toml", job);
+    assert!(!is_kept());
+}
+
+#[test]
+fn a_registry_waits_for_the_restore_of_its_lost_topic_and_reuses_no_id() {
+    let (site, mut broker, registry) = Site::with_registry();
+    site.send_avro("orders", &registry);
+    site.ok("init * --backup");
+    site.ok("load backup.toml --create");
+    site.send_avro("late", &registry);
     broker.terminate(PATIENCE).unwrap();
     std::fs::remove_dir_all(site.path("data1/_schemas-0")).unwrap();
 
@@ -305,9 +339,36 @@ fn a_registry_waits_for_the_restore_of_its_lost_topic() {
     site.status_shows("topics delete _schemas");
     ends(&site.run("load backup.toml"), 76, &[]);
     site.ok("topics delete _schemas");
-    site.wait_for(|| site.logs().contains("_schemas does not exist; restore it"));
+
+    // The registry must not answer this reader from an empty topic of that name.
+    let reader = site.spawn("reader", &format!("cat orders --registry {registry}"));
+    site.ok("topics create _schemas");
+    site.wait_for(|| site.logs().contains("_schemas awaits its restore"));
     site.ok("restore backup.toml");
-    site.shows(&format!("cat orders --registry {registry}"), r#"{"n":9}"#);
+    site.wait_for(|| reader.output().unwrap().contains(r#"{"n":9}"#));
+
+    // The backup lacks the schema of `late`, whose id must not go to another one.
+    site.send_avro("next", &registry);
+    let read = |topic| site.run(&format!("cat {topic} --registry {registry} --format avro"));
+    assert!(printed(&read("next")).contains(r#"{"n":9}"#));
+    assert!(printed(&read("late")).contains("does not know schema 2"));
+}
+
+#[test]
+fn a_topic_that_was_lost_before_its_first_load_fails_the_restore_until_the_advice_is_followed() {
+    let (site, mut broker) = Site::with_views(1);
+    site.ok("init * --backup");
+    broker.terminate(PATIENCE).unwrap();
+    std::fs::remove_dir_all(site.path("data1/views-0")).unwrap();
+    let _broker = start(&site.file(1, ""));
+    ends(&site.run("load backup.toml --create"), 76, &[]);
+    site.ok("topics delete views");
+
+    let advice = "create that and run a load";
+    ends(&site.run("restore backup.toml"), 2, &[advice]);
+    site.ok("topics create views");
+    site.ok("load backup.toml");
+    site.ok("restore backup.toml");
 }
 
 #[test]

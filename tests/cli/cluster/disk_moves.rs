@@ -29,11 +29,6 @@ impl Site {
         write(self.dir.path(), "bulk", lines);
         self.ok(&format!("produce {topic_and_flags} --file bulk"));
     }
-
-    fn spawn(&self, name: &str, line: &str) -> Process {
-        let log = self.path(&format!("{name}.log"));
-        Process::start(name, &self.command(line), &log).unwrap()
-    }
 }
 
 /// Takes the free space of a disk, apart from `left` bytes, also while a broker writes to it.

@@ -73,7 +73,10 @@ impl Backup {
             let newest = newest.ok_or_else(|| {
                 refused(
                     format!("{} has no run to restore", dataset.place.uri()),
-                    "`logferry history JOB` lists the runs",
+                    match snapshot.newest {
+                        Some(_) => "`logferry history JOB` lists the runs",
+                        None => "no load has read its topic; create that and run a load, or list it in `source.exclude`",
+                    },
                 )
             })?;
             if snapshot.runs.missing() > 0 {

@@ -1,7 +1,8 @@
 //! Records the state of a dataset's topics, after a load of a job with `[backup]`.
 
 use broker_client::protocol::record::Compression;
-use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX};
+use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
+use broker_client::selection::fits;
 use broker_client::{Client, TopicMetadata, TopicSetting};
 use futures::future::BoxFuture;
 use loader_dataset::topic_states::{TopicState, TopicStates};
@@ -93,13 +94,19 @@ impl Load {
                 partitions: 0,
                 codec: None,
                 settings: None,
+                restored_ends: None,
                 groups: [].into(),
                 missing_since_ms: [].into(),
             });
 
             match client.topic_settings(&topic.name).await {
                 Ok(settings) if is_being_restored(&settings) => continue,
-                Ok(settings) => state.settings = Some(lasting_settings(&settings)),
+                Ok(settings) => {
+                    state.settings = Some(lasting_settings(&settings));
+                    state.restored_ends = TopicSetting::value_in(&settings, RESTORED_ENDS)
+                        .filter(|ends| !ends.is_empty())
+                        .map(str::to_owned);
+                }
                 Err(error) => states.omissions.push(format!(
                     "cannot read the settings of {}: {}",
                     topic.name,
@@ -107,6 +114,7 @@ impl Load {
                 )),
             }
             state.partitions = topic.partitions.len();
+            state.groups.retain(|name, _| self.backs_up_group(name));
             update_groups(&mut state, &groups, self.now_ms);
             if has_new_records || state.codec.is_none() {
                 update_codec(&mut state, &client, &topic).await;
@@ -116,6 +124,11 @@ impl Load {
             states.topics.push(state);
         }
         Ok(states)
+    }
+
+    fn backs_up_group(&self, name: &str) -> bool {
+        let mut patterns = self.job.backup.iter().flat_map(|backup| &backup.groups);
+        patterns.any(|pattern| fits(pattern, name))
     }
 }
 
@@ -132,8 +145,8 @@ fn is_being_restored(settings: &[TopicSetting]) -> bool {
         .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
 }
 
-/// A missing group keeps its earlier offsets, from which it would reread records but miss none. They expire only if the
-/// group cannot be hidden.
+/// A missing group keeps its earlier offsets, from which it would reread records but miss none. They expire after a week,
+/// counted by the loads that could list all groups.
 fn update_groups(state: &mut TopicState, groups: &ClusterGroups, now_ms: i64) {
     let found = groups.offsets.get(&state.name).cloned().unwrap_or_default();
     if groups.omission.is_none() {
@@ -171,6 +184,7 @@ mod tests {
             partitions: 1,
             codec: None,
             settings: None,
+            restored_ends: None,
             groups: [].into(),
             missing_since_ms: [].into(),
         };
