@@ -351,7 +351,7 @@ fn a_registry_waits_for_the_restore_of_its_lost_topic_and_reuses_no_id() {
     site.send_avro("next", &registry);
     let read = |topic| site.run(&format!("cat {topic} --registry {registry} --format avro"));
     assert!(printed(&read("next")).contains(r#"{"n":9}"#));
-    assert!(printed(&read("late")).contains("does not know schema 2"));
+    ends(&read("late"), 65, &["does not know schema 2"]);
 }
 
 #[test]
