@@ -44,7 +44,8 @@ producer.close()
 type Faults = BTreeMap<[String; 3], BTreeSet<u64>>;
 
 #[test]
-fn planted_faults_of_three_datacentres_are_named_exactly() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_faults_of_three_datacentres_are_named_in_short_windows() {
     run(2_000, 1_000, 4);
 }
 

@@ -32,7 +32,8 @@ fn the_python_example_passes_the_audit() {
 }
 
 #[test]
-fn the_go_example_passes_the_audit() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_go_example_passes_the_audit() {
     // The module of the compatibility tests pins the versions, and gives its name to the program.
     let pinned = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compat/clients/go");
     let module = TempDir::new().unwrap();

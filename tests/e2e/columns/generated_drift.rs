@@ -273,11 +273,11 @@ fn follow_drift(usual: Range<u64>) {
 
 #[test]
 fn every_value_is_in_its_column_or_somebody_is_told() {
-    follow_drift(0..3);
+    follow_drift(0..2);
 }
 
 #[test]
 #[ignore = "more seeds: tests/long drift"]
 fn long_drift() {
-    follow_drift(3..200);
+    follow_drift(2..200);
 }

@@ -9,14 +9,11 @@ use crate::harness::pause;
 use crate::mirror::end_of;
 
 #[test]
-fn kafka_2_0_is_copied_and_a_recreated_topic_stops_its_copy() {
-    copy_and_recreate("2.0.1", "has another record than the copy at offset 19");
-}
-
-#[test]
-#[ignore = "fetches three releases: tests/long old_sources"]
+#[ignore = "fetches four releases: tests/long old_sources"]
 fn long_old_sources() {
-    copy_and_recreate("2.5.1", "has another record than the copy at offset 19");
+    for version in ["2.0.1", "2.5.1"] {
+        copy_and_recreate(version, "has another record than the copy at offset 19");
+    }
     for version in ["2.8.2", "3.0.2"] {
         copy_and_recreate(version, "which was recreated at the source");
     }

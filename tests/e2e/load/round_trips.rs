@@ -124,7 +124,8 @@ fn a_thousand_partitions_share_their_requests(brokers: &str) {
 }
 
 #[test]
-fn a_thousand_partitions_of_our_broker_share_their_requests() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_partitions_of_our_broker_share_requests() {
     a_thousand_partitions_share_their_requests(&OurBroker::start().address);
 }
 
