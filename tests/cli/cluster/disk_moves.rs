@@ -128,7 +128,8 @@ fn each_new_replica_needs_room_on_one_disk_and_goes_there() {
     fill_up(&disks[0], 22 * MIB);
     let small = format!("MiB in {}", paths[1].display());
     let refused = site.run("cluster drain 1 --execute");
-    ends(&refused, 2, &["on one disk for a-", &small]);
+    // Two of the three logs have found room.
+    ends(&refused, 2, &["on one disk for a-", "has only 4.", &small]);
 
     // By free space for each partition, the broker itself would choose the small disk for some log.
     fs::remove_file(paths[0].join("ballast")).unwrap();
