@@ -21,6 +21,7 @@ use broker_protocol::messages::{
     DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, Message,
 };
+use broker_protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX};
 
 use crate::backoff::retry;
 use crate::client::Client;
@@ -61,6 +62,14 @@ impl TopicSetting {
             .find(|setting| setting.name == name)?
             .value
             .as_deref()
+    }
+
+    /// Returns true if these are the settings of a topic whose restore has not ended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_being_restored(settings: &[Self]) -> bool {
+        Self::value_in(settings, MIRROR)
+            .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
     }
 }
 

@@ -115,7 +115,8 @@ impl Server {
     }
 
     async fn open(&self, brokers: &ClientConfig, topic: &TopicName) -> Result<Journal, Error> {
-        let (mut logged, mut first_found) = (String::new(), None);
+        let mut logged = String::new();
+        let mut first_found = None;
         loop {
             let opened = async {
                 let client = Client::connect(brokers.clone()).await?;

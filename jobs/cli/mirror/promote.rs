@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_client::protocol::ids::TopicName;
-use broker_client::protocol::topic_settings::{
-    MIRROR, MIRROR_PAUSED, MIRROR_RETENTION, RESTORE_SOURCE_PREFIX,
-};
+use broker_client::protocol::topic_settings::{MIRROR, MIRROR_PAUSED, MIRROR_RETENTION};
 use broker_client::{Client, IsolationLevel, OffsetSpec, TopicSetting};
 use clap::Args;
 use loader_job::Worst;
@@ -41,7 +39,7 @@ impl Promote {
         for topic in &topics {
             let settings = client.topic_settings(topic).await?;
             let value = |name| TopicSetting::value_in(&settings, name);
-            if value(MIRROR).is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX)) {
+            if TopicSetting::is_being_restored(&settings) {
                 worst.add(Err(Failure::usage(format!(
                     "{topic} is only partly restored"
                 ))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use broker_client::protocol::ErrorCode;
 use broker_client::protocol::ids::{TopicId, TopicName};
-use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
+use broker_client::protocol::topic_settings::{MIRROR, RESTORED_ENDS};
 use broker_client::{Client, IsolationLevel, TopicSetting};
 use loader_job::{Exit, Failure};
 use loader_pipeline::maintenance::restore::ArchivedTopic;
@@ -84,12 +84,12 @@ impl ExistingTopic {
         archived: &ArchivedTopic,
     ) -> Result<bool, Failure> {
         // A topic that was restored since the last load has the old id too, but may have other records at its offsets.
-        let setting = |name| TopicSetting::value_in(&self.settings, name).unwrap_or_default();
+        let present_restore = TopicSetting::value_in(&self.settings, RESTORED_ENDS);
         let state = archived.state.as_ref();
         let loaded_restore = state.and_then(|state| state.restored_ends.as_deref());
         if self.id != Some(archived.topic_id)
-            || setting(MIRROR).starts_with(RESTORE_SOURCE_PREFIX)
-            || setting(RESTORED_ENDS) != loaded_restore.unwrap_or_default()
+            || TopicSetting::is_being_restored(&self.settings)
+            || present_restore.unwrap_or_default() != loaded_restore.unwrap_or_default()
         {
             return Ok(false);
         }

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use broker_client::protocol::record::Record;
-use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
+use broker_client::protocol::topic_settings::RESTORED_ENDS;
 use broker_client::protocol::{ErrorCode, TopicName};
-use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, TopicMetadata};
+use broker_client::{BatchKind, Client, FetchOptions, IsolationLevel, TopicMetadata, TopicSetting};
 
 use super::Error;
 
@@ -77,9 +77,8 @@ pub(super) async fn reason_to_wait(
     }
 
     // The registry's user may lack the right to describe the topic.
-    let source = client.topic_config(topic, MIRROR).await.ok().flatten();
-    let is_being_restored = source.is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX));
-    Ok(is_being_restored.then_some("is being restored"))
+    let settings = client.topic_settings(topic).await.unwrap_or_default();
+    Ok(TopicSetting::is_being_restored(&settings).then_some("is being restored"))
 }
 
 /// Returns the offset at which a restore has ended, if one has made the topic and this user may describe it.

@@ -1,7 +1,7 @@
 //! Records the state of a dataset's topics, after a load of a job with `[backup]`.
 
 use broker_client::protocol::record::Compression;
-use broker_client::protocol::topic_settings::{MIRROR, RESTORE_SOURCE_PREFIX, RESTORED_ENDS};
+use broker_client::protocol::topic_settings::RESTORED_ENDS;
 use broker_client::selection::fits;
 use broker_client::{Client, TopicMetadata, TopicSetting};
 use futures::future::BoxFuture;
@@ -100,7 +100,8 @@ impl Load {
             });
 
             match client.topic_settings(&topic.name).await {
-                Ok(settings) if is_being_restored(&settings) => continue,
+                // Such a topic does not have its settings and groups yet.
+                Ok(settings) if TopicSetting::is_being_restored(&settings) => continue,
                 Ok(settings) => {
                     state.settings = Some(lasting_settings(&settings));
                     state.restored_ends = TopicSetting::value_in(&settings, RESTORED_ENDS)
@@ -139,27 +140,18 @@ fn require_whole(states: &TopicStates) -> Result<(), Error> {
     }
 }
 
-/// Such a topic does not have its settings and groups yet.
-fn is_being_restored(settings: &[TopicSetting]) -> bool {
-    TopicSetting::value_in(settings, MIRROR)
-        .is_some_and(|source| source.starts_with(RESTORE_SOURCE_PREFIX))
-}
-
 /// A missing group keeps its earlier offsets, from which it would reread records but miss none. They expire after a week,
 /// counted by the loads that could list all groups.
 fn update_groups(state: &mut TopicState, groups: &ClusterGroups, now_ms: i64) {
     let found = groups.offsets.get(&state.name).cloned().unwrap_or_default();
+    let missing_since_ms = &mut state.missing_since_ms;
     if groups.omission.is_none() {
-        let missing_since_ms = &mut state.missing_since_ms;
         state.groups.retain(|name, _| {
-            !found.contains_key(name)
-                && now_ms.saturating_sub(*missing_since_ms.entry(name.clone()).or_insert(now_ms))
-                    < MISSING_GROUP_RETENTION_MS
+            let since_ms = *missing_since_ms.entry(name.clone()).or_insert(now_ms);
+            now_ms.saturating_sub(since_ms) < MISSING_GROUP_RETENTION_MS
         });
     }
-    state
-        .missing_since_ms
-        .retain(|name, _| state.groups.contains_key(name) && !found.contains_key(name));
+    missing_since_ms.retain(|name, _| state.groups.contains_key(name) && !found.contains_key(name));
     state.groups.extend(found);
 }
 
