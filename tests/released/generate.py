@@ -51,8 +51,9 @@ IGNORED_TRAITS = {"StructuralPartialEq", "TrivialClone", "Freeze", "UnsafeUnpin"
 IGNORED_TRAITS.add("Released")
 # Releases declare these internal in comments only. Their items count where another path exports them.
 INTERNAL = re.compile(
-    r"broker_common|broker_schema|loader_iceberg|logferry_common|logferry_features|logferry_fuzz"
+    r"broker_common|broker_credentials|broker_schema|loader_iceberg|logferry_common|logferry_features|logferry_fuzz"
     r"|loader_dataset::(cached_file|commit|data_file|envelope|failpoint|removals|report|run_files|store_ops)"
+    r"|loader_dataset::topic_states"
     r"|loader_pipeline::(tail|followers::iceberg|maintenance::(convert|erase|maintain|missing_runs|prune_days|steps))"
 )
 

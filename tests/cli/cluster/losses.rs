@@ -180,9 +180,18 @@ fn a_transaction_whose_commit_lies_in_a_gap_is_named_as_lost() {
 
 #[test]
 fn a_gap_that_0_9_has_left_in_a_copy_is_named() {
+    name_the_gap_in("tests/samples/0.9.0/copy");
+}
+
+#[test]
+fn a_gap_that_0_10_has_recorded_in_a_copy_is_named() {
+    name_the_gap_in("tests/samples/0.10.0/copy");
+}
+
+fn name_the_gap_in(sample: &str) {
     let site = Site::new(1);
     let copied = Command::new("cp")
-        .args(["-R", "tests/samples/0.9.0/copy"])
+        .args(["-R", sample])
         .arg(site.path("data1"))
         .status();
     assert!(copied.unwrap().success());

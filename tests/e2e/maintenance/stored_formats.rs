@@ -375,7 +375,9 @@ fn every_feature_of_a_document_has_a_sample_that_is_read_without_loss() {
             }
             let document: D = decode(&stored).unwrap();
             unsampled.retain(|(_, is_used)| !is_used(&document));
-            if path.starts_with("tests/samples/0.9.0") {
+            // Other samples come from builds between two releases.
+            let is_of = |release| path.starts_with(format!("tests/samples/{release}"));
+            if is_of("0.9.0") || is_of("0.10.0") {
                 assert_eq!(encode(&document).unwrap(), stored, "{path:?}");
             }
         }
@@ -426,4 +428,54 @@ fn a_backup_with_settings_and_groups_is_restored() {
         ["records", "restores_settings", "groups"].map(|field| &report[field]),
         [&json!(6), &json!(true), &json!(["readers"])]
     );
+}
+
+#[test]
+fn a_backup_of_0_10_is_restored_with_its_missing_group() {
+    let broker = OurBroker::start();
+    let job = copy_of("0.10.0/backup", &broker);
+    job.edit("[output]", "[records]\nformat = 'raw'\n[output]");
+    let report = job.run("restore", &[]).expect(0).json;
+    assert_eq!(
+        [&report["records"], &report["groups"]],
+        [&json!(6), &json!(["gone", "readers"])]
+    );
+}
+
+#[test]
+fn a_dataset_of_0_10_keeps_its_drift_and_its_reshaped_copy_has_the_values() {
+    let broker = OurBroker::start();
+    let drifted = copy_of("0.10.0/drifted", &broker);
+    assert_eq!(drifted.rows(), 40);
+    let status = drifted.status();
+    assert_eq!(status["alert"]["missed_values"], 40);
+    assert_eq!(status["drift"][0]["edit"]["type"], "float64");
+
+    let reshaped = copy_of("0.10.0/reshaped", &broker);
+    assert_eq!(reshaped.rows(), 40);
+    assert_eq!(
+        from_only_file(&reshaped, "sum(rows['amount'].to_pylist())"),
+        json!(420.0)
+    );
+}
+
+#[test]
+fn a_table_of_0_10_opens_with_its_pack_and_its_bloom_filters() {
+    with_table("0.10.0/table", &OurBroker::start(), |job| {
+        let report = job.verify();
+        assert_eq!([&report["runs"], &report["table"]["rows"]], [6, 6]);
+        job.prints("erase", &["--field=id", "--value=3", "--execute"]);
+        assert_eq!(job.verify()["table"]["rows"], 5);
+    });
+}
+
+#[test]
+fn a_current_state_table_of_0_10_equals_its_log_and_is_rebuilt() {
+    with_table("0.10.0/current", &OurBroker::holding(&["{}"]), |job| {
+        job.edit("[iceberg]", "[records]\nenvelope = 'debezium'\nkey_format = 'json'\n[current]\nfollow_schema = true\n[iceberg]");
+        for _ in 0..2 {
+            assert_eq!(job.verify()["current"]["rows"], 2);
+            job.prints("maintain", &["--rebuild-current"]);
+        }
+    });
 }

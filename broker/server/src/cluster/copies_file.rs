@@ -120,7 +120,11 @@ mod tests {
     use super::*;
 
     fn sample() -> CopyRecord {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/cluster-1");
+        sample_in("tests/data/cluster-1")
+    }
+
+    fn sample_in(folder: &str) -> CopyRecord {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
         let file = CopiesFile::read(&folder).unwrap().unwrap();
         file.0.into_values().next().unwrap()
     }
@@ -131,6 +135,13 @@ mod tests {
         assert!(copy.origin.mirror.is_some());
         assert_eq!(copy.settings.get("retention.ms"), Some("2592000000"));
         assert_eq!(copy.settings.get(MIRROR_GAPS), Some("0@100..200"));
+    }
+
+    #[test]
+    fn the_file_of_0_10_opens() {
+        let copy = sample_in("tests/data/0.10.0");
+        assert!(copy.origin.mirror.is_some());
+        assert_eq!(copy.settings.get(MIRROR_GAPS), Some("0@3..6"));
     }
 
     #[test]
