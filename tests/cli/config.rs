@@ -92,6 +92,11 @@ fn messages_use_the_users_words_and_show_invisible_characters() {
         2,
         &["line 6, column 6", r"\u{a0}"],
     );
+    ends(
+        &load(&broker, "allow_holes = true \u{a0}", &[]),
+        2,
+        &[r"\u{a0}"],
+    );
     ends(&load(&broker, "```", &[]), 2, &["code fence"]);
     ends(&broker.run(&["cat", "t\u{200b}"]), 2, &[r"`t\u{200b}`"]);
     ends(

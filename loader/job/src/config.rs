@@ -1,9 +1,10 @@
-//! Reads configuration: defaults < file < environment < flags. The only module that knows figment.
+//! Reads configuration: defaults < file < environment < flags. The only module that knows `figment2`.
 
 mod client_file;
 mod diagnostics;
 pub mod file;
 mod layers;
+mod variable_syntax;
 mod variables;
 mod wording;
 

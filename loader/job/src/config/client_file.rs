@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use broker_common::sync::Mutex;
 use broker_credentials::{ClientTables, Properties};
-use figment::value::{Dict, Value};
+use figment2::value::{Dict, Value};
 
 use super::file;
 use crate::failure::Failure;

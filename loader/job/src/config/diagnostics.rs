@@ -1,11 +1,10 @@
 //! Finds all mistakes in a configuration, each with its file or variable and its key.
 
-use figment::error::Kind;
-use figment::util::nest;
-use figment::value::{Dict, Value};
+use figment2::error::Kind;
+use figment2::value::{Dict, Value};
 use serde::de::DeserializeOwned;
 
-use super::layers::{Layers, Origin, texts_at};
+use super::layers::{Layers, Origin, nest, texts_at};
 use super::variables::warn_of_strange;
 use super::wording::{explain, hide_passwords};
 use crate::failure::Failure;

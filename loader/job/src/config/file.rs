@@ -6,8 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use broker_common::saved_text::without_bom;
-use figment::providers::{Format as _, Toml};
-use figment::value::{Dict, Value};
+use figment2::value::{Dict, Value};
 use loader_pipeline::error::Exit;
 use tracing::warn;
 
@@ -25,8 +24,10 @@ const DATE_KEY: &str = "$__toml_private_datetime";
 /// Names the file, the cause and the remedy. Never shows a line, because it may hold a password.
 pub fn read(file: &Path) -> Result<Dict, Failure> {
     let text = text_of(file).map_err(|error| unreadable(file, error))?;
-    let text = without_bom(&text);
-    let mut values: Dict = Toml::from_str(text).map_err(|error| {
+
+    // The parser would keep the CR of a Windows line end in a text of several lines.
+    let text = &without_bom(&text).replace("\r\n", "\n");
+    let mut values: Dict = toml::from_str(text).map_err(|error| {
         let at = error.span().map_or(0, |span| span.start);
         not_toml(file, text, at, error.message())
     })?;
@@ -75,11 +76,19 @@ fn not_toml(file: &Path, text: &str, at: usize, message: &str) -> Failure {
         .into_iter()
         .chain(message.lines())
         .collect();
-    let remedy = match rest.chars().next() {
+
+    // The parser may point at the beginning or the end of the word or value that has a strange character.
+    let word = before.rsplit(['\n', ' ', '=']).next().unwrap_or_default();
+    let after = rest
+        .split(['\n', '#', '"', '\''])
+        .next()
+        .unwrap_or_default();
+    let is_strange = |c: &char| "`“”„‘’".contains(*c) || !(" \t".contains(*c) || is_visible(*c));
+    let remedy = match word.chars().chain(after.chars()).find(is_strange) {
         Some('“' | '”' | '„' | '‘' | '’') => "replace the typographic quotes with straight ones".to_owned(),
-        Some('`') if rest.starts_with("```") => "remove the lines of the Markdown code fence".to_owned(),
-        Some('\r') if !rest.starts_with("\r\n") => "save the file with LF or CRLF line ends".to_owned(),
-        Some(c) if !c.is_ascii_whitespace() && !is_visible(c) => {
+        Some('`') if text.contains("```") => "remove the lines of the Markdown code fence".to_owned(),
+        Some('\r') => "save the file with LF or CRLF line ends".to_owned(),
+        Some(c) if !is_visible(c) => {
             format!("remove the invisible character {} there", c.escape_default())
         }
         _ => "correct the line: TOML has key = value, with text in quotes and true or false in lower case".to_owned(),
@@ -111,5 +120,17 @@ pub(super) fn warn_if_open(file: &Path) {
     {
         let file = shell_quoted(&file.to_string_lossy());
         warn!("other users may read the password in this file: chmod 600 {file}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_of_several_lines_is_the_same_with_windows_line_ends() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a = '''\r\nx\r\ny'''\r\n").unwrap();
+        assert_eq!(read(file.path()).unwrap()["a"].as_str(), Some("x\ny"));
     }
 }

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use figment::providers::Env;
-use figment::util::nest;
-use figment::value::{Dict, Value};
+use figment2::providers::Env;
+use figment2::value::{Dict, Value};
 use serde::Serialize;
 
-use super::{client_file, file, variables};
+use super::{client_file, file, variable_syntax, variables};
 use crate::failure::Failure;
 
 const OVERRIDES: &str = "overrides";
@@ -78,8 +77,8 @@ impl Layers {
                 name: spelt.unwrap_or(meant),
                 depth: key.split('.').count(),
             };
-            let Ok(value) = text.parse::<Value>();
-            self.0.push((origin, nest(key, value)));
+            self.0
+                .push((origin, nest(key, variable_syntax::value_of(&text))));
         }
     }
 
@@ -196,6 +195,14 @@ impl Layers {
     }
 }
 
+/// Puts a value under a dotted key. Every part names a table, also one that is a number, such as a user's name.
+pub(super) fn nest(key: &str, value: Value) -> Value {
+    let parts = Vec::from_iter(key.split('.').take_while(|part| !part.is_empty()));
+    parts.into_iter().rfold(value, |inner, part| {
+        Dict::from([(part.to_owned(), inner)]).into()
+    })
+}
+
 fn child<'a>(table: &'a Value, key: &str) -> Option<&'a Value> {
     table.as_dict()?.get(key)
 }
@@ -229,4 +236,17 @@ pub(super) fn texts_at<'a>(values: &'a Value, key: &str) -> Vec<&'a str> {
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_number_in_a_key_names_a_table() {
+        let nested = nest("users.1001", "secret".into());
+        assert_eq!(json!(nested), json!({"users": {"1001": "secret"}}));
+    }
 }

@@ -1,7 +1,7 @@
 //! A deserializer's errors in the user's words, without Rust's types and without secrets.
 
-use figment::error::{Actual, Kind};
-use figment::value::Value;
+use figment2::error::{Actual, Kind};
+use figment2::value::Value;
 
 const TABLE: &str = "a table";
 const LIST: &str = "a list in [brackets]";
@@ -9,7 +9,7 @@ const LIST: &str = "a list in [brackets]";
 const MAX_SHOWN: usize = 80;
 
 /// Explains an error, without its place.
-pub(super) fn explain(error: &figment::Error) -> String {
+pub(super) fn explain(error: &figment2::Error) -> String {
     let in_sasl = error.path.iter().any(|part| part == "sasl");
     let key = error.path.last().map_or("", String::as_str);
     match &error.kind {
