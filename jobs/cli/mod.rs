@@ -119,7 +119,6 @@ enum Command {
 /// Runs the command named on the command line.
 #[must_use]
 pub fn main() -> ExitCode {
-    #[cfg(feature = "failpoints")]
     loader_dataset::failpoint::arm();
     // The grouped help takes time to render, so only a command line that may print it is parsed again with it.
     let matches = Cli::command()

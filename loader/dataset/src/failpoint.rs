@@ -4,6 +4,8 @@
 //! environment variable `FAILPOINTS` of the crate `fail`, e.g.
 //! `FAILPOINTS='publish.before=return(kill)'`; actions: `kill` (SIGKILL to ourselves), `stop` (SIGSTOP),
 //! anything else panics.
+//!
+//! No other file depends on the feature, so CI has to compile only this crate without it.
 
 /// Marks a step of the commit protocol by name.
 #[macro_export]
@@ -16,7 +18,7 @@ macro_rules! failpoint {
 /// Does nothing, because this build has no fail-points.
 #[cfg(not(feature = "failpoints"))]
 #[inline]
-pub const fn reach(_name: &str) {}
+pub fn reach(_name: &str) {}
 
 /// Performs the fail-point's action, if it has one.
 #[cfg(feature = "failpoints")]
@@ -45,9 +47,9 @@ fn act(name: &str, action: Option<&str>) {
     }
 }
 
-/// Arms the fail-points from the environment; call once at start.
-#[cfg(feature = "failpoints")]
+/// Arms the fail-points from the environment, if this build has them; call once at start.
 pub fn arm() {
     // The scenario lives as long as the process.
+    #[cfg(feature = "failpoints")]
     std::mem::forget(fail::FailScenario::setup());
 }

@@ -588,7 +588,6 @@ pub mod skip {
 }
 
 pub mod failpoint {
-    #[cfg(feature = "failpoints")]
     pub use loader_dataset::failpoint::arm;
 }
 
