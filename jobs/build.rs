@@ -1,57 +1,34 @@
-//! Lists the pages of `logferry docs`, so that the binary includes a new page without a change to the code.
+//! Embeds the pages of `logferry docs`, so that the binary includes a new page without a change to the code.
+
+#[path = "cli/docs/files.rs"]
+mod files;
 
 use std::error::Error;
-use std::path::{Path, PathBuf};
-use std::{env, fs, io};
-
-/// These parts of the manual come first, in the list of pages and in a search.
-const ORDER: [&str; 5] = [
-    "docs/concepts.md",
-    "docs/guides",
-    "docs/reference",
-    "docs/compatibility.md",
-    "docs/performance.md",
-];
+use std::path::Path;
+use std::{env, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
+    let is_for_tests = env::var_os("CARGO_FEATURE_FAILPOINTS").is_some();
+    let root = env::var("CARGO_MANIFEST_DIR")?;
+
     // Tests start the program many thousand times, and relocating it would take half of each start.
-    if env::var_os("CARGO_FEATURE_FAILPOINTS").is_some()
-        && env::var("TARGET")?.ends_with("-linux-gnu")
-    {
+    if is_for_tests && env::var("TARGET")?.ends_with("-linux-gnu") {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
 
-    let mut files = vec![PathBuf::from("tests/cases.md")];
-    for dir in ["docs", "jobs/package/systemd"] {
-        println!("cargo::rerun-if-changed={dir}");
-        collect_files(Path::new(dir), &mut files)?;
-    }
-    files.sort_by_key(|path| {
-        let part = ORDER.iter().position(|part| path.starts_with(part));
-        (part.unwrap_or(ORDER.len()), path.with_extension(""))
-    });
-    let pages: Vec<String> = files.iter().filter_map(|path| page(path)).collect();
-    let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
-    Ok(fs::write(list, format!("&[{}]", pages.join(",\n")))?)
-}
-
-/// Adds the files in a directory and its subdirectories.
-fn collect_files(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            collect_files(&path, files)?;
-        } else {
-            files.push(path);
+    // An incremental test build prefers the pages in the source tree, so that editing one compiles nothing.
+    println!("cargo::rerun-if-env-changed=CARGO_INCREMENTAL");
+    if is_for_tests && env::var("CARGO_INCREMENTAL").as_deref() != Ok("0") {
+        println!("cargo::rustc-env=MANUAL_SOURCE_TREE={root}");
+        // The test of the packages reads this page where there is no source tree.
+        println!("cargo::rerun-if-changed=docs/guides/install.md");
+    } else {
+        for place in files::PLACES {
+            println!("cargo::rerun-if-changed={place}");
         }
     }
-    Ok(())
-}
 
-/// Returns the expression for a page's name and text, or `None` for other files, such as an editor's backup.
-fn page(path: &Path) -> Option<String> {
-    let name = path.file_name()?.to_str()?.trim_end_matches(".md");
-    let is_page = ["md", "service", "timer"].contains(&path.extension()?.to_str()?);
-    let text = format!(r#"include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/", {path:?}))"#);
-    (is_page && !name.starts_with('.')).then(|| format!("({name:?}, {text})"))
+    let pages = files::read_pages(Path::new(&root))?;
+    let list = Path::new(&env::var("OUT_DIR")?).join("pages.rs");
+    Ok(fs::write(list, format!("&{pages:?}"))?)
 }

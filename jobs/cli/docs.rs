@@ -1,10 +1,12 @@
 //! `logferry docs`
 
+mod files;
 #[cfg(test)]
 mod reference;
 mod sections;
 
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use clap::{Args, Command, CommandFactory as _};
 
@@ -12,8 +14,21 @@ use self::sections::Section;
 use super::{Cli, out};
 use crate::failure::{Failure, Outcome};
 
-/// Name and text of each page and systemd unit, as `build.rs` lists them.
-const PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
+/// Name and text of each page and systemd unit, as `build.rs` has found them.
+static EMBEDDED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
+
+/// The embedded pages, unless `build.rs` has named a source tree in which they may have changed.
+static PAGES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    let tree = option_env!("MANUAL_SOURCE_TREE").map(Path::new);
+    match tree.and_then(|tree| files::read_pages(tree).ok()) {
+        Some(pages) => Vec::from_iter(
+            pages
+                .into_iter()
+                .map(|(name, text)| (&*name.leak(), &*text.leak())),
+        ),
+        None => EMBEDDED.to_vec(),
+    }
+});
 
 /// The former names of pages, which scripts may still use, and their current names.
 const RENAMED: &[(&str, &str)] = &[
@@ -76,7 +91,7 @@ fn find(query: &str) -> Result<String, Failure> {
     if let Some(text) = page(query) {
         return Ok(text.to_owned());
     }
-    let mut sections = sections::about(query, PAGES).into_iter();
+    let mut sections = sections::about(query, &PAGES).into_iter();
     let text = if let Some(help) = help(query) {
         help
     } else {
@@ -97,7 +112,7 @@ fn find(query: &str) -> Result<String, Failure> {
 fn page(link: &str) -> Option<&'static str> {
     let path = link.split('#').next()?;
     let name = path.rsplit('/').next()?.trim_end_matches(".md");
-    look_up(PAGES, name).or_else(|| look_up(PAGES, look_up(RENAMED, name)?))
+    look_up(&PAGES, name).or_else(|| look_up(&PAGES, look_up(RENAMED, name)?))
 }
 
 /// Returns the help of a command, such as `topics create`.
@@ -143,7 +158,7 @@ fn not_found(query: &str) -> Failure {
             .into_iter()
             .map(|(name, _)| name),
     );
-    names.extend(sections::all(PAGES).flat_map(|section| sections::words(section.heading)));
+    names.extend(sections::all(&PAGES).flat_map(|section| sections::words(section.heading)));
     let wanted = query.to_lowercase();
     let distance = |name: &str| strsim::osa_distance(&wanted, name);
     names.retain(|name| distance(name) <= (wanted.len() / 3).min(2));

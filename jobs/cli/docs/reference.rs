@@ -7,8 +7,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use super::{Cli, commands};
 
 const PAGE: &str = "docs/reference/commands.md";
-const REWRITE: &str =
-    "LOGFERRY_TEST_REWRITE=1 cargo test --workspace --features failpoints --lib page_of_commands";
+const REWRITE: &str = "LOGFERRY_TEST_REWRITE=1 tests/area jobs/cli page_of_commands";
 
 #[test]
 fn the_page_of_commands_is_current() {
