@@ -92,7 +92,7 @@ fn errors_point_at_pages_that_the_binary_holds() {
     for name in ["tools", "docs/reference/tools.md", "tools.md#produce"] {
         assert_eq!(
             run(&["docs", name]).stdout,
-            include_bytes!("../../docs/reference/tools.md")
+            test_support::page("docs/reference/tools.md").as_bytes()
         );
     }
 }
@@ -108,7 +108,7 @@ fn docs(words: &[&str]) -> String {
 fn docs_finds_pages_then_commands_then_headings() {
     assert_eq!(
         docs(&["mirror"]),
-        include_str!("../../docs/reference/mirror.md")
+        test_support::page("docs/reference/mirror.md")
     );
     assert_eq!(docs(&["docs/load/tables.md"]), docs(&["tables"]));
     for command in [&["rewind"][..], &["verify"], &["topics", "create"]] {

@@ -174,7 +174,7 @@ fn document() -> String {
 
 #[test]
 fn the_document_shows_what_the_tests_expect() {
-    let text = include_str!("../../docs/reference/clients.md");
+    let text = test_support::page("docs/reference/clients.md");
     let (_, rest) = text
         .split_once("<!-- begin: tests/compat/expected.rs -->\n")
         .unwrap();

@@ -58,7 +58,7 @@ fn shell(site: &Site, script: &str) {
 fn long_further_job_moves_from_the_copy_of_mirror_maker() {
     let (source, site) = (Site::new(1), Site::new(1));
     let _brokers = [&source, &site].map(|site| start(&site.file(1, "")));
-    let guide = include_str!("../../../docs/guides/leave-mirrormaker.md")
+    let guide = test_support::page("docs/guides/leave-mirrormaker.md")
         .replace("offline:9092", &site.brokers.concat())
         .replace("dc1:9092", &source.brokers.concat());
     let blocks = Vec::from_iter(

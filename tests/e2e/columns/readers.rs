@@ -82,7 +82,7 @@ fn every_documented_duckdb_query_gives_the_stored_values() {
         selections >= 3 && queries.len() == selections,
         "{queries:#?}"
     );
-    let page = include_str!("../../../docs/reference/reading.md");
+    let page = test_support::page("docs/reference/reading.md");
     let in_rest = page
         .split('`')
         .find(|code| code.starts_with("_rest "))
@@ -111,7 +111,7 @@ fn every_documented_duckdb_query_gives_the_stored_values() {
 #[test]
 fn the_documented_pyarrow_program_gives_the_stored_values() {
     let (_broker, job) = changed_dataset();
-    let page = include_str!("../../../docs/reference/reading.md")
+    let page = test_support::page("docs/reference/reading.md")
         .replace(&format!("/{DOCUMENTED}"), &job.dataset);
     let block = page
         .split("```")

@@ -44,7 +44,7 @@ const COMPARED: &str = "id, name, stock, price::text, exact::text, weight, sold,
 
 /// Returns the manual's query for the current state.
 fn manuals_query() -> &'static str {
-    let page = include_str!("../../../docs/guides/change-events.md");
+    let page = test_support::page("docs/guides/change-events.md");
     between(page, "```sql\n", "```")
 }
 

@@ -139,7 +139,7 @@ fn a_log_of_virtual_hosts_is_not_taken_for_another_and_the_manuals_pattern_reads
     let broker = OurBroker::holding(&[format!(r#"shop.example:80 {COMMON} "-" "curl""#)]);
     let init = client(&broker, &["init", "t", "-o", "-"]).output().unwrap();
     assert!(!init.status.success() && super::stderr(&init).contains("regex"));
-    let page = include_str!("../../../docs/reference/formats.md");
+    let page = test_support::page("docs/reference/formats.md");
     let records = between(
         page.split_once("vhost_combined").unwrap().1,
         "[records]",

@@ -11,7 +11,6 @@ use test_support::Python;
 
 use crate::harness::{Job, Loaded, OurBroker, assert_has, events, logferry, spawn, wait};
 
-const PAGE: &str = include_str!("../../../docs/reference/distributed.md");
 const TEMPLATE: &str = include_str!("../../../jobs/package/examples/kubernetes-job.yaml");
 
 /// Functions take precedence over the `PATH`, so the script cannot reach a real `kubectl`.
@@ -98,7 +97,8 @@ fn three_tasks(second: &[String]) -> (OurBroker, Job) {
 /// Runs the page's script, and the shell command `meanwhile` between its plan and its Job. Also returns the exit code
 /// and the policy's action for each index, or null if no Job ran.
 fn run_script(job: &Job, template: &str, meanwhile: &str) -> (Loaded, Value) {
-    let (_, rest) = PAGE.split_once("```bash\n").unwrap();
+    let page = test_support::page("docs/reference/distributed.md");
+    let (_, rest) = page.split_once("```bash\n").unwrap();
     let (script, _) = rest.split_once("```").unwrap();
     let python =
         Python::with_packages("python-kubernetes", &["kubernetes-validate==1.37.0"]).unwrap();

@@ -8,10 +8,10 @@ use crate::harness::{Job, OurBroker, assert_success, logferry};
 
 /// The CSV as JSON lines: numbers as numbers, NA as null.
 const TO_JSON: &str = "
-import sys, csv, json
+import sys, csv, itertools, json
 numbers = {'year','month','day','dep_time','sched_dep_time','dep_delay','arr_time','sched_arr_time','arr_delay','flight','air_time','distance','hour','minute'}
 with open(sys.argv[1]) as f:
-    for row in csv.DictReader(f):
+    for row in itertools.islice(csv.DictReader(f), int(sys.argv[2])):
         sys.stdout.write(json.dumps({k: None if v in ('NA', '') else int(float(v)) if k in numbers else v for k, v in row.items()}) + '\\n')
 ";
 
@@ -77,8 +77,15 @@ pub(crate) const BY_DAY: &str = "[grouping]\nevent_time = ['time_hour']\nmax_pas
 
 /// Returns all flights as JSON, in the order of the CSV.
 pub(crate) fn json_lines() -> Vec<String> {
+    first_json_lines(u32::MAX)
+}
+
+pub(crate) fn first_json_lines(count: u32) -> Vec<String> {
     let python = test_support::python();
-    let lines = python.run(TO_JSON, &[python.flights_csv().to_str().unwrap()]);
+    let lines = python.run(
+        TO_JSON,
+        &[python.flights_csv().to_str().unwrap(), &count.to_string()],
+    );
     lines.unwrap().lines().map(str::to_owned).collect()
 }
 

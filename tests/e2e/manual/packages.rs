@@ -155,7 +155,7 @@ fn kubernetes_examples_have_valid_fields_and_arguments() {
 
 #[test]
 fn the_readme_loads_resumes_and_mirrors_a_topic() {
-    let readme = include_str!("../../../README.md");
+    let readme = test_support::page("README.md");
     let (tour, _) = readme.split_once("\n## Ask anything").unwrap();
     let blocks = tour.split("```sh\n").skip(1);
     let script: String = blocks
@@ -163,7 +163,7 @@ fn the_readme_loads_resumes_and_mirrors_a_topic() {
         .collect();
     let bin = TempDir::new().unwrap();
     std::fs::copy(env!("CARGO_BIN_EXE_logferry"), bin.path().join("logferry")).unwrap();
-    let root = Root::debian().unwrap();
+    let root = Root::bare_debian().unwrap();
     root.add(bin.path(), "/usr/local/bin").unwrap();
     let printed = run(&root, &script);
     assert_has(&printed, "run=000001: 1000 rows");

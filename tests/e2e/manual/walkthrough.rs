@@ -17,7 +17,7 @@ logferry cat page_views -b $live --client-config producer.client.toml 2>&1 || tr
 #[test]
 fn the_walkthrough_mirrors_and_loads_a_secured_topic() {
     let ports = free_ports(2).unwrap();
-    let page = include_str!("../../../docs/guides/walkthrough.md")
+    let page = test_support::page("docs/guides/walkthrough.md")
         .replace(":9093", &format!(":{}", ports[0]))
         .replace(":9094", &format!(":{}", ports[1]));
     let mut steps = blocks(&page, "sh");

@@ -160,9 +160,9 @@ fn compare_transactions(codecs: &[&'static str]) {
 
 #[test]
 fn a_promoted_copy_aborts_what_its_source_had_left_open() {
-    let kafka = Kafka::start(&KafkaOptions::default()).unwrap();
-    let source = Source::new(&kafka, "none");
-    let broker = mirror_of(&kafka, &[&source.topic]);
+    let kafka = test_support::kafka();
+    let source = Source::new(kafka, "none");
+    let broker = mirror_of(kafka, &[&source.topic]);
     source.check(&broker, 29);
     let promote = [
         "--bootstrap-server",

@@ -142,7 +142,7 @@ fn files_that_mix_days_are_not_listed_as_one_day() {
 fn long_airflow() {
     let (broker, job) = job_in_berlin("");
     let (home, day) = (job.dir.path(), "2025-10-26");
-    let guide = include_str!("../../../docs/guides/schedule-a-daily-job.md");
+    let guide = test_support::page("docs/guides/schedule-a-daily-job.md");
     let dag = guide
         .split("```python\n")
         .nth(1)

@@ -51,7 +51,7 @@ fn prometheus_answers_the_dashboard_and_alerts_on_a_stopped_load_and_mirror() {
     for metric in metrics_of_the_rules() {
         // Only members of a cluster and brokers with TLS export these.
         if metric.starts_with("broker_cluster_") || metric.starts_with("broker_tls_") {
-            let page = include_str!("../../../docs/reference/broker-metrics.md");
+            let page = test_support::page("docs/reference/broker-metrics.md");
             assert_has(page, &format!("`{metric}`"));
         } else {
             prometheus.wait_for(metric);

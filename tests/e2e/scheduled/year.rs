@@ -18,7 +18,7 @@ use crate::harness::{
     Job, Loaded, OurBroker, assert_has, assert_success, at_time, logferry, now_ms, pause, spawn,
     wait,
 };
-use crate::load::flights::json_lines;
+use crate::load::flights::{first_json_lines, json_lines};
 
 /// Prints the rows with repeated coordinates, those that were never sent, and the flights that are due but missing.
 const COMPARE: &str = r#"
@@ -411,7 +411,7 @@ fn start_hdfs() -> Hdfs {
 
 #[test]
 fn each_incident_passes_without_a_person() {
-    live(&start_hdfs(), &json_lines()[..3_000], (9, 1), false);
+    live(&start_hdfs(), &first_json_lines(3_000), (9, 1), false);
 }
 
 #[test]

@@ -159,7 +159,7 @@ fn long_further_files_of_java_and_kcat() {
             .args(install.split(' '))
             .arg(dir.path().join("conda"))
             .output()
-            .unwrap(),
+            .unwrap_or_else(|error| panic!("{}: {error}", test_support::Missing("micromamba"))),
     );
     compare_with_their_clients(&dir.path().join("conda/bin/kcat"), |_| true);
 }

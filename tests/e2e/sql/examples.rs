@@ -36,7 +36,7 @@ fn shell(script: &str, broker: &OurBroker, dir: &TempDir) -> String {
 #[test]
 fn the_ten_questions_have_their_answers() {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
-    let page = include_str!("../../../docs/guides/questions.md");
+    let page = test_support::page("docs/guides/questions.md");
     let (scripts, answers) = (blocks(page, "sh"), blocks(page, "text"));
     assert_eq!((scripts.len(), answers.len()), (11, 10));
     shell(scripts[0], &broker, &dir);
@@ -50,7 +50,7 @@ fn the_ten_questions_have_their_answers() {
 #[test]
 fn the_readme_asks_its_questions() {
     let (broker, dir) = (OurBroker::start(), TempDir::new().unwrap());
-    let readme = include_str!("../../../README.md");
+    let readme = test_support::page("README.md");
     let [fill, load, .., ask] = blocks(readme, "sh")[..] else {
         panic!("the README has other blocks");
     };

@@ -33,7 +33,7 @@ fn the_guide_brings_all_values_and_typed_times_into_duckdb_polars_and_pandas() {
         &[order("12.5"), order("7.5")],
     ));
 
-    let guide = include_str!("../../../docs/guides/data-frames.md");
+    let guide = test_support::page("docs/guides/data-frames.md");
     let code = String::from_iter(
         guide
             .split("```")

@@ -144,7 +144,7 @@ fn every_command_works_by_path_on_seaweedfs() {
 fn every_command_works_in_a_catalog_on_minio_under_the_manuals_policy() {
     let server = minio();
     let catalog = RestCatalog::in_bucket(&server).unwrap();
-    let page = include_str!("../../../docs/reference/object-storage.md")
+    let page = test_support::page("docs/reference/object-storage.md")
         .replace("raw/page_views", "db/t")
         .replace("page_views", "views");
     let policy: serde_json::Value = serde_json::from_str(

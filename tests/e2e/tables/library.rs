@@ -18,7 +18,7 @@ include!("library/example.rs");
 #[test]
 fn pyiceberg_sees_each_step_of_the_guides_program() {
     assert_has(
-        include_str!("../../../docs/guides/library.md"),
+        test_support::page("docs/guides/library.md"),
         include_str!("library/example.rs"),
     );
     let (mut table, seen) = (Fixture::new(TABLE), RefCell::new(Vec::new()));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::Missing;
 use crate::postgres::output_of;
 use crate::process::{Process, Scratch};
 use crate::{cache, net};
@@ -34,7 +35,7 @@ impl DatabaseServer {
             command
         };
         output_of(program("mariadb-install-db").arg("--auth-root-authentication-method=normal"))
-            .context("cannot set up MariaDB (Debian: apt-get install mariadb-server)")?;
+            .context(Missing("MariaDB (Debian: apt-get install mariadb-server)"))?;
         let mut server = program("/usr/sbin/mariadbd");
         server.args([
             "--bind-address=127.0.0.1",
@@ -60,7 +61,7 @@ impl DatabaseServer {
                 .arg(folder.join("env"));
             output_of(&mut create)
                 .map(drop)
-                .context("cannot install MongoDB, which needs micromamba")
+                .context(Missing("MongoDB, which needs micromamba and conda-forge"))
         })?;
         let scratch = Scratch::new("mongodb")?;
         let mut server = Command::new(installed.join("env/bin/mongod"));

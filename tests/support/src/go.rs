@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
+use crate::Missing;
 use crate::cache;
 use crate::process::tail;
 
@@ -50,7 +51,7 @@ pub fn go_build(name: &str, module: &Path, programs: &[&str], tests: &[&str]) ->
             let mut build = go.command();
             build
                 .current_dir(module)
-                .args(["test", "-c", "-trimpath", "-o"])
+                .args(["test", "-c", "-vet=off", "-trimpath", "-o"])
                 .arg(binary);
             run(build.arg(package), "go test -c")?;
         }
@@ -80,7 +81,12 @@ impl Go {
         let mut command = Command::new(&self.0);
         command
             .env("GOTOOLCHAIN", "local")
-            .env("GOFLAGS", "-buildvcs=false -mod=readonly");
+            // The compiler is quicker without debug information and inlining, and if it seldom collects garbage.
+            .env(
+                "GOFLAGS",
+                "-buildvcs=false -mod=readonly '-gcflags=all=-dwarf=false -l' -ldflags=-w",
+            )
+            .env("GOGC", "800");
         command
             .env("GOWORK", "off")
             .env_remove("GOROOT")
@@ -134,7 +140,7 @@ fn number(version: &str) -> Option<(u32, u32)> {
 fn run(command: &mut Command, what: &str) -> Result<String> {
     let output = command
         .output()
-        .context("cannot run go (Debian: apt-get install golang-go)")?;
+        .context(Missing("Go (Debian: apt-get install golang-go)"))?;
     ensure!(
         output.status.success(),
         "{what}: {}; it printed:\n{}",

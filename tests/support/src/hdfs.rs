@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use self::secure::Security;
 use crate::java::{Answer, Helper, compile, java};
+use crate::missing;
 use crate::process::{Process, Scratch, pause_for, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::webhdfs::WebHdfs;
@@ -307,7 +308,7 @@ impl Hdfs {
             .current_dir(&self.folder)
             .stdin(Stdio::null())
             .output()
-            .context("cannot run java; install a JRE")?;
+            .context(missing::JAVA)?;
         ensure!(
             output.status.success(),
             "NameNode -format: {}; it printed:\n{}",

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
+use crate::Missing;
 use crate::cache;
 use crate::process::tail;
 
@@ -407,11 +408,12 @@ fn copy_dependencies(pom: &Path, folder: &Path) -> Result<()> {
             .arg(format!("-DoutputDirectory={}", folder.display()))
             .stdin(Stdio::null())
             .output()
-            .context("cannot run mvn; install Maven (Debian: apt-get install maven)")?;
+            .context(Missing("Maven (Debian: apt-get install maven)"))?;
         if output.status.success() {
             return Ok(());
         }
         last = tail(&String::from_utf8_lossy(&output.stdout), 15);
     }
-    bail!("mvn copy-dependencies failed {ATTEMPTS} times; its last output:\n{last}")
+    let missing = Missing("jars, which Maven cannot fetch");
+    bail!("{missing}\nIt has tried {ATTEMPTS} times; its last output:\n{last}")
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cache;
+use crate::missing;
 use crate::process::tail;
 
 /// Quick start and little memory rather than peak speed.
@@ -78,9 +79,7 @@ pub fn compile(name: &str, sources: &[(&str, &str)], jars: &Path) -> Result<Path
             std::fs::write(&path, text)?;
             javac.arg(path);
         }
-        let output = javac.stdin(Stdio::null()).output().context(
-            "cannot run javac; install a JDK (Debian: apt-get install default-jdk-headless)",
-        )?;
+        let output = javac.stdin(Stdio::null()).output().context(missing::JAVA)?;
         ensure!(
             output.status.success(),
             "javac failed:\n{}",
@@ -107,7 +106,7 @@ pub fn compile_strictly(source: &Path, jars: &Path) -> Result<tempfile::TempDir>
         .arg(format!("{}/*", jars.display()))
         .arg("-d")
         .arg(classes.path());
-    let output = javac.arg(source).output().context("cannot run javac")?;
+    let output = javac.arg(source).output().context(missing::JAVA)?;
     let warnings = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "javac failed:\n{warnings}");
     Ok(classes)
@@ -162,7 +161,7 @@ impl Helper {
             .stdout(Stdio::piped())
             .stderr(log_file)
             .spawn()
-            .context("cannot run java; install a JRE")?;
+            .context(missing::JAVA)?;
         let commands = jvm.stdin.take().context("the helper has no input")?;
         let output = jvm.stdout.take().context("the helper has no output")?;
         let (sender, answers) = mpsc::sync_channel(1);

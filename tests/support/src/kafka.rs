@@ -14,6 +14,7 @@ use serde_json::json;
 
 use self::properties::{Controllers, properties};
 use crate::java::{Answer, Helper, compile, java};
+use crate::missing;
 use crate::process::{Process, Scratch, tail};
 use crate::service::{LazyHelper, read_note, write_note};
 use crate::{ZooKeeper, ZooKeeperOptions, jars, net, wait_until};
@@ -255,7 +256,7 @@ impl Kafka {
                 .stdin(Stdio::null())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped());
-            formats.push(command.spawn().context("cannot run java; install a JRE")?);
+            formats.push(command.spawn().context(missing::JAVA)?);
         }
         for format in formats {
             succeeded("StorageTool format", format.wait_with_output()?)?;
@@ -334,7 +335,7 @@ impl Kafka {
             .args(arguments)
             .stdin(Stdio::null())
             .output()
-            .context("cannot run java; install a JRE")?;
+            .context(missing::JAVA)?;
         succeeded(class, output)
     }
 

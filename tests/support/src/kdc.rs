@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::Missing;
 use crate::net;
 use crate::process::{Process, Scratch};
 
@@ -202,7 +203,7 @@ impl Kdc {
 
 fn run(command: &mut Command) -> Result<()> {
     let output = command.stdin(Stdio::null()).output();
-    let output = output.with_context(|| format!("cannot run {command:?}; run tests/packages"))?;
+    let output = output.with_context(|| Missing(format!("{command:?}; run tests/packages")))?;
     let printed = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {printed}");
     Ok(())

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::hdfs::{LOG4J, configuration, owned};
+use crate::missing;
 use crate::process::{Process, Scratch};
 use crate::{Kdc, jars, java, net};
 
@@ -137,9 +138,7 @@ fn make_certificate(folder: &Path) -> Result<String> {
             "-keypass",
             PASSWORD,
         ]);
-        let output = keytool
-            .output()
-            .context("cannot run keytool; install a JDK")?;
+        let output = keytool.output().context(missing::JAVA)?;
         ensure!(
             output.status.success(),
             "keytool: {}",

@@ -27,6 +27,7 @@ mod kafka;
 mod kdc;
 mod kms;
 mod metastore;
+mod missing;
 mod net;
 mod npm;
 mod postgres;
@@ -62,6 +63,7 @@ pub use kafka::{Endpoint, Kafka, KafkaOptions, TestRecords, TransactionEnd};
 pub use kdc::Kdc;
 pub use kms::Kms;
 pub use metastore::{Metastore, MetastoreOptions};
+pub use missing::Missing;
 pub use net::free_ports;
 pub use npm::node_modules;
 pub use postgres::Postgres;
@@ -137,25 +139,44 @@ fn shared<T>(cell: &'static OnceLock<Result<T>>, start: impl FnOnce() -> Result<
     }
 }
 
+/// Returns a page of the manual by its path in the repository. Unlike `include_str!`, this lets the page change
+/// without compiling the test again.
+///
+/// # Panics
+/// If the page cannot be read.
+#[expect(clippy::panic, reason = "a test without its page must fail")]
+pub fn page(path: &str) -> &'static str {
+    let file = format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(file);
+    text.unwrap_or_else(|error| panic!("cannot read {path}: {error}"))
+        .leak()
+}
+
 /// A topic name that no other test uses: the prefix and 16 hexadecimal digits.
 pub fn random_topic(prefix: &str) -> String {
     format!("{prefix}-{:016x}", net::random())
 }
 
-/// Blocks until `condition` holds, polling every 20 ms.
+/// Blocks until `condition` holds, polling every 20 ms, or less often if the condition is costly and the wait is long.
 ///
 /// # Errors
 /// If it does not within `timeout`.
 pub fn wait_until(timeout: Duration, mut condition: impl FnMut() -> bool) -> Result<()> {
-    let deadline = Instant::now() + timeout;
-    while !condition() {
+    let begin = Instant::now();
+    loop {
+        let asked = Instant::now();
+        if condition() {
+            return Ok(());
+        }
         ensure!(
-            Instant::now() < deadline,
+            begin.elapsed() < timeout,
             "the condition does not hold after {timeout:?}"
         );
-        process::pause_for(Duration::from_millis(20));
+
+        // A condition that starts a program would otherwise keep a core busy for the whole wait.
+        let pause = (asked.elapsed() * 10).min(begin.elapsed() / 10);
+        process::pause_for(pause.clamp(Duration::from_millis(20), Duration::from_millis(500)));
     }
-    Ok(())
 }
 
 /// Like [`wait_until`], for async tests and conditions. Cancel safe.

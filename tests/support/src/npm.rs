@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::Missing;
 use crate::cache;
 use crate::process::tail;
 
@@ -23,11 +24,12 @@ pub fn node_modules(name: &str, manifest: &str, lock: &str) -> Result<PathBuf> {
             .current_dir(folder)
             .stdin(Stdio::null())
             .output()
-            .context("cannot run npm (Debian: apt-get install nodejs npm)")?;
+            .context(Missing("npm (Debian: apt-get install nodejs npm)"))?;
         let printed = [output.stdout, output.stderr].concat();
         ensure!(
             output.status.success(),
-            "npm ci: {}; it printed:\n{}",
+            "{}\nnpm ci: {}; it printed:\n{}",
+            Missing(format!("the packages of {name}, which npm cannot install")),
             output.status,
             tail(&String::from_utf8_lossy(&printed), 25)
         );

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::Missing;
 use crate::net;
 use crate::process::{Process, Scratch};
 
@@ -27,9 +28,9 @@ impl Postgres {
     /// # Errors
     /// If Postgres is not installed, or does not start.
     pub fn start() -> Result<Self> {
-        let missing = "PostgreSQL is missing (Debian: apt-get install postgresql)";
-        let version = fs::read_dir("/usr/lib/postgresql").context(missing)?.next();
-        let programs = version.context(missing)??.path().join("bin");
+        const MISSING: Missing<&str> = Missing("PostgreSQL (Debian: apt-get install postgresql)");
+        let version = fs::read_dir("/usr/lib/postgresql").context(MISSING)?.next();
+        let programs = version.context(MISSING)??.path().join("bin");
         let (scratch, ports) = (Scratch::new("postgres")?, net::free_ports(1)?);
         let port = *ports.first().context("no free port")?;
         fs::set_permissions(scratch.path(), fs::Permissions::from_mode(0o777))?;

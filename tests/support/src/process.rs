@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::Missing;
+
 /// fd 3 is the owner's pipe, and fd 4 reports the pid to the owner. The watcher runs alongside the child, and
 /// exits when the pipe closes or the child exits.
 const GUARD: &str = r#"
@@ -64,8 +66,14 @@ impl Process {
     /// are appended to `log`.
     ///
     /// # Errors
-    /// If the guard cannot be started.
+    /// If the program is not installed, or the guard cannot be started.
     pub fn start(name: &str, command: &Command, log: &Path) -> Result<Self> {
+        let program = Path::new(command.get_program());
+        ensure!(
+            may_be_installed(program),
+            Missing(format!("{name}, whose program is {}", program.display()))
+        );
+
         let log_file = File::options()
             .create(true)
             .append(true)
@@ -246,6 +254,14 @@ impl Drop for Process {
         // Drop cannot report an error, and the guard kills the process anyway.
         self.wait(KILL_TIMEOUT).ok();
     }
+}
+
+/// Returns false for a program that is certainly absent. The guard would only leave a line in the log.
+fn may_be_installed(program: &Path) -> bool {
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    let is_relative_path = program.is_relative() && program.components().count() > 1;
+    // Joining an absolute path ignores the folder.
+    is_relative_path || std::env::split_paths(&folders).any(|folder| folder.join(program).is_file())
 }
 
 /// A temporary folder that is removed when the test process exits, even if it is killed.

@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
+use crate::Missing;
 use crate::cache;
 use crate::process::tail;
 
 /// Installs this machine's release, so that binaries built here run in it.
 const DEBIAN: &str = r#"
 . /etc/os-release
-debootstrap --variant=minbase --include=systemd,man-db,rpm "$VERSION_CODENAME" "$1"
+debootstrap --variant=minbase $more "$VERSION_CODENAME" "$1"
 rm -f "$1"/var/cache/apt/archives/*.deb
 "#;
 
@@ -44,7 +45,16 @@ impl Root {
     /// # Errors
     /// Fails if `debootstrap` does.
     pub fn debian() -> Result<Self> {
-        Self::from_recipe("root-debian", DEBIAN)
+        let recipe = format!("more=--include=systemd,man-db,rpm{DEBIAN}");
+        Self::from_recipe("root-debian", &recipe)
+    }
+
+    /// Like [`Self::debian`], with only the files of the essential packages, which is much quicker.
+    ///
+    /// # Errors
+    /// Fails if `debootstrap` does.
+    pub fn bare_debian() -> Result<Self> {
+        Self::from_recipe("root-bare-debian", &format!("more=--foreign{DEBIAN}"))
     }
 
     /// Creates a system that has only glibc 2.28 and `busybox`.
@@ -52,7 +62,9 @@ impl Root {
     /// # Errors
     /// Fails if `micromamba` is missing or cannot fetch the library.
     pub fn with_glibc_2_28() -> Result<Self> {
-        Self::from_recipe("root-glibc-2.28", OLD_GLIBC)
+        Self::from_recipe("root-glibc-2.28", OLD_GLIBC).context(Missing(
+            "glibc 2.28, which needs micromamba and conda-forge",
+        ))
     }
 
     fn from_recipe(name: &str, recipe: &str) -> Result<Self> {
@@ -70,7 +82,11 @@ impl Root {
     /// Fails if a file cannot be copied.
     pub fn add(&self, folder: &Path, to: &str) -> Result<()> {
         let to = self.0.path().join(to.trim_start_matches('/'));
-        bash(r#"cp -aT "$1" "$2"; chmod 755 "$2""#, &[folder, &to]).map(drop)
+        bash(
+            r#"mkdir -p "$2"; cp -aT "$1" "$2"; chmod 755 "$2""#,
+            &[folder, &to],
+        )
+        .map(drop)
     }
 
     /// Runs a shell script inside, and returns its standard output.

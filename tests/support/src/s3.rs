@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::Missing;
 use crate::process::{Process, Scratch};
 use crate::{cache, net};
 
@@ -121,7 +122,8 @@ impl S3Server {
         };
         ensure!(
             installed.status.success(),
-            "tests/s3-servers: {installed:?}"
+            "{}\n{installed:?}",
+            Missing("the S3 servers, for which tests/s3-servers needs micromamba and conda-forge")
         );
         let (programs, files, ports) = (
             String::from_utf8(installed.stdout)?,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::Missing;
 use crate::java::java;
 use crate::postgres::output_of;
 use crate::process::{Process, Scratch};
@@ -54,7 +55,7 @@ impl Trino {
                 .arg(folder.join("env"));
             output_of(&mut create)
                 .map(drop)
-                .context("cannot install Trino, which needs micromamba")
+                .context(Missing("Trino, which needs micromamba and conda-forge"))
         })?;
         Ok(installed.join("env/opt/trino-server"))
     }

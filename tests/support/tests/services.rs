@@ -315,6 +315,28 @@ fn python_has_the_readers_and_all_flights() {
 }
 
 #[test]
+fn a_python_program_inherits_nothing_from_the_one_before_and_its_failure_is_reported() {
+    let leave = "import duckdb, sys\nduckdb.sql('create table t as select 1')\nsys.left = 1\nprint(sys.argv[1:])";
+    assert_eq!(
+        python().run(leave, &["a b", "é"]).unwrap(),
+        "['a b', 'é']\n"
+    );
+
+    let look =
+        "import duckdb, sys\nprint(duckdb.sql('show tables').fetchall(), hasattr(sys, 'left'))";
+    assert_eq!(python().run(look, &[]).unwrap(), "[] False\n");
+
+    for (program, said) in [
+        ("assert 1 == 2, 'unequal'", "unequal"),
+        ("raise SystemExit(3)", "exit code 3"),
+        ("import os\nos.kill(os.getpid(), 9)", "exit code -9"),
+    ] {
+        let error = format!("{:#}", python().run(program, &[]).unwrap_err());
+        assert!(error.contains(said), "{error}");
+    }
+}
+
+#[test]
 fn a_probe_sees_memory_and_time_of_a_process() {
     let me = std::process::id();
     let ballast = vec![1_u8; 64 << 20];

@@ -28,7 +28,7 @@ struct Sample {
 }
 
 #[test]
-#[ignore = "20,000 loads: tests/long continuous_cost"]
+#[ignore = "20,000 loads, up to 60 minutes: tests/long continuous_cost"]
 fn long_continuous_cost_stays_flat() {
     let table = Fixture::new("[iceberg]\n[limits]\nmax_offsets_per_partition = 10\n");
     let start_ms = now_ms();
