@@ -182,7 +182,7 @@ fn after_power_cuts_at_all_members_a_later_epoch_does_not_outrank_a_committed_re
 }
 
 #[test]
-#[ignore = "takes minutes: cargo test -p broker-replication --test model -- --ignored"]
+#[ignore = "takes minutes: tests/long model"]
 fn long_model() {
     assert_caught(DEEP_FAULTS);
     assert_safe(FORKED);

@@ -121,7 +121,7 @@ fn broken_rules_are_caught() {
 }
 
 #[test]
-#[ignore = "takes minutes: cargo test -p broker-replication --test simulator -- --ignored"]
+#[ignore = "takes minutes: tests/long simulator"]
 fn long_simulator() {
     let seeds = std::env::var("LOGFERRY_TEST_SEEDS").map_or(0..10_000, |named| {
         let (from, to) = named.split_once("..").expect("seeds are A..B");

@@ -1,0 +1,73 @@
+"""Finds the long tests, with the group and the time limit that each one declares."""
+
+import json
+import os
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+DEFAULT_LIMIT_SECONDS = 25 * 60
+
+# This suite holds the made-up long tests with which the runner itself is tested.
+FIXTURES = "long_runner"
+
+
+@dataclass(frozen=True)
+class LongTest:
+    """An ignored test whose name, or whose module's name, begins with `long_`."""
+
+    suite: str
+    path: str
+    binary: Path
+    directory: Path
+    reason: str
+
+    @property
+    def name(self) -> str:
+        return f"{self.suite}::{self.path}"
+
+    @property
+    def group(self) -> str | None:
+        """The group that the reason for ignoring the test names, as in `tests/long further`."""
+        named = re.search(r"tests/long (\w+)", self.reason)
+        return named[1] if named else None
+
+    @property
+    def limit_seconds(self) -> int:
+        """The limit that the reason states, as in `up to 60 minutes`, or else the default."""
+        stated = re.search(r"up to (\d+) (minute|second)s?", self.reason)
+        if not stated:
+            return DEFAULT_LIMIT_SECONDS
+        return int(stated[1]) * (60 if stated[2] == "minute" else 1)
+
+    def is_selected_by(self, word: str) -> bool:
+        """A word selects a test by its whole name, or by the beginning of what follows `long_`."""
+        return word == self.name or any(part.startswith(f"long_{word}") for part in self.path.split("::"))
+
+
+def build_and_list() -> list[LongTest]:
+    """Builds all test suites and the programs that they start, and returns their long tests."""
+    command = ["cargo", "build", "--locked", "--profile=test", "--workspace", "--features=failpoints", "--bins"]
+    command += ["--test=*", "--message-format=json-render-diagnostics"]
+    messages = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.splitlines()
+
+    tests = []
+    for message in map(json.loads, messages):
+        if message.get("executable") and message["target"]["kind"] == ["test"]:
+            suite, directory = message["target"]["name"], Path(message["manifest_path"]).parent
+            if suite != FIXTURES:
+                tests += list_suite(suite, Path(message["executable"]), directory)
+    return sorted(tests, key=lambda test: test.name)
+
+
+def list_suite(suite: str, binary: Path, directory: Path) -> list[LongTest]:
+    """Returns the long tests of one test binary."""
+    # Only the unstable JSON listing has the reasons. The toolchain is pinned.
+    command = [str(binary), "--list", "--ignored", "--format=json", "-Zunstable-options"]
+    environment = os.environ | {"RUSTC_BOOTSTRAP": "libtest"}
+    events = subprocess.run(command, stdout=subprocess.PIPE, env=environment, check=True).stdout.splitlines()
+
+    listed = [event for event in map(json.loads, events) if event["type"] == "test"]
+    tests = [LongTest(suite, event["name"], binary, directory, event["ignore_message"]) for event in listed]
+    return [test for test in tests if test.is_selected_by("")]
