@@ -19,7 +19,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # The tests mount file systems and create network namespaces, and their services need a parent that reaps them.
-      options: --privileged --init
+      # They keep their files in /dev/shm, which has only 64 MB by default.
+      options: --privileged --init --tmpfs /dev/shm:exec,mode=1777,size=10g
     steps:
       - uses: actions/checkout@v5
         with:

@@ -28,7 +28,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # The tests mount file systems and create network namespaces, and their services need a parent that reaps them.
-      options: --privileged --init
+      # They keep their files in /dev/shm, which has only 64 MB by default.
+      options: --privileged --init --tmpfs /dev/shm:exec,mode=1777,size=10g
     steps:
       - uses: actions/checkout@v5
         with:
@@ -36,9 +37,11 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/set-up
       - run: tests/packages --long
-      - run: tests/long --all --part ${{ matrix.part }}/${{ strategy.job-total }}
+      - run: . .ci/profile.sh && tests/long --all --part ${{ matrix.part }}/${{ strategy.job-total }}
+        shell: bash
+        timeout-minutes: 330
       - uses: actions/upload-artifact@v4
-        if: failure()
+        if: always()
         with:
           name: logs-${{ matrix.part }}
           path: target/long

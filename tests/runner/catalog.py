@@ -42,8 +42,8 @@ class LongTest:
         return int(stated[1]) * (60 if stated[2] == "minute" else 1)
 
     def is_selected_by(self, word: str) -> bool:
-        """A word selects a test by its whole name, or by the beginning of what follows `long_`."""
-        return word == self.name or any(part.startswith(f"long_{word}") for part in self.path.split("::"))
+        """A word selects a test by its whole name, its group, or the beginning of what follows `long_`."""
+        return word in (self.name, self.group) or any(part.startswith(f"long_{word}") for part in self.path.split("::"))
 
 
 def build_and_list() -> list[LongTest]:

@@ -1,6 +1,7 @@
 """Runs long tests one after another, each with its own services and time limit. Without arguments, lists the groups."""
 
 import argparse
+import hashlib
 import json
 import os
 import re
@@ -63,12 +64,30 @@ def log_of(test: LongTest, folder: Path) -> Path:
     return folder / f"{test.name.replace('::', '.')}.log"
 
 
+def state_of_code() -> str:
+    """Identifies the commit and the changes to it, so that no run is resumed with the results of other code."""
+    commands = (["git", "rev-parse", "HEAD"], ["git", "diff", "HEAD"])
+    printed = (subprocess.run(command, capture_output=True, check=False).stdout for command in commands)
+    return hashlib.sha256(b"".join(printed)).hexdigest()
+
+
+def earlier_results(progress: Path | None, code: str) -> dict[str, Result]:
+    if not progress or not progress.exists():
+        return {}
+    stored = json.loads(progress.read_text())
+    if stored["code"] != code:
+        print("beginning again, because the code has changed since the last run was interrupted")
+        return {}
+
+    results: dict[str, Result] = stored["results"]
+    print(f"resuming an interrupted run; tests that have ended: {len(results)} (--restart repeats them)")
+    return results
+
+
 def run_all(tests: list[LongTest], folder: Path, progress: Path | None) -> dict[str, Result]:
     """Runs the tests that the file `progress` does not have yet. Without that file, it shows their output."""
-    results: dict[str, Result] = {}
-    if progress and progress.exists():
-        results = json.loads(progress.read_text())
-        print(f"resuming an interrupted run, of which {len(results)} tests have ended; --restart repeats them")
+    code = state_of_code()
+    results = earlier_results(progress, code)
 
     for number, test in enumerate(tests, 1):
         if test.name in results:
@@ -81,7 +100,7 @@ def run_all(tests: list[LongTest], folder: Path, progress: Path | None) -> dict[
 
         if progress:
             pending = progress.with_suffix(".new")
-            pending.write_text(json.dumps(results))
+            pending.write_text(json.dumps({"code": code, "results": results}))
             pending.replace(progress)
 
     if progress:
@@ -131,6 +150,8 @@ def main() -> int:
         parser.error(f"there is no group '{arguments.group}'; the groups are:\n{list_groups(known)}")
     if arguments.part:
         part, parts = map(int, arguments.part.split("/"))
+        if part > len(tests):
+            parser.error(f"part {part} would be empty; use at most {len(tests)} parts")
         tests = tests[part - 1 :: parts]
     if arguments.seeds:
         os.environ["LOGFERRY_TEST_SEEDS"] = arguments.seeds

@@ -3,9 +3,11 @@
 import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from enum import StrEnum
 from pathlib import Path
@@ -18,6 +20,9 @@ MISSING_SERVICE = "a service is missing: "
 # The guards and janitors of `test_support::process` get this long to stop their services and remove their files.
 CLEANUP_SECONDS = 30
 
+# Runs the test, and kills its process group when the runner's pipe closes, even if the runner was killed.
+ON_A_LEASH = 'exec 3<&0 </dev/null; (read -r _ <&3; kill -KILL 0) & exec "$@" 3<&-'
+
 
 class Outcome(StrEnum):
     PASSED = "passed"
@@ -28,16 +33,27 @@ class Outcome(StrEnum):
 
 def run_test(test: LongTest, log: Path, shows_output: bool) -> Outcome:
     """Runs the test in a session of its own, in which it also starts its services."""
-    command = [str(test.binary), "--ignored", "--nocapture", "--exact", test.path]
+    # A test that is killed cannot remove its temporary files. Some tests create them as another user.
+    temporary = tempfile.mkdtemp(prefix="long")
+    os.chmod(temporary, 0o1777)
+
     with log.open("wb") as output:
         process = subprocess.Popen(
-            command, cwd=test.directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+            ["sh", "-c", ON_A_LEASH, "sh", str(test.binary), "--ignored", "--nocapture", "--exact", test.path],
+            cwd=test.directory,
+            env=os.environ | {"TMPDIR": temporary},
+            stdin=subprocess.PIPE,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
         )
 
     try:
         has_ended = wait(process, test.limit_seconds, log if shows_output else None)
     finally:
         stop_session(process)
+        if "LOGFERRY_TEST_KEEP" not in os.environ:
+            shutil.rmtree(temporary, ignore_errors=True)
     return judge(process.returncode, log.read_text(errors="replace")) if has_ended else Outcome.TIMED_OUT
 
 
@@ -67,12 +83,13 @@ def stop_session(leader: subprocess.Popen[bytes]) -> None:
     leader.wait()
 
     deadline = time.monotonic() + CLEANUP_SECONDS
-    while members_of(leader.pid) and time.monotonic() < deadline:
-        time.sleep(0.1)
-
-    for pid in members_of(leader.pid):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
+    try:
+        while members_of(leader.pid) and time.monotonic() < deadline:
+            time.sleep(0.1)
+    finally:
+        for pid in members_of(leader.pid):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
 
 
 def members_of(session: int) -> list[int]:

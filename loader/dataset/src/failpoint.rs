@@ -5,7 +5,7 @@
 //! `FAILPOINTS='publish.before=return(kill)'`; actions: `kill` (SIGKILL to ourselves), `stop` (SIGSTOP),
 //! anything else panics.
 //!
-//! No other file depends on the feature, so CI has to compile only this crate without it.
+//! No other code of the program depends on the feature, so CI has to compile only this crate without it.
 
 /// Marks a step of the commit protocol by name.
 #[macro_export]

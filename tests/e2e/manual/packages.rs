@@ -71,7 +71,7 @@ fn long_further_packages_of_the_debug_binary_are_installed_used_and_removed() {
 }
 
 #[test]
-#[ignore = "builds a release, and needs micromamba: tests/long packages"]
+#[ignore = "builds a release and needs micromamba, up to 90 minutes: tests/long packages"]
 fn long_packages() {
     let packages = build(&[]);
     check_on_debian(packages.path());

@@ -1,14 +1,17 @@
 //! `MariaDB` and `MongoDB` on the loopback address, with the logs of changes that Debezium reads.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use crate::Missing;
 use crate::postgres::output_of;
 use crate::process::{Process, Scratch};
 use crate::{cache, net};
+
+const MARIADB: &str = "/usr/sbin/mariadbd";
 
 /// A server that needs no password. Dropping it kills it and removes its data.
 #[derive(Debug)]
@@ -34,9 +37,13 @@ impl DatabaseServer {
             command.args(rustix::process::getuid().is_root().then_some("--user=root"));
             command
         };
+        ensure!(
+            Path::new(MARIADB).is_file(),
+            Missing("MariaDB, which `tests/packages --long` installs")
+        );
         output_of(program("mariadb-install-db").arg("--auth-root-authentication-method=normal"))
-            .context(Missing("MariaDB (Debian: apt-get install mariadb-server)"))?;
-        let mut server = program("/usr/sbin/mariadbd");
+            .context("cannot set up MariaDB")?;
+        let mut server = program(MARIADB);
         server.args([
             "--bind-address=127.0.0.1",
             "--socket=socket",

@@ -62,14 +62,15 @@ impl Root {
     /// # Errors
     /// Fails if `micromamba` is missing or cannot fetch the library.
     pub fn with_glibc_2_28() -> Result<Self> {
-        Self::from_recipe("root-glibc-2.28", OLD_GLIBC).context(Missing(
-            "glibc 2.28, which needs micromamba and conda-forge",
-        ))
+        Self::from_recipe("root-glibc-2.28", OLD_GLIBC)
     }
 
     fn from_recipe(name: &str, recipe: &str) -> Result<Self> {
         let key = std::fs::read_to_string("/etc/os-release")? + recipe;
-        let image = cache::once(name, &key, |folder| bash(recipe, &[folder]).map(drop))?;
+        let image = cache::once(name, &key, |folder| {
+            let missing = || Missing(format!("the system {name}, which cannot be fetched"));
+            bash(recipe, &[folder]).map(drop).with_context(missing)
+        })?;
         // The temporary directory may be mounted with `nodev`.
         let root = Self(TempDir::with_prefix_in(".root-", cache::root()?)?);
         root.add(&image, ".")?;

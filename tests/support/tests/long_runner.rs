@@ -119,11 +119,12 @@ fn notes(folder: &Path, file: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-#[track_caller]
-fn assert_processes_have_ended(folder: &Path) {
+/// Counts those of the hanging test's two processes that still run.
+fn running(folder: &Path) -> usize {
     let pids = notes(folder, "pids");
     assert_eq!(pids.len(), 2);
-    assert!(!pids.iter().any(|pid| is_running(pid.parse().unwrap())));
+    let pids = pids.iter().map(|pid| pid.parse().unwrap());
+    pids.filter(|pid| is_running(*pid)).count()
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn a_test_that_hangs_is_stopped_with_its_services_and_each_other_gets_its_own_re
         text.contains("lacks a service: the server, whose program is no-such-server"),
         "{text}"
     );
-    assert_processes_have_ended(folder.path());
+    assert_eq!(running(folder.path()), 0);
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn an_interrupted_run_resumes_at_its_test_and_a_finished_one_begins_again() {
     send(first.id(), Signal::INT).unwrap();
     let text = printed(first.wait_with_output().unwrap(), 130);
     assert!(text.contains("the same command resumes"), "{text}");
-    assert_processes_have_ended(folder);
+    assert_eq!(running(folder), 0);
 
     let text = printed(run().output().unwrap(), 0);
     assert_eq!(results(&text), ["passed"; 2]);
@@ -168,6 +169,28 @@ fn an_interrupted_run_resumes_at_its_test_and_a_finished_one_begins_again() {
 }
 
 #[test]
+fn a_killed_runner_takes_its_test_along_and_other_code_begins_again() {
+    let folder = TempDir::new().unwrap();
+    let (folder, run) = (folder.path(), || runner(folder.path(), "--all steps"));
+    let mut first = run().env("TMPDIR", folder).spawn().unwrap();
+    wait_until(PATIENCE, || notes(folder, "pids").len() == 2).unwrap();
+    first.kill().unwrap();
+    first.wait().unwrap();
+    wait_until(PATIENCE, || running(folder) == 0).unwrap();
+
+    let progress = folder.join("long/progress_steps.json");
+    let stored = fs::read_to_string(&progress).unwrap();
+    fs::write(
+        progress,
+        stored.replace(r#""code": ""#, r#""code": "other"#),
+    )
+    .unwrap();
+    let text = printed(run().output().unwrap(), 0);
+    assert!(text.contains("the code has changed"), "{text}");
+    assert_eq!(notes(folder, "steps"), ["1", "2", "1", "2"]);
+}
+
+#[test]
 fn the_parts_of_a_run_have_each_test_once() {
     let folder = TempDir::new().unwrap();
     fs::write(folder.path().join("pids"), "").unwrap();
@@ -175,6 +198,9 @@ fn the_parts_of_a_run_have_each_test_once() {
         printed(runner(folder.path(), part).output().unwrap(), 0);
     }
     assert_eq!(notes(folder.path(), "steps"), ["2", "1"]);
+
+    let empty = runner(folder.path(), "--all steps --part 3/3").output();
+    assert!(printed(empty.unwrap(), 64).contains("at most 2 parts"));
 }
 
 #[test]

@@ -138,7 +138,7 @@ fn long_database_postgresql() {
 }
 
 #[test]
-#[ignore = "needs Debian's mariadb-server: tests/long database_mariadb"]
+#[ignore = "needs tests/packages --long: tests/long database_mariadb"]
 fn long_database_mariadb() {
     let server = DatabaseServer::mariadb().unwrap();
     let database = Database {

@@ -144,7 +144,7 @@ fn produce_for(broker: &OurBroker, seconds: u32) {
 }
 
 #[test]
-#[ignore = "takes 20 minutes: tests/long continuous_delay"]
+#[ignore = "runs for 20 minutes, up to 40 minutes in all: tests/long continuous_delay"]
 fn long_continuous_delay_from_the_producer_to_a_reader() {
     const SECONDS: u32 = 1_200;
     let [live, offline] = [(); 2].map(|()| OurBroker::start());

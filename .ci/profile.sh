@@ -1,0 +1,3 @@
+# shellcheck shell=bash
+# The settings for a machine that builds each crate only once. A failed assertion names its line without debug information.
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_TEST_DEBUG=false CARGO_PROFILE_TEST_CODEGEN_UNITS=1
