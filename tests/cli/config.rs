@@ -107,6 +107,19 @@ fn messages_use_the_users_words_and_show_invisible_characters() {
 }
 
 #[test]
+fn a_common_slip_in_toml_is_named() {
+    let broker = Broker::start();
+    for (line, said) in [
+        ("lag_group = test", "text needs quotes"),
+        ("lag_group = nightly", "text needs quotes"),
+        ("topics = ['u']", "duplicate key `topics`"),
+        (r#"lag_group = "\d""#, "needs 'single quotes'"),
+    ] {
+        ends(&load(&broker, line, &[]), 2, &[said]);
+    }
+}
+
+#[test]
 fn a_malformed_table_is_refused_even_if_a_flag_sets_one_of_its_keys() {
     let cut = [("LOGFERRY__BROKER", "{protocol=\"ssl\"")];
     ends(

@@ -28,8 +28,9 @@ pub fn read(file: &Path) -> Result<Dict, Failure> {
     // The parser would keep the CR of a Windows line end in a text of several lines.
     let text = &without_bom(&text).replace("\r\n", "\n");
     let mut values: Dict = toml::from_str(text).map_err(|error| {
-        let at = error.span().map_or(0, |span| span.start);
-        not_toml(file, text, at, error.message())
+        let span = error.span().unwrap_or_default();
+        let message = reworded(error.message(), text.get(span.clone()).unwrap_or_default());
+        not_toml(file, text, span.start, &message)
     })?;
     values.values_mut().for_each(dates_to_text);
     Ok(values)
@@ -61,6 +62,21 @@ fn unreadable(file: &Path, error: io::Error) -> Failure {
     };
     let what = format!("cannot read the configuration file {}", file.display());
     Failure::new(Exit::Usage, anyhow::Error::new(error).context(what)).try_this(remedy)
+}
+
+/// Corrects the parser's messages where they mislead. `found` is the text that a message is about.
+fn reworded(message: &str, found: &str) -> String {
+    // The parser guesses the type of a word without quotes from its first letter.
+    let is_word = found.starts_with(char::is_alphabetic);
+    if is_word && (message.starts_with("invalid boolean") || message.starts_with("invalid float")) {
+        "text needs quotes, and true and false are in lower case".to_owned()
+    } else if message.starts_with("missing escaped value") {
+        "unknown escape; text with backslashes needs 'single quotes'".to_owned()
+    } else if message == "duplicate key" {
+        format!("duplicate key `{found}`")
+    } else {
+        message.to_owned()
+    }
 }
 
 /// Describes a syntax error at the byte `at`.
@@ -104,11 +120,21 @@ fn not_toml(file: &Path, text: &str, at: usize, message: &str) -> Failure {
 fn dates_to_text(value: &mut Value) {
     match value {
         Value::Dict(_, table) => match table.remove(DATE_KEY) {
-            Some(text) => *value = text,
+            Some(time) => *value = without_zero_fraction(time.as_str().unwrap_or_default()).into(),
             None => table.values_mut().for_each(dates_to_text),
         },
         Value::Array(_, list) => list.iter_mut().for_each(dates_to_text),
         _ => {}
+    }
+}
+
+/// The parser writes a fraction of zeros as `.0`. Filters and stored plans rely on a spelling without it.
+fn without_zero_fraction(time: &str) -> String {
+    match time.split_once(".0") {
+        Some((seconds, zone)) if !zone.starts_with(|c: char| c.is_ascii_digit()) => {
+            [seconds, zone].concat()
+        }
+        _ => time.to_owned(),
     }
 }
 
@@ -132,5 +158,21 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "a = '''\r\nx\r\ny'''\r\n").unwrap();
         assert_eq!(read(file.path()).unwrap()["a"].as_str(), Some("x\ny"));
+    }
+
+    #[test]
+    fn a_time_without_quotes_has_a_fraction_only_if_that_is_not_zero() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (written, meant) in [
+            ("2020-01-01T10:00:00.000Z", "2020-01-01T10:00:00Z"),
+            (
+                "2020-01-01T10:00:00.050+01:00",
+                "2020-01-01T10:00:00.05+01:00",
+            ),
+            ("10:00:00.0", "10:00:00"),
+        ] {
+            std::fs::write(&file, format!("a = {written}")).unwrap();
+            assert_eq!(read(file.path()).unwrap()["a"].as_str(), Some(meant));
+        }
     }
 }
