@@ -41,9 +41,14 @@ class LongTest:
             return DEFAULT_LIMIT_SECONDS
         return int(stated[1]) * (60 if stated[2] == "minute" else 1)
 
-    def is_selected_by(self, word: str) -> bool:
-        """A word selects a test by its whole name, its group, or the beginning of what follows `long_`."""
-        return word in (self.name, self.group) or any(part.startswith(f"long_{word}") for part in self.path.split("::"))
+    def begins_with(self, word: str) -> bool:
+        return any(part.startswith(f"long_{word}") for part in self.path.split("::"))
+
+
+def select(tests: list[LongTest], word: str) -> list[LongTest]:
+    """Returns the test or the group of that name, or else the tests whose names begin with `long_` and the word."""
+    named = [test for test in tests if word in (test.name, test.group)]
+    return named or [test for test in tests if test.begins_with(word)]
 
 
 def build_and_list() -> list[LongTest]:
@@ -70,4 +75,4 @@ def list_suite(suite: str, binary: Path, directory: Path) -> list[LongTest]:
 
     listed = [event for event in map(json.loads, events) if event["type"] == "test"]
     tests = [LongTest(suite, event["name"], binary, directory, event["ignore_message"]) for event in listed]
-    return [test for test in tests if test.is_selected_by("")]
+    return [test for test in tests if test.begins_with("")]

@@ -1,6 +1,7 @@
 """Runs long tests one after another, each with its own services and time limit. Without arguments, lists the groups."""
 
 import argparse
+import fcntl
 import hashlib
 import json
 import os
@@ -13,7 +14,7 @@ import time
 from pathlib import Path
 from typing import NoReturn, TypedDict
 
-from catalog import LongTest, build_and_list, list_suite
+from catalog import LongTest, build_and_list, list_suite, select
 from supervise import MISSING_SERVICE, Outcome, run_test
 
 USAGE_ERROR = 64
@@ -46,8 +47,14 @@ def parse_arguments() -> tuple[Parser, argparse.Namespace]:
     parser.add_argument("--binary", type=Path, help="take the tests from this test binary, and build nothing")
     arguments = parser.parse_args()
 
-    if arguments.seeds is not None and not re.fullmatch(r"\d+\.\.\d+", arguments.seeds):
-        parser.error(f"--seeds takes a range such as 3..10, not '{arguments.seeds}'")
+    if arguments.group is None and not arguments.all and (arguments.part or arguments.seeds or arguments.restart):
+        parser.error("these options need tests to run; name a group, or add --all")
+    if arguments.binary and not (arguments.binary.is_file() and os.access(arguments.binary, os.X_OK)):
+        parser.error(f"--binary takes a test binary, and '{arguments.binary}' is not an executable file")
+    if arguments.seeds is not None:
+        ends = re.fullmatch(r"(\d+)\.\.(\d+)", arguments.seeds)
+        if not ends or int(ends[1]) >= int(ends[2]):
+            parser.error(f"--seeds takes a range without its end, such as 7..8 for seed 7, not '{arguments.seeds}'")
     if arguments.part is not None:
         numbers = re.fullmatch(r"(\d+)/(\d+)", arguments.part)
         if not numbers or not 1 <= int(numbers[1]) <= int(numbers[2]):
@@ -74,8 +81,12 @@ def state_of_code() -> str:
 def earlier_results(progress: Path | None, code: str) -> dict[str, Result]:
     if not progress or not progress.exists():
         return {}
-    stored = json.loads(progress.read_text())
-    if stored["code"] != code:
+    try:
+        stored = json.loads(progress.read_text())
+    except ValueError:
+        print(f"beginning again, because {progress} is damaged")
+        return {}
+    if stored.get("code") != code:
         print("beginning again, because the code has changed since the last run was interrupted")
         return {}
 
@@ -96,12 +107,12 @@ def run_all(tests: list[LongTest], folder: Path, progress: Path | None) -> dict[
         begin = time.monotonic()
         outcome = run_test(test, log_of(test, folder), shows_output=progress is None)
         results[test.name] = {"outcome": outcome, "seconds": time.monotonic() - begin}
-        print(f"    {outcome} after {results[test.name]['seconds']:.0f} s", flush=True)
 
         if progress:
             pending = progress.with_suffix(".new")
             pending.write_text(json.dumps({"code": code, "results": results}))
             pending.replace(progress)
+        print(f"    {outcome} after {results[test.name]['seconds']:.0f} s", flush=True)
 
     if progress:
         progress.unlink(missing_ok=True)
@@ -145,7 +156,7 @@ def main() -> int:
         print(f"{parser.format_usage()}\nThe groups of the {len(known)} long tests are:\n{list_groups(known)}")
         return 0
 
-    tests = [test for test in known if test.is_selected_by(arguments.group or "")]
+    tests = select(known, arguments.group or "")
     if not tests:
         parser.error(f"there is no group '{arguments.group}'; the groups are:\n{list_groups(known)}")
     if arguments.part:
@@ -156,9 +167,16 @@ def main() -> int:
     if arguments.seeds:
         os.environ["LOGFERRY_TEST_SEEDS"] = arguments.seeds
 
-    # Each selection has its own progress, so that one test can be tried while a whole run is interrupted.
     folder = Path(os.environ.get("CARGO_TARGET_DIR", "target")) / "long"
     folder.mkdir(parents=True, exist_ok=True)
+
+    # Two runs would write the same logs. The lock lasts until this process ends.
+    try:
+        fcntl.flock(os.open(folder, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        parser.error(f"another tests/long is using {folder}; wait for it, or interrupt it")
+
+    # Each selection has its own progress, so that one test can be tried while a whole run is interrupted.
     selection = filter(None, ["progress", arguments.group, arguments.part, arguments.seeds])
     progress = folder / (re.sub(r"\W", "_", "_".join(selection)) + ".json")
     if arguments.restart:
@@ -183,5 +201,5 @@ if __name__ == "__main__":
         sys.exit(main())
     except subprocess.CalledProcessError as error:
         sys.exit(f"error: cannot build or list the tests: {error.cmd[0]} exited with {error.returncode}")
-    except KeyboardInterrupt:
-        sys.exit(INTERRUPTED)
+    except (KeyboardInterrupt, BrokenPipeError):
+        os._exit(INTERRUPTED)  # An ordinary exit would flush the output again.

@@ -48,12 +48,12 @@ def run_test(test: LongTest, log: Path, shows_output: bool) -> Outcome:
             start_new_session=True,
         )
 
-    try:
-        has_ended = wait(process, test.limit_seconds, log if shows_output else None)
-    finally:
-        stop_session(process)
+    # Each step of the cleanup runs even if a second Ctrl-C ends the one before.
+    with contextlib.ExitStack() as cleanup:
         if "LOGFERRY_TEST_KEEP" not in os.environ:
-            shutil.rmtree(temporary, ignore_errors=True)
+            cleanup.callback(shutil.rmtree, temporary, ignore_errors=True)
+        cleanup.callback(stop_session, process)
+        has_ended = wait(process, test.limit_seconds, log if shows_output else None)
     return judge(process.returncode, log.read_text(errors="replace")) if has_ended else Outcome.TIMED_OUT
 
 

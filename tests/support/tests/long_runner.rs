@@ -155,6 +155,8 @@ fn an_interrupted_run_resumes_at_its_test_and_a_finished_one_begins_again() {
     let (folder, run) = (folder.path(), || runner(folder.path(), "--all steps"));
     let first = run().spawn().unwrap();
     wait_until(PATIENCE, || notes(folder, "pids").len() == 2).unwrap();
+    assert!(printed(run().output().unwrap(), 64).contains("another tests/long"));
+
     send(first.id(), Signal::INT).unwrap();
     let text = printed(first.wait_with_output().unwrap(), 130);
     assert!(text.contains("the same command resumes"), "{text}");
@@ -166,6 +168,9 @@ fn an_interrupted_run_resumes_at_its_test_and_a_finished_one_begins_again() {
 
     printed(run().output().unwrap(), 0);
     assert_eq!(notes(folder, "steps"), ["1", "2", "2", "1", "2"]);
+
+    fs::write(folder.join("long/progress_steps.json"), "").unwrap();
+    assert!(printed(run().output().unwrap(), 0).contains("is damaged"));
 }
 
 #[test]
@@ -201,6 +206,19 @@ fn the_parts_of_a_run_have_each_test_once() {
 
     let empty = runner(folder.path(), "--all steps --part 3/3").output();
     assert!(printed(empty.unwrap(), 64).contains("at most 2 parts"));
+}
+
+#[test]
+fn options_with_which_nothing_would_be_tested_are_refused() {
+    let folder = TempDir::new().unwrap();
+    for (arguments, advice) in [
+        ("mixed_4 --seeds 7..7", "7..8 for seed 7"),
+        ("--part 1/2", "add --all"),
+        ("steps --binary absent", "not an executable file"),
+    ] {
+        let text = printed(runner(folder.path(), arguments).output().unwrap(), 64);
+        assert!(text.contains(advice), "{text}");
+    }
 }
 
 #[test]
