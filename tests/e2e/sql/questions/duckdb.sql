@@ -32,7 +32,7 @@ SELECT DISTINCT workflow->>'$.path' AS path, json_extract_string(workflow, '$.st
 
 -- How many push times are there, how many are timestamps, and what is the last day?
 SELECT count(repository.pushed_at), count(TRY_CAST(repository.pushed_at AS TIMESTAMP)), max(TRY_CAST(repository.pushed_at AS TIMESTAMP))::DATE FROM webhooks
--- reference: SELECT count((j->>'$.repository.pushed_at')), count(try_cast((j->>'$.repository.pushed_at') AS TIMESTAMPTZ)::TIMESTAMP), max(try_cast((j->>'$.repository.pushed_at') AS TIMESTAMPTZ)::TIMESTAMP)::DATE FROM webhooks
+-- reference: SELECT count(v), count(t), max(t)::DATE FROM (SELECT (j->>'$.repository.pushed_at') v, coalesce(try_cast(v AS TIMESTAMPTZ), to_timestamp(try_cast(v AS BIGINT)))::TIMESTAMP t FROM webhooks)
 
 -- Which files did head commits add, by the domain of the author's address?
 SELECT domain, file, count(*) FROM (SELECT split_part(head_commit.author.email, '@', 2) AS domain, unnest(head_commit.added) AS file FROM webhooks) GROUP BY ALL ORDER BY ALL
