@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use self::fork_server::ForkServer;
 use crate::Missing;
 use crate::cache;
+use crate::postgres::output_of;
 use crate::process::tail;
 
 /// Pinned, so that a run today and one next year read with the same code.
@@ -152,7 +153,8 @@ fn create_environment(folder: &Path) -> Result<()> {
 
 fn create_venv(folder: &Path, options: &[&str]) -> Result<()> {
     let mut venv = Command::new("python3");
-    run(venv.args(["-m", "venv"]).args(options).arg(folder))
+    output_of(venv.args(["-m", "venv"]).args(options).arg(folder))
+        .map(drop)
         .context(Missing("Python (Debian: apt-get install python3-venv)"))
 }
 
@@ -160,7 +162,8 @@ fn install(folder: &Path, packages: &[&str]) -> Result<()> {
     let installer = cache::once("python-uv", UV, |folder| {
         create_venv(folder, &[])?;
         let mut pip = Command::new(folder.join("bin/python"));
-        run(pip.args(["-m", "pip", "install", "--quiet", "--no-input", UV]))
+        output_of(pip.args(["-m", "pip", "install", "--quiet", "--no-input", UV]))
+            .map(drop)
             .context(Missing("uv, which pip cannot install"))
     })?;
 
@@ -170,13 +173,9 @@ fn install(folder: &Path, packages: &[&str]) -> Result<()> {
         .arg("--cache-dir")
         .arg(cache::root()?.join("python-downloads"))
         .args(packages);
-    run(&mut uv)
+    output_of(&mut uv)
+        .map(drop)
         .with_context(|| Missing(format!("{}, which uv cannot install", packages.join(" "))))
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.stdin(Stdio::null()).output()?;
-    succeeded(&format!("{command:?}"), &output)
 }
 
 fn succeeded(what: &str, output: &std::process::Output) -> Result<()> {
