@@ -1,4 +1,4 @@
-//! `tests/long` on made-up long tests, which are those of this file, and the names that `tests/area` takes.
+//! Tests of the scripts `tests/long` and `tests/area`. The module `fixtures` gives the first some made-up long tests to run.
 
 #![expect(
     clippy::unwrap_used,
@@ -119,7 +119,7 @@ fn notes(folder: &Path, file: &str) -> Vec<String> {
     text.split_whitespace().map(str::to_owned).collect()
 }
 
-/// Counts those of the hanging test's two processes that still run.
+/// Returns how many processes of the hanging test still run. That test has started two.
 fn running(folder: &Path) -> usize {
     let pids = notes(folder, "pids");
     assert_eq!(pids.len(), 2);
