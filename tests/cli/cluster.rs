@@ -290,6 +290,13 @@ print(json.dumps(duckdb.sql(sys.argv[2]).fetchall()))";
         assert!(shown.is_ok(), "{:?}{}", self.run(line), self.logs());
     }
 
+    /// Waits for a log line with all these parts. A broker logs from a thread of its own, so its answer may come first.
+    #[track_caller]
+    fn logs_line(&self, parts: &[&str]) {
+        let has_all = |line: &str| parts.iter().all(|part| line.contains(part));
+        self.wait_for(|| self.logs().lines().any(has_all));
+    }
+
     /// Waits until this site has so many records of `views`, and compares them with the source's.
     #[track_caller]
     fn catches_up(&self, source: &Self, records: usize) {
@@ -622,8 +629,5 @@ fn a_client_with_a_dropped_api_version_is_logged() {
         .unwrap()
         .write_all(fetch_0)
         .unwrap();
-    site.wait_for(|| {
-        site.logs()
-            .contains(r#"client_id="old" api="Fetch" version=0"#)
-    });
+    site.logs_line(&[r#"client_id="old" api="Fetch" version=0"#]);
 }

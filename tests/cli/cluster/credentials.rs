@@ -211,13 +211,7 @@ fn java_librdkafka_and_logferry_log_in_by_kerberos_and_acls_apply_to_the_mapped_
         );
     }
     site.ok("acls remove --principal User:alice --operation Read --topic secrets --execute");
-    assert!(
-        site.logs().lines().any(|line| line.contains("deleted")
-            && line.contains("secrets")
-            && line.contains("User:ANONYMOUS")),
-        "{}",
-        site.logs()
-    );
+    site.logs_line(&["deleted", "secrets", "User:ANONYMOUS"]);
     assert!(!run_as(&mut ours, "kafka/localhost").status.success());
-    site.wait_for(|| site.logs().contains("no rule of kerberos.rules"));
+    site.logs_line(&["no rule of kerberos.rules"]);
 }

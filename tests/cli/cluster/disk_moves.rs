@@ -64,7 +64,7 @@ fn a_full_disk_is_named_with_its_topics_and_writers_and_relieved_by_a_rebalance(
     site.status_shows(&named);
     site.status_shows("its recent writes were 100 % to views by ");
     ends(&site.run("cluster status"), 76, &[]);
-    assert!(site.logs().contains(&named), "{}", site.logs());
+    site.logs_line(&[&named]);
     let series = format!("broker_directory_topic_bytes{{directory=\"{full}\",topic=\"views\"}} 25");
     assert!(http(&admin, "GET /metrics", "").contains(&series));
 

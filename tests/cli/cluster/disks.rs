@@ -79,12 +79,7 @@ fn an_old_directory_gains_a_disk_which_never_passes_as_empty() {
     assert_eq!(site.ok("cat t").lines().count(), 6);
     site.ok("topics delete views --execute");
     assert!(logs_in(&site, "second").is_empty() && logs_in(&site, "data1").is_empty());
-    assert!(
-        site.logs()
-            .contains("a client has deleted a topic topic=views principal=User:ANONYMOUS"),
-        "{}",
-        site.logs()
-    );
+    site.logs_line(&["a client has deleted a topic topic=views principal=User:ANONYMOUS"]);
 }
 
 #[test]

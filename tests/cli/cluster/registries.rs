@@ -146,9 +146,6 @@ fn members_share_a_registry_with_their_users_and_certificates() {
     );
     assert!(curl(&other, "s", &["-XDELETE"]).contains("401"));
     assert_eq!(curl(&other, "s", &["-XDELETE", "-ualice:secret"]), "[1]");
-    site.wait_for(|| {
-        site.logs()
-            .contains("path=/subjects/s principal=User:alice")
-    });
+    site.logs_line(&["path=/subjects/s principal=User:alice"]);
     site.shows("cluster replicas _schemas", "in sync 1,2");
 }
