@@ -28,8 +28,9 @@ pub use crate::released::AvroOptions;
 /// The size of a block before compression.
 const BLOCK_BYTES: usize = 256 << 10;
 
-/// Without these keys, Hive 4 takes dates and timestamps before 1582 for Julian ones.
-const KEYS_FOR_HIVE: [[&str; 2]; 2] = [
+/// Without these keys, Hive 4 takes dates and timestamps before 1582 for Julian ones, and Spark 3 refuses them.
+const CALENDAR_KEYS: [[&str; 2]; 3] = [
+    super::SPARK_CALENDAR,
     ["writer.proleptic", "true"],
     ["writer.zone.conversion.legacy", "false"],
 ];
@@ -66,7 +67,7 @@ impl AvroEncoder {
                 &text,
                 options.compression,
                 &marker,
-                &KEYS_FOR_HIVE,
+                &CALENDAR_KEYS,
             ),
             codec: options.compression,
             marker,

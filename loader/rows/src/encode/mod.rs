@@ -62,3 +62,6 @@ pub enum EncodeError {
         problem: String,
     },
 }
+
+/// The key by which Spark tells a file's calendar, with the first version that wrote all types in the Gregorian one.
+const SPARK_CALENDAR: [&str; 2] = ["org.apache.spark.version", "3.1.0"];

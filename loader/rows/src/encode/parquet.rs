@@ -41,7 +41,7 @@ pub use crate::released::ParquetOptions;
 
 /// The writer name in the footer. Increase the number when the same rows give different bytes. Keep this
 /// format: some readers ignore the statistics of files whose writer name they cannot parse.
-pub const CREATED_BY: &str = "logferry version 8";
+pub const CREATED_BY: &str = "logferry version 9";
 
 /// Returns true if this is the [`CREATED_BY`] of any release.
 #[doc(hidden)]
@@ -296,7 +296,7 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
         let codec = settings.compression.codec();
         let codec = codec.map_err(|problem| EncodeError::Options { problem })?;
         let page = in_bytes(settings.data_page_bytes);
-        let keys = self.keys_for_hive();
+        let keys = self.calendar_keys();
         let mut properties = WriterProperties::builder()
             .set_created_by(CREATED_BY.to_owned())
             .set_key_value_metadata(Some(keys).filter(|keys| !keys.is_empty()))
@@ -335,14 +335,17 @@ impl<W: Write + Send + Default> ParquetEncoder<W> {
     }
 
     /// Returns the footer's keys. Without them Hive takes dates before 1582 for Julian ones, and may move `INT96`
-    /// timestamps to its own time zone.
-    fn keys_for_hive(&self) -> Vec<KeyValue> {
+    /// timestamps to its own time zone. Spark 3 refuses a column with a date before 1582, or a time before 1900.
+    fn calendar_keys(&self) -> Vec<KeyValue> {
         let columns = DataType::Struct(self.schema.fields().clone());
         let has_dates = contains_type(&columns, &|found| *found == DataType::Date32);
+        let has_times = contains_type(&columns, &|found| matches!(found, DataType::Timestamp(..)));
+        let [spark_key, spark_version] = super::SPARK_CALENDAR;
         let has_int96 = self.settings.compatibility.is_int96(&columns);
         let keys = [
             (has_dates, "writer.date.proleptic", "true"),
             (has_int96, "writer.time.zone", "UTC"),
+            (has_dates || has_times, spark_key, spark_version),
         ];
         keys.into_iter()
             .filter(|(applies, ..)| *applies)

@@ -260,11 +260,12 @@ fn the_footer_names_no_build_and_types_are_parquets_own() {
     let batch = RecordBatch::new_empty(Arc::clone(&schema));
     let (_, metadata) = read(file(&batch, &options(), &[1]));
     let footer = metadata.file_metadata();
-    assert_eq!(footer.created_by(), Some("logferry version 8"));
+    assert_eq!(footer.created_by(), Some("logferry version 9"));
     let calendar = KeyValue::new("writer.date.proleptic".to_owned(), "true".to_owned());
-    assert_eq!(footer.key_value_metadata(), Some(&vec![calendar]));
-    let (_, without_dates) = read(file(&batch.project(&[0, 5]).unwrap(), &options(), &[1]));
-    let plain = without_dates.file_metadata();
+    let spark = KeyValue::new("org.apache.spark.version".to_owned(), "3.1.0".to_owned());
+    assert_eq!(footer.key_value_metadata(), Some(&vec![calendar, spark]));
+    let (_, without_times) = read(file(&batch.project(&[3, 5]).unwrap(), &options(), &[1]));
+    let plain = without_times.file_metadata();
     assert!(plain.key_value_metadata().is_none());
     let logical: Vec<_> = footer
         .schema_descr()
