@@ -1,5 +1,7 @@
 //! A change to a table, in the terms of the REST protocol. The other catalogs apply it themselves.
 
+mod layout;
+
 use std::collections::{BTreeMap, HashSet};
 
 use serde::Serialize;
@@ -98,8 +100,13 @@ impl Commit {
         self.updates.is_empty()
     }
 
-    /// Replaces the schema.
-    pub fn set_schema(&mut self, base: &TableMetadata, mut schema: Schema, last_column_id: i32) {
+    /// Replaces the schema, and fits the sort order and the partition spec to it.
+    pub fn set_schema(&mut self, base: &TableMetadata, schema: Schema, last_column_id: i32) {
+        self.switch_schema(base, schema.clone(), last_column_id);
+        self.fit_layout(base, &schema);
+    }
+
+    fn switch_schema(&mut self, base: &TableMetadata, mut schema: Schema, last_column_id: i32) {
         self.requirements.extend([
             json!({"type": "assert-current-schema-id", "current-schema-id": base.current_schema_id}),
             json!({"type": "assert-last-assigned-field-id", "last-assigned-field-id": base.last_column_id}),
@@ -223,6 +230,7 @@ impl Commit {
         base_uri: &str,
     ) -> (TableMetadata, Vec<String>) {
         let mut table = self.preview(base);
+        layout::free_column_names(&mut table);
         table.metadata_log.push(MetadataLogEntry {
             timestamp_ms: base.last_updated_ms,
             metadata_file: base_uri.to_owned(),
@@ -262,6 +270,7 @@ impl Update {
                 table.last_partition_id = ids.fold(table.last_partition_id, i32::max);
                 table.partition_specs.push(spec.clone());
             }
+            Self::SetDefaultSpec { spec_id: id @ 0.. } => table.default_spec_id = *id,
             Self::SetDefaultSpec { .. } => {
                 table.default_spec_id = table.partition_specs.last().map_or(0, |spec| spec.spec_id);
             }

@@ -48,6 +48,50 @@ pub fn fit(
     })
 }
 
+/// Returns the columns, and the fields of structs, that have another type in the table than their namesakes in `wanted`.
+#[must_use]
+pub fn retyped<'a>(wanted: &[Field], table: &'a [Field]) -> Vec<&'a Field> {
+    /// Returns false if the types differ. A difference in a field of a struct only adds that field to `found`.
+    fn compare<'a>(wanted: &Type, stored: &'a Type, found: &mut Vec<&'a Field>) -> bool {
+        match (wanted, stored) {
+            (Type::Struct(wanted), Type::Struct(stored)) => {
+                found.extend(retyped(wanted, stored));
+                true
+            }
+            (Type::List(_), Type::List(_)) | (Type::Map(_), Type::Map(_)) => {
+                let mut pairs = wanted.children().iter().zip(stored.children());
+                pairs.all(|(one, other)| compare(&one.field_type, &other.field_type, found))
+            }
+            _ => wanted == stored,
+        }
+    }
+
+    let mut found = Vec::new();
+    for field in wanted {
+        if let Some(stored) = position_by_name(table, &field.name).and_then(|at| table.get(at))
+            && !compare(&field.field_type, &stored.field_type, &mut found)
+        {
+            found.push(stored);
+        }
+    }
+    found
+}
+
+/// Removes the columns, and the fields of structs, that have these ids.
+pub fn remove(fields: &mut Vec<Field>, ids: &[i32]) {
+    fn remove_inside(field: &mut Field, ids: &[i32]) {
+        match &mut field.field_type {
+            Type::Struct(inner) => remove(inner, ids),
+            other => (other.children_mut().iter_mut()).for_each(|child| remove_inside(child, ids)),
+        }
+    }
+
+    fields.retain(|field| !ids.contains(&field.id));
+    for field in fields {
+        remove_inside(field, ids);
+    }
+}
+
 fn position_by_name(fields: &[Field], name: &str) -> Option<usize> {
     fields
         .iter()

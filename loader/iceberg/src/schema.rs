@@ -144,6 +144,18 @@ impl Schema {
         find(&self.fields, path)
     }
 
+    /// Returns the path under which [`Self::field_at`] finds a field.
+    pub(crate) fn path_of(&self, id: i32) -> Option<String> {
+        fn find(fields: &[Field], id: i32) -> Option<String> {
+            fields.iter().find_map(|field| match &field.field_type {
+                _ if field.id == id => Some(field.name.clone()),
+                Type::Struct(inner) => Some(format!("{}.{}", field.name, find(inner, id)?)),
+                _ => None,
+            })
+        }
+        find(&self.fields, id)
+    }
+
     /// Finds a field at any depth.
     #[must_use]
     pub fn field(&self, id: i32) -> Option<&Field> {
