@@ -18,6 +18,7 @@ use self::json::{JsonPrinter, SavedReport};
 use self::metrics::Metrics;
 pub(super) use self::text::{print_findings, print_summary, print_topic};
 use super::Brokers;
+use super::dataset::TopicFlag;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::{atomic_write, config, shutdown};
 
@@ -65,6 +66,8 @@ pub(super) struct AuditTarget {
     #[arg(value_name = "JOB|TOPIC")]
     name: String,
     #[command(flatten)]
+    topics: TopicFlag,
+    #[command(flatten)]
     brokers: Brokers,
     /// Length of a window, instead of `audit.window` [default: 10m].
     #[arg(long, value_name = "PERIOD")]
@@ -82,6 +85,10 @@ pub(super) struct AuditTarget {
 
 impl AuditTarget {
     pub(super) fn open(&self) -> Result<Scope, Failure> {
+        Ok(self.whole_scope()?.reporting_on(&self.topics.topic))
+    }
+
+    fn whole_scope(&self) -> Result<Scope, Failure> {
         if !self.is_job() {
             let config = self.overriding(AuditConfig::default());
             return Ok(Scope::for_topic(

@@ -11,6 +11,7 @@ use loader_pipeline::run::load::{Load, open_place, store_patience};
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::at_source;
 
+use super::dataset::TopicFlag;
 use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
@@ -24,6 +25,8 @@ use crate::{config, shutdown};
 pub(super) struct Bench {
     /// Job file.
     job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// Maximum number of offsets to read from each partition.
     #[arg(long, default_value_t = 200_000)]
     records: u64,
@@ -48,7 +51,8 @@ impl Bench {
         job.iceberg = job.table().map(|_| IcebergConfig::default());
         let stop = shutdown::on_signal()?;
         let session = Session::new(&job, store_patience(&job.engine, &stop));
-        let targets = at_source(&session).await?;
+        let mut targets = at_source(&session).await?;
+        loader_job::selection::select_topics(&job, &mut targets.found, &self.topics.topic)?;
         if let Some(pattern) = targets.unmatched.first() {
             return Err(loader_job::unmatched(pattern));
         }

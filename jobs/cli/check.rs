@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_job::{CheckOptions, Finding, Job};
+use loader_job::{CheckOptions, Finding};
 use loader_pipeline::quantity::Period;
 
+use super::dataset::TopicFlag;
 use super::load::EngineChoice;
 use super::out;
 use crate::failure::{Outcome, remedy_lines};
@@ -18,6 +19,8 @@ use crate::failure::{Outcome, remedy_lines};
 pub(super) struct Check {
     /// Job file.
     job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// The interval between loads, which the topics' retention must outlast.
     #[arg(long, value_name = "PERIOD", default_value = "1h")]
     every: Period,
@@ -31,7 +34,7 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) async fn run(self) -> Outcome {
-        let (job, mut options) = (Job::open(&self.job)?, CheckOptions::default());
+        let (job, mut options) = (self.topics.open(&self.job)?, CheckOptions::default());
         options.every = Some(self.every);
         options.on_yarn = self.on.map(|on| on == EngineChoice::Yarn);
         let print = |found: Finding| {

@@ -6,7 +6,7 @@ use clap::Args;
 use loader_dataset::layout::RunNumber;
 use loader_pipeline::maintenance::convert::ConversionReport;
 
-use super::job_bar::JobBar;
+use super::dataset::TopicFlag;
 use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
@@ -24,9 +24,8 @@ pub(super) struct Convert {
     /// Give the rows the job's columns, also from the rest column, and decode raw and rejected records.
     #[arg(long)]
     reshape: bool,
-    /// Reshape only the dataset of this topic.
-    #[arg(long, requires = "reshape")]
-    topic: Option<String>,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// Print the result as JSON, and no progress.
     #[arg(long)]
     json: bool,
@@ -34,9 +33,9 @@ pub(super) struct Convert {
 
 impl Convert {
     pub(super) async fn run(self) -> Outcome {
-        let (job, _) = JobBar::open(&self.job, self.json)?;
+        let job = self.topics.open_with_bar(&self.job, self.json)?;
         let copies = if self.reshape {
-            job.reshape(&self.from, self.topic.as_deref())
+            job.reshape(&self.from, None)
         } else {
             job.convert(&self.from)
         };

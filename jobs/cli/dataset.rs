@@ -1,14 +1,38 @@
-//! Selects the datasets of a command, by job file or by location.
+//! Selects the datasets of a command: by job file or by location, and by topic.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use loader_job::Job;
 use loader_pipeline::job::placeholders::placeholder;
 use loader_pipeline::job::{JobConfig, OutputConfig, SourceConfig};
 
+use super::job_bar::JobBar;
 use crate::config::read_job_file;
 use crate::failure::Failure;
+
+/// The option that selects some of a job's datasets.
+#[derive(Debug, Args)]
+pub(super) struct TopicFlag {
+    /// Only the dataset of this topic, or those that a pattern matches. May be repeated.
+    #[arg(long)]
+    pub(super) topic: Vec<String>,
+}
+
+impl TopicFlag {
+    pub(super) fn open(&self, file: &Path) -> Result<Job, Failure> {
+        let mut job = Job::open(file)?;
+        job.topics.clone_from(&self.topic);
+        Ok(job)
+    }
+
+    /// Like [`Self::open`], with a bar that shows the job's progress unless its output is JSON.
+    pub(super) fn open_with_bar(&self, file: &Path, json: bool) -> Result<Job, Failure> {
+        let (mut job, _) = JobBar::open(file, json)?;
+        job.topics.clone_from(&self.topic);
+        Ok(job)
+    }
+}
 
 /// The arguments that select datasets.
 #[derive(Debug, Args)]
@@ -17,15 +41,17 @@ pub(super) struct DatasetArgs {
     #[arg(required_unless_present = "dataset")]
     job: Option<PathBuf>,
     /// Location of a dataset, instead of a job file.
-    #[arg(long, conflicts_with = "job")]
+    #[arg(long, conflicts_with_all = ["job", "topic"])]
     dataset: Option<String>,
+    #[command(flatten)]
+    topics: TopicFlag,
 }
 
 impl DatasetArgs {
     /// For a location, returns a job that has nothing but that dataset.
     pub(super) fn open(&self) -> Result<Job, Failure> {
         if let Some(file) = &self.job {
-            return Job::open(file);
+            return self.topics.open(file);
         }
         let source = SourceConfig::new(Vec::new(), vec!["*".to_owned()]);
         let output = OutputConfig::new(self.dataset.clone().unwrap_or_default());

@@ -5,10 +5,11 @@ mod values;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::maintenance::erase::{Erasure, ErasureReport, RetainedFiles};
 
 use super::change::ExecuteFlag;
-use super::job_bar::JobBar;
+use super::dataset::TopicFlag;
 use super::out;
 use crate::failure::Outcome;
 use crate::text::{counted, shell_quoted, time};
@@ -16,11 +17,15 @@ use crate::text::{counted, shell_quoted, time};
 /// Remove the rows of some users, or of any other values of a field, from a job's datasets.
 ///
 /// It searches columns, nested fields, the rest column and rejected records. The values are never stored or printed.
+///
+/// If a field such as `id` matches in several tables of a database, choose among them with --topic, or take all with --topic '*'.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("wanted").required(true).multiple(true).args(["value", "values"]))]
 pub(super) struct Erase {
     /// Job file.
     job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// A column, or the path of a field such as user.id; _key is the record's key. May be repeated.
     #[arg(long, required = true, value_name = "NAME")]
     field: Vec<String>,
@@ -50,13 +55,14 @@ pub(super) struct Erase {
 impl Erase {
     pub(super) async fn run(self) -> Outcome {
         let values = values::read(&self.value, self.values.as_deref()).await?;
-        let (job, _) = JobBar::open(&self.job, self.json)?;
+        let job = self.topics.open_with_bar(&self.job, self.json)?;
         let mut erasure = Erasure::new(&self.field, &values);
         (erasure.dry_run, erasure.erases_unjudged) = (!self.confirmation.execute, self.unjudged);
         erasure.earlier_secrets.clone_from(&self.earlier_secret);
         erasure.after_rollback = self.after_rollback;
         let form = (self.json, Some(erasure.dry_run));
-        let text = |location: &str, report: &_| self.print(location, report, values.len());
+        let text =
+            |location: &str, report: &_| self.print(&job.config, location, report, values.len());
         let exit = out::reports(job.erase(erasure), form, text).await?;
         if !self.json {
             out::line(match self.confirmation.execute {
@@ -69,7 +75,13 @@ impl Erase {
         Ok(exit)
     }
 
-    fn print(&self, dataset: &str, report: &ErasureReport, values: usize) -> std::io::Result<()> {
+    fn print(
+        &self,
+        job: &JobConfig,
+        dataset: &str,
+        report: &ErasureReport,
+        values: usize,
+    ) -> std::io::Result<()> {
         let execute = self.confirmation.execute;
         out::line(&format!(
             "{dataset}: {} {} and {} in {}",
@@ -117,7 +129,14 @@ impl Erase {
                 "  not searched: older snapshots, which keep erased rows until they expire",
             );
         }
-        let job = shell_quoted(&self.job.to_string_lossy());
+
+        // Without the topic, the advice would also expire the snapshots of the job's other tables.
+        let topic = job.topic_in(dataset).map(|name| format!(" --topic {name}"));
+        let job = format!(
+            "{}{}",
+            shell_quoted(&self.job.to_string_lossy()),
+            topic.unwrap_or_default()
+        );
         out::line(&match until_ms {
             Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),
             None => "  older snapshots keep the bytes for as long as the table has 'gc.enabled' = 'false'".to_owned(),

@@ -28,9 +28,6 @@ pub(super) struct Files {
     /// List only the files of this day in the grouping's zone, such as 2026-11-30 or `yesterday`. Exits with 66 if one was pruned.
     #[arg(long, conflicts_with_all = ["since_run", "rejected"])]
     day: Option<String>,
-    /// Topic of the dataset, if the job has one dataset per topic.
-    #[arg(long, conflicts_with = "dataset")]
-    topic: Option<String>,
     /// List the files of rejected records instead, except those that a retry has superseded.
     #[arg(long)]
     rejected: bool,
@@ -50,10 +47,10 @@ struct FileRow<'a> {
 
 impl Files {
     pub(super) async fn run(self) -> Outcome {
-        let (job, topic) = (self.datasets.open()?, self.topic.as_deref());
+        let job = self.datasets.open()?;
         let datasets = match self.since_run {
-            Some(_) => vec![job.only_dataset(topic).await?],
-            None => job.datasets(topic).await?,
+            Some(_) => vec![job.only_dataset(None).await?],
+            None => job.datasets(None).await?,
         };
         let mut worst = Worst::default();
         for (target, dataset) in datasets {

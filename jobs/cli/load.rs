@@ -26,7 +26,7 @@ pub(super) struct LoadCommand {
     /// Job file.
     #[arg(required = true)]
     job: Option<PathBuf>,
-    /// Load only the dataset of this topic, if the job has one dataset per topic.
+    /// Load only the dataset of this topic, or those that a pattern matches.
     #[arg(long)]
     topic: Option<String>,
     /// Create the dataset if it does not exist yet.

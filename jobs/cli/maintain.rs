@@ -7,7 +7,7 @@ use loader_pipeline::maintenance::maintain::{Maintenance, MaintenanceReport};
 use loader_pipeline::quantity::Period;
 
 use super::change::DryRunFlag;
-use super::job_bar::JobBar;
+use super::dataset::TopicFlag;
 use super::out;
 use crate::failure::Outcome;
 use crate::text::counted;
@@ -36,9 +36,8 @@ pub(super) struct Maintain {
     /// Accept that table as it is, so that its present findings are no longer reported.
     #[arg(long)]
     accept_current: bool,
-    /// Maintain only this topic's dataset, if the job has one dataset per topic.
-    #[arg(long)]
-    topic: Option<String>,
+    #[command(flatten)]
+    topics: TopicFlag,
     #[command(flatten)]
     change: DryRunFlag,
     /// Print the result as JSON, and no progress.
@@ -48,7 +47,7 @@ pub(super) struct Maintain {
 
 impl Maintain {
     pub(super) async fn run(self) -> Outcome {
-        let (job, _) = JobBar::open(&self.job, self.json)?;
+        let job = self.topics.open_with_bar(&self.job, self.json)?;
         let (mut maintenance, dry_run) = (Maintenance::default(), self.change.dry_run);
         (maintenance.dry_run, maintenance.snapshot_age) = (dry_run, self.snapshot_age);
         maintenance.upgrades_files = self.upgrade_files;
@@ -74,6 +73,9 @@ impl Maintain {
                     let files = counted(report.young_files, "file");
                     done += &format!("; skipped {files} younger than `iceberg.min_age`");
                 }
+                if let Some(reason) = &report.unexpired_because {
+                    done += &format!("; `iceberg.keep` does not apply, because {reason}");
+                }
                 let name = report.table.as_deref().unwrap_or(location);
                 out::line(&format!("{name}: {done}"))
             };
@@ -83,12 +85,7 @@ impl Maintain {
                 .iter()
                 .try_for_each(|current| print(current, true))
         };
-        out::reports(
-            job.maintain_topic(maintenance, self.topic.as_deref()),
-            (self.json, Some(dry_run)),
-            text,
-        )
-        .await
+        out::reports(job.maintain(maintenance), (self.json, Some(dry_run)), text).await
     }
 }
 

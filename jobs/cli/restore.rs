@@ -14,6 +14,7 @@ use broker_client::protocol::record::Compression;
 use bytesize::ByteSize;
 use clap::Args;
 use jiff::Timestamp;
+use loader_dataset::topic_states::is_of_registry;
 use loader_job::failure::Outcome;
 use loader_job::text::counted;
 use loader_job::{Failure, Job, RunNumber, Worst};
@@ -101,11 +102,6 @@ struct Summary {
     worst: Worst,
     /// The clusters that the destination now continues.
     old_clusters: BTreeSet<String>,
-}
-
-/// Also takes the names that teams give to the topic of a second registry.
-fn is_of_registry(topic: &TopicName) -> bool {
-    topic.as_str().ends_with("schemas")
 }
 
 impl Restore {

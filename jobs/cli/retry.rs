@@ -6,7 +6,7 @@ use clap::Args;
 use loader_job::{RetryOptions, RetryReport, UntriedRecords};
 
 use super::change::DryRunFlag;
-use super::job_bar::JobBar;
+use super::dataset::TopicFlag;
 use super::{columns, out};
 use crate::failure::Outcome;
 use crate::text::counted;
@@ -18,9 +18,8 @@ use crate::text::counted;
 pub(super) struct Retry {
     /// Job file.
     job: PathBuf,
-    /// Only the dataset of this topic.
-    #[arg(long)]
-    topic: Option<String>,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// Only close the alert on bad records. They stay for a later retry.
     #[arg(long)]
     acknowledge: bool,
@@ -33,10 +32,9 @@ pub(super) struct Retry {
 
 impl Retry {
     pub(super) async fn run(self) -> Outcome {
-        let ((job, _bar), mut options) =
-            (JobBar::open(&self.job, self.json)?, RetryOptions::default());
-        (options.topic, options.acknowledge, options.dry_run) =
-            (self.topic, self.acknowledge, self.change.dry_run);
+        let job = self.topics.open_with_bar(&self.job, self.json)?;
+        let mut options = RetryOptions::default();
+        (options.acknowledge, options.dry_run) = (self.acknowledge, self.change.dry_run);
         let text = if self.acknowledge {
             print_acknowledged
         } else {

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use loader_job::schema::{Dialect, describe};
-use loader_job::{Job, unmatched};
+use loader_job::selection::select_topics;
+use loader_job::unmatched;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source, in_store};
 
+use super::dataset::TopicFlag;
 use super::{columns, out, warn};
 use crate::failure::{Outcome, Worst};
 
@@ -16,6 +18,8 @@ use crate::failure::{Outcome, Worst};
 pub(super) struct Schema {
     /// Job file.
     job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// Print the statements that create a table in this engine, instead of the job file's `[schema]`.
     #[arg(long, value_name = "ENGINE")]
     ddl: Option<Engine>,
@@ -30,17 +34,21 @@ enum Engine {
 
 impl Schema {
     pub(super) async fn run(self) -> Outcome {
-        let session = Job::open(&self.job)?.session();
+        let job = self.topics.open(&self.job)?;
+        let session = job.session();
         let mut targets = in_store(&session).await?;
         let mut worst = Worst::default();
-        if targets.iter().all(|target| target.topics.is_empty()) {
+        let is_stored = job.select_stored(&mut targets, None).is_ok();
+        if !is_stored || targets.iter().all(|target| target.topics.is_empty()) {
             let at_source = at_source(&session).await?;
             at_source
                 .unmatched
                 .iter()
                 .for_each(|pattern| worst.add(Err(unmatched(pattern))));
             targets = at_source.found;
+            select_topics(&job.config, &mut targets, &job.topics)?;
         }
+
         let are_several = targets.len() > 1;
         for target in targets {
             if are_several && self.ddl.is_none() {

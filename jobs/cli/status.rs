@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanBytes;
 use loader_dataset::layout::RunNumber;
-use loader_job::{CurrentStatus, Job};
+use loader_job::CurrentStatus;
 use loader_pipeline::error::Exit;
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::maintenance::status::{Status, TableStatus};
 
 use self::limits::Limits;
+use super::dataset::TopicFlag;
 use super::{columns, out};
 use crate::failure::Outcome;
 use crate::text::{counted, time};
@@ -28,6 +29,8 @@ const MANY_SNAPSHOTS: usize = 200;
 pub(super) struct StatusCommand {
     /// Job file.
     job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
     /// Print the result as JSON.
     #[arg(long, conflicts_with_all = ["max_lag", "max_age"])]
     json: bool,
@@ -37,12 +40,9 @@ pub(super) struct StatusCommand {
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = Job::open(&self.job);
+        let job = self.topics.open(&self.job);
         if self.limits.are_set() {
-            return self
-                .limits
-                .judge(job.map(|job| job.without_patience().session()))
-                .await;
+            return self.limits.judge(job).await;
         }
         let job = job?;
         out::reports(job.status(), (self.json, None), |location, status| {
@@ -52,13 +52,14 @@ impl StatusCommand {
     }
 }
 
-/// Describes the last load's failure, the alert on bad records, and what a backup lacks.
+/// Describes the last load's failure, an unfinished conversion, the alert on bad records, and what a backup lacks.
 fn open_problems(status: &Status) -> impl Iterator<Item = String> {
     let omissions = status.backup_omissions.iter();
     status
         .failure
         .iter()
         .map(ToString::to_string)
+        .chain(status.unfinished_conversion.clone())
         .chain(status.alert.map(|alert| alert.to_string()))
         .chain(omissions.map(|omission| format!("the backup is incomplete: {omission}")))
 }

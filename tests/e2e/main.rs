@@ -16,6 +16,7 @@
 //! | `load` | loads: their input, their output and their cost |
 //! | `maintenance` | the commands that check, repair and shorten a dataset, and the formats that they must open |
 //! | `manual` | the README, the guides and the packages work as they are written |
+//! | `matrix` | every dataset command on every kind of job: its effect or its refusal, and that nothing else changes |
 //! | `mirror` | copies between clusters |
 //! | `scheduled` | loads that run for days and years without a person |
 //! | `source` | start offsets, and sources that are old or have changed |
@@ -49,6 +50,7 @@ mod kubernetes;
 mod load;
 mod maintenance;
 mod manual;
+mod matrix;
 mod mirror;
 mod rng;
 mod scheduled;

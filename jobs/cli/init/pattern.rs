@@ -1,8 +1,11 @@
 //! Drafts one job for all topics that match a pattern, such as a database's topics.
 
+use std::collections::BTreeMap;
+
 use broker_client::ClientConfig;
 use broker_client::protocol::ids::TopicName;
 use loader_pipeline::job::JobConfig;
+use loader_pipeline::quantity::Period;
 use loader_pipeline::run::targets::at_source;
 use loader_pipeline::source::infer;
 
@@ -13,6 +16,8 @@ use crate::cli::columns::quoted;
 use crate::cli::warn;
 use crate::failure::Failure;
 use crate::text::counted;
+
+const TOPICS_PER_LINE: usize = 6;
 
 impl Init {
     pub(super) async fn draft_for_pattern(
@@ -46,7 +51,7 @@ impl Init {
         }
 
         let is_database = self.adopt_database(&mut job, &mut found);
-        let mut overrides = String::new();
+        let mut special = Vec::new();
         let mut preview = Vec::new();
         for (topic, own) in &found {
             for warning in &own.policies.warnings {
@@ -58,10 +63,11 @@ impl Init {
                 ));
             }
             if !is_database || format_keys(&own.job.records) != format_keys(&job.records) {
-                overrides += &override_text(topic, own);
+                special.push((*topic, own));
             }
             preview.extend(own.preview.last().map(|line| format!("{topic}: {line}")));
         }
+        let overrides = overrides_text(special);
         let excluded = topics
             .iter()
             .filter(|topic| job.source.exclude.iter().any(|name| name == topic.as_str()))
@@ -77,7 +83,7 @@ impl Init {
             &self.brokers,
             config,
             &job,
-            "# Loads infer the columns of each topic, also of a new one. `[overrides]` has the settings of single topics.",
+            "# Loads infer the columns of each topic, also of a new one. `[overrides]` has the settings of the present topics.",
             &policies,
         );
         Ok(Draft {
@@ -126,8 +132,60 @@ impl Init {
     }
 }
 
-/// Returns the tables of `[overrides]` for one topic.
-fn override_text(topic: &TopicName, own: &TopicSettings) -> String {
+/// Returns all of `[overrides]`. The topics of one shape share an entry. A pattern would also take in new topics, which may
+/// lack its event time.
+fn overrides_text(topics: Vec<(&TopicName, &TopicSettings)>) -> String {
+    let mut by_shape = BTreeMap::<_, Vec<_>>::new();
+    for (topic, own) in topics {
+        by_shape.entry(shape(own)).or_default().push((topic, own));
+    }
+    let mut groups = Vec::from_iter(by_shape.into_values());
+    groups.sort_by_key(|group| group.first().map(|(topic, _)| *topic));
+
+    let mut text = String::new();
+    for group in groups {
+        // The topic with the oldest records has a time window that suits the others too.
+        let oldest = group
+            .iter()
+            .max_by_key(|(_, own)| own.policies.grouping.max_past);
+        let Some(((first, _), (_, model))) = group.first().zip(oldest) else {
+            continue;
+        };
+        if group.len() == 1 {
+            text += &override_text(first.as_str(), model);
+            continue;
+        }
+
+        let name = format!("like {first}");
+        let names = Vec::from_iter(group.iter().map(|(topic, _)| quoted(topic.as_str())));
+        let lines = names
+            .chunks(TOPICS_PER_LINE)
+            .map(|line| format!("    {},\n", line.join(", ")));
+        text += &format!(
+            "\n\n[overrides.{}]\ntopics = [\n{}]",
+            quoted(&name),
+            String::from_iter(lines)
+        );
+        text += &override_text(&name, model);
+    }
+    text
+}
+
+/// Returns the settings in which topics must agree to share an entry.
+fn shape(own: &TopicSettings) -> (String, &str, &str, usize, Period, bool) {
+    let policies = &own.policies;
+    (
+        format_keys(&own.job.records),
+        &policies.time_column,
+        &policies.records,
+        policies.grouping.keys.len(),
+        policies.grouping.max_future,
+        own.lacks_keys,
+    )
+}
+
+/// Returns the tables of `[overrides]` for one entry.
+fn override_text(name: &str, own: &TopicSettings) -> String {
     let Policies {
         time_column,
         window,
@@ -136,7 +194,7 @@ fn override_text(topic: &TopicName, own: &TopicSettings) -> String {
         limits,
         ..
     } = &own.policies;
-    let table = format!("[overrides.{}.", quoted(topic.as_str()));
+    let table = format!("[overrides.{}.", quoted(name));
     let format = format_keys(&own.job.records);
     let limits = limits.replacen('[', &table, 1);
     let current = if own.lacks_keys && !own.follows_schema() {

@@ -1,7 +1,8 @@
 //! `logferry status` as a plugin of Nagios and its relatives: a verdict in the first line and in the exit code.
 
 use clap::Args;
-use loader_job::unmatched;
+use loader_job::selection::select_topics;
+use loader_job::{Job, unmatched};
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::maintenance::status::{Status, first_lag};
@@ -9,6 +10,7 @@ use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
+use loader_pipeline::run::table_names::clashing_tables;
 use loader_pipeline::run::targets::{Target, at_source, has_begun};
 
 use super::CRITICAL;
@@ -33,9 +35,9 @@ impl Limits {
     }
 
     /// Judges the datasets that the next load would fill, and prints the verdict.
-    pub(super) async fn judge(&self, session: Result<Session, Failure>) -> Outcome {
+    pub(super) async fn judge(&self, job: Result<Job, Failure>) -> Outcome {
         let mut verdict = LimitsVerdict::new(self, now_ms());
-        if let Err(failure) = async { verdict.add_job(&session?).await }.await {
+        if let Err(failure) = async { verdict.add_job(&job?).await }.await {
             verdict.problems.push(failure.line());
         }
         verdict.print()
@@ -81,20 +83,22 @@ impl<'a> LimitsVerdict<'a> {
         }
     }
 
-    async fn add_job(&mut self, session: &Session) -> Result<(), Failure> {
-        let targets = at_source(session).await?;
-        self.problems.extend(
-            targets
-                .unmatched
-                .iter()
-                .map(|pattern| unmatched(pattern).line()),
-        );
+    async fn add_job(&mut self, job: &Job) -> Result<(), Failure> {
+        let session = &job.without_patience().session();
+        let mut targets = at_source(session).await?;
+        let mut clashes = clashing_tables(session, &targets.found).await;
+        select_topics(&job.config, &mut targets.found, &job.topics)?;
+        for pattern in targets.unmatched.iter().filter(|_| job.topics.is_empty()) {
+            self.problems.push(unmatched(pattern).line());
+        }
+
         for target in targets.found {
             self.datasets += 1;
-            let problems = self
-                .problems_of(session, &target)
-                .await
-                .unwrap_or_else(|error| vec![chain(&error)]);
+            let problems = match clashes.remove(&target.location) {
+                Some(clash) => Err(clash.into()),
+                None => self.problems_of(session, &target).await,
+            };
+            let problems = problems.unwrap_or_else(|error| vec![chain(&error)]);
             self.problems.extend(
                 problems
                     .iter()

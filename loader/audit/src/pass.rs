@@ -5,9 +5,11 @@ use std::io;
 use std::sync::Arc;
 
 use broker_client::protocol::ids::TopicName;
+use broker_client::selection::fits;
 use broker_client::{Clock as _, SystemClock};
 use futures::future::{BoxFuture, join_all};
 use futures::{Stream, StreamExt as _, stream};
+use loader_job::selection::unknown_topic;
 use loader_pipeline::run::session::Session;
 use loader_store::Patience;
 use tokio::sync::OnceCell;
@@ -62,9 +64,21 @@ pub fn audit<'a>(
             state: Arc::clone(&state),
             shared: OnceCell::new(),
         });
-        let mut audits = concurrently(&context, deliveries(&context, &mut inbox));
+        let work = deliveries(&context, &mut inbox);
+        if summary.errors.is_empty() {
+            require_reported_topics(scope, &work)?;
+        }
+
+        let mut audits = concurrently(&context, work);
+        let mut unreported = Summary::new(&scope.name, &question, &settings);
         while let Some(audited) = audits.next().await {
-            if let Some(report) = record_outcome(audited?, &context, &mut inbox, &mut summary)? {
+            let audited = audited?;
+            let is_match = |pattern: &String| fits(pattern, audited.0.as_str());
+            if !scope.reported.is_empty() && !scope.reported.iter().any(is_match) {
+                record_outcome(audited, &context, &mut inbox, &mut unreported)?;
+            } else if let Some(report) =
+                record_outcome(audited, &context, &mut inbox, &mut summary)?
+            {
                 summary.add(&report);
                 each(report).map_err(Error::Report)?;
             }
@@ -128,6 +142,20 @@ fn deliveries(context: &AuditContext, inbox: &mut NewCounts<'_>) -> Vec<(CountBa
         .into_iter()
         .map(|topic| (inbox.take(&topic), topic))
         .collect()
+}
+
+/// Fails if a report is wanted on a topic that the audit does not cover.
+fn require_reported_topics(scope: &Scope, work: &[(CountBatch, TopicName)]) -> Result<(), Error> {
+    let names = || work.iter().map(|(_, topic)| topic.as_str());
+    let mut patterns = scope.reported.iter();
+    let Some(pattern) = patterns.find(|pattern| !names().any(|name| fits(pattern, name))) else {
+        return Ok(());
+    };
+    let failure = unknown_topic(pattern, names().collect());
+    Err(Error::usage(
+        failure.line(),
+        failure.remedy().unwrap_or_default(),
+    ))
 }
 
 /// Audits the topics on all threads, and yields the results in order.

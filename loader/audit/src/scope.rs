@@ -27,6 +27,8 @@ pub struct Scope {
     pub(crate) selection: Selection,
     /// The topics that must exist.
     pub(crate) named: Vec<TopicName>,
+    /// The names and patterns of the topics that are reported; empty for all.
+    pub(crate) reported: Vec<String>,
     pub(crate) counts_topic: TopicName,
     pub(crate) job: Option<JobConfig>,
     /// A hash of the selected topics and clusters. After a change, the counts are read again.
@@ -72,6 +74,16 @@ impl Scope {
         config: AuditConfig,
     ) -> Result<Self, Error> {
         Self::new(topic.to_owned(), (&[topic.to_owned()], &[]), source, config)
+    }
+
+    /// Limits the reports and the verdict to the topics with these names or patterns. The other topics' counts are still
+    /// entered, because all audits of a job share one state.
+    #[must_use]
+    pub fn reporting_on(self, topics: &[String]) -> Self {
+        Self {
+            reported: topics.to_vec(),
+            ..self
+        }
     }
 
     /// Returns the job's name, or the topic or pattern.
@@ -162,6 +174,7 @@ impl Scope {
             clusters,
             selection,
             named,
+            reported: Vec::new(),
             job: None,
             directory_asked_ms: None,
             fingerprint: checksum(&choice),

@@ -63,13 +63,25 @@ impl StateFile<'_> {
 #[derive(Debug)]
 pub(crate) struct StateDirectory {
     directory: PathBuf,
+    /// The directory, or the highest one above it that this pass has created.
+    top: PathBuf,
     _lock: File,
+}
+
+/// A pass by root leaves a state that the usual user can go on with.
+impl Drop for StateDirectory {
+    fn drop(&mut self) {
+        loader_store::owners::hand_over_tree(&self.top);
+    }
 }
 
 impl StateDirectory {
     /// Creates the directory if necessary, and waits for any other pass in it.
     pub(crate) async fn open(directory: PathBuf, settings_hash: u32) -> Result<Self, Error> {
         let directory = directory.join(format!("{settings_hash:08x}"));
+        let missing = directory.ancestors().take_while(|path| !path.exists());
+        let top = missing.filter(|path| path.parent().is_some()).last();
+        let top = top.unwrap_or(&directory).to_owned();
         for part in ["topics", "hours", "runs", "new/topics", "new/hours"] {
             fs::create_dir_all(directory.join(part)).map_err(at(&directory))?;
         }
@@ -91,6 +103,7 @@ impl StateDirectory {
             .map_err(at(&path))?;
         Ok(Self {
             directory,
+            top,
             _lock: lock,
         })
     }

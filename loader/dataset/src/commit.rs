@@ -14,7 +14,7 @@
 //!   shared steps;
 //! - [`packs`]: the manifests of a table's old runs; [`packer`] writes them;
 //! - [`markers`], `flags`: advisory files for schedulers and `status`;
-//! - [`dataset`]: creates a dataset.
+//! - [`dataset`]: creates a dataset; [`admission`]: refuses the users and the mounts that would harm it.
 //!
 //! This module implements docs/internals/commit-protocol.md. It must never overwrite, create missing parents inside
 //! staging, open a file inside `out-N`, or assume the outcome of a call whose response was lost.
@@ -24,6 +24,7 @@
     reason = "internal to logferry; any call to the store can fail"
 )]
 
+pub mod admission;
 pub mod compose;
 pub mod dataset;
 pub mod flags;

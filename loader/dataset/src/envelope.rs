@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use loader_rows::columns::{ColumnType, TableSchema};
 use loader_rows::partitioner::{EventTimeSource, Grouping, TimeUnit};
+use loader_store::ops::PendingFile;
 use loader_store::{Store, StorePath, ops};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -316,6 +317,23 @@ fn body_as_written<D: Document>(bytes: &[u8]) -> Option<&str> {
     let without_body = format!("{fields}\"body\":0}}");
     let envelope: EnvelopeIn<'_> = serde_json::from_str(&without_body).ok()?;
     envelope.check::<D>(rest.strip_suffix("}\n")?).ok()
+}
+
+/// Replaces a document in `.logferry` atomically.
+pub(crate) async fn replace<T: Document>(
+    location: &crate::DatasetLocation,
+    path: &StorePath,
+    document: &T,
+) -> Result<(), Error> {
+    let (hidden, suffix) = (location.layout.hidden(), format!("-{}", T::FORMAT));
+    let bytes = encode(document)?;
+    let pending = PendingFile::write(&*location.store, &hidden, &suffix, &bytes).await?;
+    let replaced = pending.put_atomic(path).await;
+    if replaced.is_err() {
+        // The first error is the one to report.
+        drop(pending.discard().await);
+    }
+    Ok(replaced?)
 }
 
 #[cfg(test)]

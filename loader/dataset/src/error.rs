@@ -18,6 +18,24 @@ pub enum Error {
         /// A description of the store.
         store: String,
     },
+    /// The dataset lies below a router's mount with several destinations.
+    #[error(
+        "{location} lies below a router's mount with several destinations, in which a rename is not atomic"
+    )]
+    SpreadMount {
+        /// The dataset.
+        location: String,
+    },
+    /// The dataset's owner could not remove what this user writes.
+    #[error("{location} belongs to {owner}, who could not remove what {user} writes there")]
+    OtherUser {
+        /// The dataset.
+        location: String,
+        /// The user who runs the command.
+        user: String,
+        /// The dataset's owner.
+        owner: String,
+    },
     /// There is no dataset at the path.
     #[error("there is no dataset at {location}")]
     NoDataset {

@@ -161,6 +161,12 @@ impl Layout {
         self.hidden().join("backup.json")
     }
 
+    /// `<dataset>/.logferry/conversion.json`: the dataset from which this one is converted
+    #[must_use]
+    pub fn conversion(&self) -> StorePath {
+        self.hidden().join("conversion.json")
+    }
+
     /// `<dataset>/.logferry/last`
     #[must_use]
     pub fn last(&self) -> StorePath {

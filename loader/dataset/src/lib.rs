@@ -8,7 +8,7 @@
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
 //! - [`history`] lists the published runs, and [`removals`] the rows that were taken out of them;
 //! - [`data_file`] reads and rewrites the files of rows;
-//! - [`topic_states`] holds the settings and the groups that a backup records.
+//! - [`topic_states`] holds the settings and the groups that a backup records, and [`conversion`] the origin of a copy.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
 //!
@@ -24,6 +24,8 @@
 pub mod cached_file;
 #[cfg_attr(doc, doc(hidden))]
 pub mod commit;
+#[cfg_attr(doc, doc(hidden))]
+pub mod conversion;
 #[cfg_attr(doc, doc(hidden))]
 pub mod data_file;
 #[cfg_attr(doc, doc(hidden))]

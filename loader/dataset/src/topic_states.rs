@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use broker_protocol::ids::{TopicId, TopicName};
 use broker_protocol::record::Compression;
-use loader_store::ops::PendingFile;
 use serde::{Deserialize, Serialize};
 
 use crate::envelope::{self, Document};
@@ -51,6 +50,26 @@ pub struct TopicState {
     pub missing_since_ms: BTreeMap<String, i64>,
 }
 
+impl TopicState {
+    fn reason_to_keep_all(&self) -> Option<String> {
+        let name = &self.name;
+        let settings = self.settings.as_ref();
+        match settings.map(|settings| settings.get("cleanup.policy")) {
+            _ if is_of_registry(name) => Some(format!("{name} holds schemas, which never expire")),
+            None => Some(format!("it is unknown whether {name} is compacted")),
+            Some(policy) => policy
+                .filter(|policy| policy.contains("compact"))
+                .map(|_| format!("{name} is compacted, so an old record may be its key's last")),
+        }
+    }
+}
+
+/// Returns true for the topic of a schema registry. It also takes the names that teams give to that of a second one.
+#[must_use]
+pub fn is_of_registry(topic: &TopicName) -> bool {
+    topic.as_str().ends_with("schemas")
+}
+
 /// A group's commits in one topic, by partition.
 pub type GroupOffsets = BTreeMap<i32, GroupOffset>;
 
@@ -79,21 +98,33 @@ impl TopicStates {
         envelope::read(&*location.store, &location.layout.topic_states()).await
     }
 
+    /// Explains why a backup must keep even its oldest records, if it must. `is_backup` says that the job has `[backup]`;
+    /// without a job, only this document shows that.
+    ///
+    /// # Errors
+    /// Any store error.
+    pub async fn reason_to_keep_all(
+        location: &DatasetLocation,
+        is_backup: bool,
+    ) -> Result<Option<String>, Error> {
+        let unknown = "it is unknown whether the backup's topics are compacted";
+        match Self::read(location).await {
+            Ok(Some(states)) if !states.topics.is_empty() => Ok(states
+                .topics
+                .iter()
+                .find_map(TopicState::reason_to_keep_all)),
+            Ok(None) if !is_backup => Ok(None),
+            Ok(_) | Err(Error::Damaged { .. }) => Ok(Some(unknown.to_owned())),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Replaces the stored document atomically.
     ///
     /// # Errors
     /// Any store error.
     pub async fn write(&self, location: &DatasetLocation) -> Result<(), Error> {
-        let layout = &location.layout;
-        let bytes = envelope::encode(self)?;
-        let pending =
-            PendingFile::write(&*location.store, &layout.hidden(), "-backup", &bytes).await?;
-        let replaced = pending.put_atomic(&layout.topic_states()).await;
-        if replaced.is_err() {
-            // The first error is the one to report.
-            drop(pending.discard().await);
-        }
-        Ok(replaced?)
+        envelope::replace(location, &location.layout.topic_states(), self).await
     }
 
     /// Returns the state of the topic with this name.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use broker_common::atomic_file;
+use loader_store::owners::hand_over;
 
 /// Writes a file under another name, then renames it.
 pub fn file(file: &Path, text: &str) -> io::Result<()> {
@@ -11,7 +12,12 @@ pub fn file(file: &Path, text: &str) -> io::Result<()> {
     if fs::metadata(file).is_ok_and(|found| !found.is_file()) {
         return fs::write(file, text);
     }
-    atomic_file::replace(file, &temp_path(file), |temp| fs::write(temp, text))
+    atomic_file::replace(file, &temp_path(file), |temp| {
+        fs::write(temp, text)?;
+        // In a directory such as /tmp, the usual writer could not replace a file of root's.
+        hand_over(temp, file);
+        Ok(())
+    })
 }
 
 /// Checks that [`file`] can create its temporary file.

@@ -13,6 +13,7 @@ use loader_pipeline::now_ms;
 use loader_pipeline::quantity::Period;
 use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
+use loader_pipeline::run::table_names::clashing_tables;
 use loader_pipeline::run::targets::{Target, at_source};
 use loader_pipeline::source::infer::dropped_field_warnings_of_plan;
 use loader_pipeline::tail::preview::Preview;
@@ -20,6 +21,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::operation::{Operation, Results};
+use crate::selection::select_topics;
 use crate::text::counted;
 use crate::{Job, load, unmatched};
 
@@ -104,7 +106,7 @@ impl Job {
             let has_store = store::connection(&session, &mut findings).await;
             let has_source = findings.add("brokers", source::brokers(&session).await);
             let has_schemas = findings.add("registry", source::registry(job).await);
-            let targets = targets(&session, &mut findings, has_source).await;
+            let targets = targets(self, &session, &mut findings, has_source).await;
             if has_store {
                 store::directories(&session, &targets, &mut findings).await;
             }
@@ -138,14 +140,29 @@ impl Job {
     }
 }
 
-async fn targets(session: &Session, findings: &mut Findings<'_>, has_source: bool) -> Vec<Target> {
+async fn targets(
+    job: &Job,
+    session: &Session,
+    findings: &mut Findings<'_>,
+    has_source: bool,
+) -> Vec<Target> {
     if !has_source && session.job().source.has_patterns() {
         return Vec::new();
     }
     match at_source(session).await {
-        Ok(targets) => {
-            for pattern in &targets.unmatched {
+        Ok(mut targets) => {
+            let mut clashes = clashing_tables(session, &targets.found).await;
+            if let Err(failure) = select_topics(&job.config, &mut targets.found, &job.topics) {
+                findings.add("topics", Err(failure));
+                return Vec::new();
+            }
+            for pattern in targets.unmatched.iter().filter(|_| job.topics.is_empty()) {
                 findings.add("topics", Err(unmatched(pattern)));
+            }
+            for target in &targets.found {
+                if let Some(clash) = clashes.remove(&target.location) {
+                    findings.add("iceberg", Err(Error::from(clash).into()));
+                }
             }
             targets.found
         }

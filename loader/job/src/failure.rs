@@ -2,12 +2,11 @@
 
 use std::io::Write as _;
 
-use loader_pipeline::error::Exit;
+use loader_pipeline::error::{Exit, NEXT_LINE};
 
 use crate::text::printable;
 
 /// The separator between the lines of a remedy. Any other line break in a message is somebody's text.
-const NEXT_LINE: &str = "\n     ";
 
 /// A command's failure.
 pub struct Failure {

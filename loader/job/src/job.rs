@@ -16,6 +16,7 @@ use loader_store::Patience;
 use crate::MaintenanceReport;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::operation::{Operation, Report, Results};
+use crate::selection::{ALL_TOPICS, select_topics, shared_dataset};
 
 /// Receives the progress of a job's operations.
 #[doc(hidden)]
@@ -40,12 +41,17 @@ pub struct Job {
     pub config: JobConfig,
     #[doc(hidden)]
     pub progress: Arc<dyn JobProgress>,
+    /// The names and patterns of the topics whose datasets its operations work on. Default: all.
+    pub topics: Vec<String>,
 }
 
 impl From<JobConfig> for Job {
     fn from(config: JobConfig) -> Self {
-        let progress = Arc::new(Quiet);
-        Self { config, progress }
+        Self {
+            config,
+            progress: Arc::new(Quiet),
+            topics: Vec::new(),
+        }
     }
 }
 
@@ -75,7 +81,32 @@ impl Job {
         job
     }
 
-    /// Opens the datasets, or the one of `topic`, without asking the source. Fails if there is none.
+    /// Returns `topic` if an operation's options name one, or else [`Self::topics`].
+    pub(crate) fn wanted_topics(&self, topic: Option<&str>) -> Vec<String> {
+        topic.map_or_else(|| self.topics.clone(), |topic| vec![topic.to_owned()])
+    }
+
+    /// Keeps the selected ones among datasets that were found in the store.
+    #[doc(hidden)]
+    pub fn select_stored(
+        &self,
+        targets: &mut Vec<Target>,
+        topic: Option<&str>,
+    ) -> Result<(), Failure> {
+        let (job, wanted) = (&self.config, self.wanted_topics(topic));
+
+        // The store does not know which topics the patterns have brought into a shared dataset.
+        let has_unknown_topics = placeholder(job).is_none() && job.source.has_patterns();
+        if has_unknown_topics && wanted.iter().any(|pattern| pattern != ALL_TOPICS) {
+            return Err(shared_dataset(&job.output.dataset));
+        }
+        select_topics(job, targets, &wanted).map_err(|failure| match job.source.has_patterns() {
+            true => failure.and_then_try("a new topic counts from its first load on"),
+            false => failure,
+        })
+    }
+
+    /// Opens the selected datasets, or those of `topic`, without asking the source. Fails if there is none.
     #[doc(hidden)]
     pub fn datasets<'a>(
         &'a self,
@@ -90,7 +121,7 @@ impl Job {
                 "check `output.dataset`; to create the datasets, run `logferry load JOB --create`",
             ));
             }
-            select_topic(&self.config, &mut targets, topic)?;
+            self.select_stored(&mut targets, topic)?;
             let mut datasets = Vec::new();
             for target in targets {
                 let dataset = self.dataset(&session, &target.location).await?;
@@ -175,21 +206,6 @@ impl Job {
 pub(crate) trait Step<T>: Future<Output = Result<(T, Outcome), Failure>> + Send {}
 
 impl<T, F: Future<Output = Result<(T, Outcome), Failure>> + Send> Step<T> for F {}
-
-/// Keeps only the dataset of `topic`, if one is named.
-pub(crate) fn select_topic(
-    job: &JobConfig,
-    targets: &mut Vec<Target>,
-    topic: Option<&str>,
-) -> Result<(), Failure> {
-    let Some(topic) = topic else { return Ok(()) };
-    targets.retain(|target| target.is_of_topic(job, topic));
-    match targets.is_empty() {
-        true => Err(Failure::usage("the job has no dataset of that topic alone")
-            .try_this("check --topic, `source.topics` and `source.exclude`; leave it out only if the topics share a dataset")),
-        false => Ok(()),
-    }
-}
 
 /// The failure of a pattern that selects no topic.
 #[doc(hidden)]

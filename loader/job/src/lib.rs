@@ -12,6 +12,7 @@ pub mod atomic_write;
 mod check;
 #[doc(hidden)]
 pub mod config;
+mod erase;
 pub mod failure;
 mod job;
 mod load;
@@ -19,6 +20,8 @@ mod maintenance;
 mod operation;
 #[doc(hidden)]
 pub mod schema;
+#[doc(hidden)]
+pub mod selection;
 #[doc(hidden)]
 pub mod text;
 #[doc(hidden)]

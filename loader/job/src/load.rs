@@ -19,6 +19,7 @@ use loader_pipeline::job::JobConfig;
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, store_patience};
 use loader_pipeline::run::session::Session;
+use loader_pipeline::run::table_names::clashing_tables;
 use loader_pipeline::run::targets::{self, Target};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -26,15 +27,15 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::report::{LoadOutcome, LoadReport, LoadSummary};
 use crate::failure::{Failure, Outcome, Worst};
-use crate::job::select_topic;
 use crate::operation::{Operation, Report, Results};
+use crate::selection::select_topics;
 use crate::{Job, Maintenance, unmatched};
 
 /// The options of `logferry load`.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct LoadOptions {
-    /// Loads only the dataset of this topic.
+    /// Loads only the datasets of this topic or pattern.
     pub topic: Option<String>,
     /// Creates the datasets that do not exist yet.
     pub create: bool,
@@ -65,22 +66,29 @@ impl LoadOptions {
     }
 
     /// Returns one load for each dataset. A pattern without a topic is a failure that holds up no other.
-    async fn loads(&self, session: &Session, worst: &mut Worst) -> Result<Vec<Load>, Failure> {
+    async fn loads(
+        &self,
+        job: &Job,
+        session: &Session,
+        worst: &mut Worst,
+    ) -> Result<Vec<Load>, Failure> {
         let search = async {
             let targets = targets::at_source(session).await?;
             let has_begun = !self.create && targets::has_begun(session).await?;
-            Ok((targets, has_begun))
+            let clashes = clashing_tables(session, &targets.found).await;
+            Ok((targets, has_begun, clashes))
         };
         let found = self.stop.run_until_cancelled(search).await;
-        let (mut targets, has_begun) = found.unwrap_or(Err(Error::Stopped))?;
-        select_topic(session.job(), &mut targets.found, self.topic.as_deref())?;
+        let (mut targets, has_begun, clashes) = found.unwrap_or(Err(Error::Stopped))?;
+        let wanted = job.wanted_topics(self.topic.as_deref());
+        select_topics(session.job(), &mut targets.found, &wanted)?;
 
         let is_loaded = |topic| targets.found.iter().any(|one| one.topics.contains(topic));
         if let Some(skip) = self.skips.iter().find(|skip| !is_loaded(&skip.topic)) {
             let problem = format!("cannot skip {skip}: the job does not load that topic");
             return Err(Failure::usage(problem).try_this("name one of `source.topics`"));
         }
-        for pattern in targets.unmatched.iter().filter(|_| self.topic.is_none()) {
+        for pattern in targets.unmatched.iter().filter(|_| wanted.is_empty()) {
             let mut failure = unmatched(pattern);
             if has_begun && session.job().backup.is_some() {
                 failure = failure.and_then_try(
@@ -97,6 +105,7 @@ impl LoadOptions {
             load.accept_cluster = self.accept_cluster;
             load.continue_at.clone_from(&self.continue_at);
             load.accept_table = self.accept_table;
+            load.clash = clashes.get(&target.location).cloned();
             load.stop = self.stop.clone();
             load.skips.clone_from(&self.skips);
             load.skips.retain(|skip| load.topics.contains(&skip.topic));
@@ -115,7 +124,7 @@ impl Job {
             let started = Instant::now();
 
             // A failure here does not return, because the metrics and the hook must report it.
-            let loads = options.loads(&session, &mut results.worst).await;
+            let loads = options.loads(self, &session, &mut results.worst).await;
             let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
             let summary = self
                 .load_all(&session, loads.unwrap_or_default(), &mut results)
@@ -128,7 +137,8 @@ impl Job {
 
             if let Some(config) = &job.metrics {
                 let took = started.elapsed();
-                let whole = options.topic.is_none().then(|| metrics::JobResult {
+                let is_whole = options.topic.is_none() && self.topics.is_empty();
+                let whole = is_whole.then(|| metrics::JobResult {
                     exit: worst.exit(),
                     took,
                     ended_ms: now_ms(),
@@ -151,7 +161,7 @@ impl Job {
     ) -> Operation<'_, Report<(Plan, String)>> {
         Operation::new(move |mut results| async move {
             let session = options.session(&self.config)?;
-            let loads = options.loads(&session, &mut results.worst).await?;
+            let loads = options.loads(self, &session, &mut results.worst).await?;
             for load in &loads {
                 if load.stop.is_cancelled() {
                     results.worst.add(Err(Error::Stopped.into()));

@@ -1,7 +1,8 @@
 //! The operations on a job's datasets between their loads.
 
+use std::time::Duration;
+
 use broker_client::selection::placeholder_value;
-use broker_common::sync::Mutex;
 use jiff::civil::Date;
 use loader_dataset::commit::prune::{Keep, PruneOptions, PruneReport};
 use loader_dataset::layout::RunNumber;
@@ -15,16 +16,16 @@ use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
 use loader_pipeline::maintenance::verify::{Problem, VerifyOptions, VerifyReport, verify_with};
 use loader_pipeline::now_ms;
-use loader_pipeline::run::targets::in_store;
+use loader_pipeline::run::conversion::require_finished;
 use loader_pipeline::run::targets::{Target, at_source};
 
 use crate::failure::{Failure, Outcome};
 use crate::load::metrics;
 use crate::operation::{Operation, Report};
+use crate::selection::ALL_TOPICS;
 use crate::text::counted;
 use crate::{
-    Erasure, ErasureReport, Job, Maintenance, MaintenanceReport, MissingRuns, RetryOptions,
-    RetryReport, RunLoss, Status,
+    Job, Maintenance, MaintenanceReport, MissingRuns, RetryOptions, RetryReport, RunLoss, Status,
 };
 
 /// The options of `logferry rewind`.
@@ -79,7 +80,13 @@ impl Job {
     pub fn verify(&self, options: VerifyOptions) -> Operation<'_, Report<VerifyReport>> {
         self.on_each("verify", move |target, dataset| async move {
             let report = verify_with(dataset.session.iceberg(), &dataset.place, options).await?;
-            let outcome = outcome_of_proof(&report, &target.location);
+            let mut outcome = outcome_of_proof(&report, &target.location);
+            // Whoever takes the copy for complete may delete the old dataset next.
+            if outcome.is_ok()
+                && let Err(unfinished) = require_finished(&dataset.session, &dataset.place).await
+            {
+                outcome = Err(unfinished.into());
+            }
             Ok((report, outcome))
         })
     }
@@ -88,6 +95,7 @@ impl Job {
     pub fn rewind(&self, to: u64, options: RewindOptions) -> Operation<'_, Report<RewindReport>> {
         Operation::new(move |mut results| async move {
             let (target, dataset) = self.only_dataset(options.topic.as_deref()).await?;
+            require_finished(&dataset.session, &dataset.place).await?;
             let mut rewind = Rewind::new(dataset.session.job().clone(), RunNumber(to), now_ms());
             (rewind.forget, rewind.dry_run) = (options.forget, options.dry_run);
             (rewind.other_jobs, rewind.allow_erased) = (options.other_jobs, options.allow_erased);
@@ -111,7 +119,8 @@ impl Job {
     pub fn retry(&self, options: RetryOptions) -> Operation<'_, Report<RetryReport>> {
         Operation::new(move |results| async move {
             let (options, job) = (&options, &self.config);
-            let retry = |target: Target, dataset| async move {
+            let retry = |target: Target, dataset: OpenDataset| async move {
+                require_finished(&dataset.session, &dataset.place).await?;
                 let (report, lag) = options.run(&dataset).await.map_err(|error| match error {
                     Error::Fenced { .. } => {
                         Failure::from(error).try_this("retry again; nothing was changed")
@@ -135,11 +144,14 @@ impl Job {
         })
     }
 
-    /// Deletes the data of the old runs of plain datasets.
+    /// Deletes the data of the old runs of plain datasets. The backup of a compacted topic keeps all its runs.
     pub fn prune_runs(&self, keep: Keep, dry_run: bool) -> Operation<'_, Report<PruneReport>> {
         self.on_each("prune", move |_, dataset| async move {
             let options = PruneOptions {
-                keep,
+                keep: match dataset.may_prune().await? {
+                    true => keep,
+                    false => Keep::Younger(Duration::MAX),
+                },
                 dry_run,
                 now_ms: now_ms(),
             };
@@ -183,53 +195,6 @@ impl Job {
         })
     }
 
-    /// Warns of each dataset that an erasure skips because `source.exclude` lists its topics.
-    async fn warn_of_excluded(&self) {
-        let mut all = self.clone();
-        if std::mem::take(&mut all.config.source.exclude).is_empty() {
-            return;
-        }
-        let (Ok(own), Ok(all)) = (
-            in_store(&self.without_patience().session()).await,
-            in_store(&all.without_patience().session()).await,
-        ) else {
-            return;
-        };
-        for other in all
-            .iter()
-            .filter(|other| own.iter().all(|own| own.location != other.location))
-        {
-            tracing::warn!(
-                "{} is not searched, because `source.exclude` has its topics",
-                other.location
-            );
-        }
-    }
-
-    /// Removes rows from all datasets. It fails unless it has searched everything, and has found each field somewhere.
-    pub fn erase(&self, erasure: Erasure) -> Operation<'_, Report<ErasureReport>> {
-        Operation::new(move |results| async move {
-            let (erasure, unknown) = (&erasure, &Mutex::new(erasure.fields.clone()));
-            let erase = |_, dataset| async move {
-                let report = erasure.run(&dataset).await;
-                let lacked = report.as_ref().map_or(&[][..], |it| &it.unknown_fields);
-                unknown.lock().retain(|field| lacked.contains(field));
-                let report = report?;
-                let outcome = outcome_of_erasure(&report, !erasure.dry_run);
-                Ok((report, outcome))
-            };
-            let datasets = self.datasets(None).await?;
-            self.warn_of_excluded().await;
-            let mut worst = self.in_turn("erase from", datasets, results, erase).await;
-            if let Some(field) = unknown.lock().first() {
-                worst.add(Err(Failure::usage(format!("no row has the field `{field}`")).try_this(
-                    "check --field, also its case; `logferry schema JOB` lists the columns; if the job's Protobuf schema lacks the field, see `logferry docs erasure`; if it is only rare, add it to `records.rare_fields`",
-                )));
-            }
-            Ok(worst)
-        })
-    }
-
     /// Copies the plain datasets at `from`, which has the job's placeholder if there is one, into the job's tables.
     pub fn convert<'a>(&'a self, from: &'a str) -> Operation<'a, Report<ConversionReport>> {
         self.copy_datasets(from, false, None)
@@ -267,6 +232,25 @@ impl Job {
                     name.and_then(|name| Some((name, placeholder_value(from, name, location)?)));
                 value.map_or_else(|| to.to_owned(), |(name, value)| to.replace(name, value))
             };
+
+            // A load would begin the other datasets by itself, once a pattern's first one exists.
+            let first = datasets.first().map(|(target, _)| &target.location);
+            for (target, old) in &old.datasets(Some(ALL_TOPICS)).await? {
+                if Some(&target.location) != first
+                    && let Ok(to) = &self
+                        .dataset(session, &moved(&target.location, from, new))
+                        .await
+                {
+                    Conversion {
+                        from: old,
+                        to,
+                        reshapes,
+                    }
+                    .announce()
+                    .await;
+                }
+            }
+
             for (target, _) in &mut datasets {
                 target.location = moved(&target.location, from, new);
             }
@@ -309,24 +293,4 @@ fn outcome_of_proof(report: &VerifyReport, location: &str) -> Outcome {
         }
     };
     Err(Failure::new(Exit::Data, error).try_this(remedy))
-}
-
-/// An erasure succeeds only if it has searched and judged everything.
-fn outcome_of_erasure(report: &ErasureReport, execute: bool) -> Outcome {
-    let files = counted(report.damaged_files.len(), "missing or damaged file");
-    if report.missing_runs > 0 {
-        let runs = counted(report.missing_runs, "missing run");
-        let error = anyhow::anyhow!("cannot search {runs} and {files}");
-        return Err(Failure::new(Exit::Data, error).try_this(
-            "the other runs were searched; restore what `logferry verify` names, or give it up with `logferry prune JOB --missing`, then erase again",
-        ));
-    }
-    if let Some(first) = report.damaged_files.first() {
-        let error = anyhow::anyhow!("cannot search {files}, such as {first}");
-        return Err(Failure::new(Exit::Data, error).try_this(
-            "restore what `logferry verify` names, then erase again; without a backup, delete the damaged data files and `logferry rewind` to a run before their rows",
-        ));
-    }
-    let leaves_rows = execute && (report.unjudged > 0 || report.unfinished_loads > 0);
-    Ok((leaves_rows || report.other_secrets > 0 || report.is_unconfirmed).then_some(Exit::Partial))
 }

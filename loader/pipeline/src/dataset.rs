@@ -11,11 +11,12 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
+use loader_dataset::topic_states::TopicStates;
 
 pub use self::file::DatasetFile;
 pub use self::locations::{Locations, TableLocation};
 pub use self::snapshot::{LiveRun, Snapshot};
-use crate::error::Error;
+use crate::error::{Error, refused};
 pub use crate::followers::iceberg::TableContents;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::{Access, DatasetHead, TableCheck, hive};
@@ -74,6 +75,27 @@ impl OpenDataset {
     /// The age at which the job's table expires rows.
     pub fn keep(&self) -> Option<Period> {
         self.session.job().table()?.keep
+    }
+
+    /// Explains why no row may go for its age, if the dataset is a backup that needs them all.
+    pub(crate) async fn reason_to_keep_all(&self) -> Result<Option<String>, Error> {
+        let is_backup = self.session.job().backup.is_some();
+        Ok(TopicStates::reason_to_keep_all(&self.place, is_backup).await?)
+    }
+
+    /// Returns false, and says why, if a prune must pass over the dataset. Fails for a change log.
+    pub async fn may_prune(&self) -> Result<bool, Error> {
+        if self.session.job().current.is_some() {
+            return Err(refused(
+                "`[current]` is rebuilt from the whole change log, so no part of that can be pruned",
+                "to make the log smaller, merge its files with `logferry maintain`; to shorten it, load a new snapshot into a new dataset",
+            ));
+        }
+        let reason = self.reason_to_keep_all().await?;
+        if let Some(reason) = &reason {
+            tracing::warn!("{} is not pruned, because {reason}", self.place.uri());
+        }
+        Ok(reason.is_none())
     }
 
     /// Describes the faults that a new dataset would be refused for, but with which this one goes on.

@@ -20,6 +20,10 @@ use crate::transform::TransformError;
 
 pub use loader_store::chain;
 
+/// Begins a further line of a remedy. Any other line break is shown escaped.
+#[doc(hidden)]
+pub const NEXT_LINE: &str = "\n     ";
+
 /// The exit status of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -72,6 +76,14 @@ pub enum Error {
     /// The command does not fit the dataset.
     #[error("{problem}")]
     Refused {
+        /// The reason.
+        problem: String,
+        /// The suggested fix.
+        remedy: String,
+    },
+    /// The command must not write to the dataset at all, not even to note this failure.
+    #[error("{problem}")]
+    NotAdmitted {
         /// The reason.
         problem: String,
         /// The suggested fix.
@@ -299,6 +311,17 @@ impl From<loader_dataset::Error> for Error {
         use loader_dataset::Error as Dataset;
         match error {
             Dataset::UnsupportedStore { .. } => config(error.to_string()),
+            Dataset::SpreadMount { .. } => Self::NotAdmitted {
+                problem: error.to_string(),
+                remedy: "use a mount with a single destination, or the address of one name service"
+                    .to_owned(),
+            },
+            Dataset::OtherUser { .. } => Self::NotAdmitted {
+                problem: error.to_string(),
+                remedy: "run the command as the owner, with `sudo -u`, HADOOP_USER_NAME or the owner's Kerberos ticket; \
+                         to hand the dataset over for good, change its owner with `chown -R`"
+                    .to_owned(),
+            },
             Dataset::IsTable { .. } => {
                 refused(error, "set `iceberg.keep`, and run `logferry maintain`")
             }
@@ -342,6 +365,7 @@ impl Error {
         match self {
             Self::Config { .. }
             | Self::Refused { .. }
+            | Self::NotAdmitted { .. }
             | Self::UnknownTopics { .. }
             | Self::NoDataset { .. }
             | Self::NoRecords { .. }
@@ -441,6 +465,7 @@ impl Error {
             }
             Self::OffsetsGone { lost } => return Some(lost_remedy(lost)),
             Self::Refused { remedy, .. }
+            | Self::NotAdmitted { remedy, .. }
             | Self::Table { remedy, .. }
             | Self::Yarn { remedy, .. } => remedy,
             Self::Hive(error) => error.remedy(),

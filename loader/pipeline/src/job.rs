@@ -87,6 +87,10 @@ pub struct JobConfig {
     /// The job as `[overrides]` changes it, by topic or pattern. [`Self::of_dataset`] takes only the parts that may differ.
     #[serde(skip)]
     pub overrides: BTreeMap<String, Self>,
+    /// True for the entry in [`Self::overrides`] of a single topic, whose tables need no placeholder in their names.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_for_one_topic: bool,
     /// The fields that are hashed or left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub privacy: Option<PrivacyConfig>,
@@ -447,6 +451,7 @@ impl JobConfig {
             quarantine: None,
             drift: None,
             overrides: BTreeMap::new(),
+            is_for_one_topic: false,
             privacy: None,
             completeness: None,
             limits: LimitsConfig::default(),

@@ -1155,6 +1155,7 @@ pub mod load {
     impl Load {
         pub(super) fn successor(&self, accepted: &Accepted) -> new::Load {
             new::Load {
+                clash: None,
                 accept_table: false,
                 continue_at: None,
                 job: self.job.successor(),

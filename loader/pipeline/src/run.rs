@@ -4,6 +4,8 @@
 
 pub mod bench;
 pub(crate) mod completeness;
+#[doc(hidden)]
+pub mod conversion;
 pub(crate) mod engine;
 pub(crate) mod event_time_check;
 pub(crate) mod job_checks;
@@ -12,6 +14,8 @@ pub mod load;
 pub(crate) mod memory;
 pub(crate) mod planner;
 pub mod session;
+#[doc(hidden)]
+pub mod table_names;
 pub mod targets;
 pub(crate) mod task;
 mod yarn;

@@ -477,7 +477,7 @@ impl Error {
                 "use a file system with renameat2 RENAME_NOREPLACE (ext4, xfs, btrfs, tmpfs) or hdfs"
             }
             Self::PermissionDenied { .. } => {
-                "give the user read, write and execute on the dataset directory, or run as another \
+                "give the user read, write and execute on all of the dataset, such as with `chown -R`, or run as another \
                  user (HADOOP_USER_NAME or a Kerberos ticket on hdfs)"
             }
             Self::Quota { .. } => {

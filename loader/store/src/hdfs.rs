@@ -20,8 +20,8 @@ use writer::HdfsWriter;
 
 use crate::blocking::blocking;
 use crate::{
-    Entry, EntryKind, Error, FileWriter, Operation, RenameSemantics, Result, Store, StoreConfig,
-    StorePath,
+    Entry, EntryKind, Error, FileWriter, Operation, Ownership, RenameSemantics, Result, Store,
+    StoreConfig, StorePath,
 };
 mod access;
 mod clients;
@@ -418,6 +418,34 @@ impl Store for HdfsStore {
         }
         entries.sort_unstable_by(|a, b| a.path.cmp(&b.path));
         Ok(entries)
+    }
+
+    async fn owners(&self, directory: &StorePath) -> Result<Vec<Ownership>> {
+        if !self.settings.checks_permissions() {
+            return Ok(Vec::new());
+        }
+        let statuses = self
+            .namenodes
+            .run(false, |link| self.statuses(link, directory))
+            .await
+            .map_err(|failure| self.request(Operation::List, directory).error(failure))?;
+        let ownership = |status: FileStatus| Ownership {
+            name: status
+                .path
+                .rsplit('/')
+                .next()
+                .unwrap_or_default()
+                .to_owned(),
+            is_superuser: status.owner == "hdfs",
+            is_shared: u32::from(status.permission) & crate::owners::SHARED_WRITE != 0,
+            owner: status.owner,
+        };
+        Ok(statuses.into_iter().map(ownership).collect())
+    }
+
+    /// A router does not show its mounts to clients. But it adds up the summaries of all destinations.
+    async fn is_spread(&self, directory: &StorePath) -> Result<bool> {
+        Ok(self.quota(directory).await?.names.used > 1)
     }
 
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {

@@ -39,6 +39,8 @@ mod local;
 mod location;
 #[doc(hidden)]
 pub mod ops;
+#[doc(hidden)]
+pub mod owners;
 mod path;
 mod retry;
 #[doc(hidden)]
@@ -98,6 +100,20 @@ impl Entry {
     pub fn is_directory(&self) -> bool {
         self.kind == EntryKind::Directory
     }
+}
+
+/// The user to whom a file or directory belongs. Internal to logferry.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ownership {
+    /// The entry's name.
+    pub name: String,
+    /// The user's name, or on a local disk the uid.
+    pub owner: String,
+    /// True for root, and for `hdfs`, the usual superuser of HDFS.
+    pub is_superuser: bool,
+    /// True if other users may change it too, through its group or an ACL.
+    pub is_shared: bool,
 }
 
 /// The guarantees of [`Store::rename_no_overwrite`] on a store. Publishing needs the first two.
@@ -172,6 +188,18 @@ pub trait Store: Send + Sync + std::fmt::Debug {
             .iter()
             .map(|entry| (entry.name().to_owned(), entry.kind))
             .collect())
+    }
+
+    /// Lists the owners of a directory's children, or nothing if the store has no owners. Internal to logferry.
+    #[doc(hidden)]
+    async fn owners(&self, _directory: &StorePath) -> Result<Vec<Ownership>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns true if a new, empty directory lies in several file systems at once. Internal to logferry.
+    #[doc(hidden)]
+    async fn is_spread(&self, _directory: &StorePath) -> Result<bool> {
+        Ok(false)
     }
 
     /// Creates one directory, but never its parents.

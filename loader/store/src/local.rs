@@ -16,14 +16,16 @@ use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use crate::blocking::blocking;
+use crate::owners;
 use crate::{
-    Entry, EntryKind, Error, FileWriter, Operation, RenameSemantics, Result, Store, StorePath,
+    Entry, EntryKind, Error, FileWriter, Operation, Ownership, RenameSemantics, Result, Store,
+    StorePath,
 };
 
 /// Directories of this machine; a [`StorePath`] is the absolute path of the file system.
 ///
 /// Needs a Linux file system with `renameat2(RENAME_NOREPLACE)`, and read permission on the
-/// directories it changes (to fsync them).
+/// directories it changes (to fsync them). What root creates belongs to the owner of its directory.
 #[derive(Debug)]
 pub struct LocalStore {
     rename_supported: Arc<AtomicBool>,
@@ -219,9 +221,15 @@ fn list(directory: &StorePath) -> Result<Vec<Entry>> {
     Ok(entries)
 }
 
+fn hand_over(new: &StorePath) {
+    let parent = new.parent().unwrap_or_else(StorePath::root);
+    owners::hand_over(new.as_ref(), parent.as_ref());
+}
+
 fn mkdir(operation: Operation, directory: &StorePath) -> Result<()> {
     let parent = open_parent(directory).map_err(|e| from_making(operation, directory, e))?;
     std::fs::create_dir(directory).map_err(|e| from_making(operation, directory, e))?;
+    hand_over(directory);
     sync_change(operation, directory, &parent)
 }
 
@@ -274,6 +282,7 @@ impl OpenFile {
             Mode::Overwrite => options.write(true).create(true).truncate(true),
         };
         let file = options.open(path).map_err(from)?;
+        hand_over(path);
         Ok(Self {
             file,
             directory,
@@ -461,6 +470,13 @@ impl Store for LocalStore {
     async fn list_names(&self, directory: &StorePath) -> Result<Vec<(String, EntryKind)>> {
         let own = directory.clone();
         blocking(Operation::List, directory, move || list_names(&own)).await
+    }
+
+    async fn owners(&self, directory: &StorePath) -> Result<Vec<Ownership>> {
+        let own = directory.clone();
+        let list =
+            move || owners::list(own.as_ref()).map_err(|e| from_finding(Operation::List, &own, e));
+        blocking(Operation::List, directory, list).await
     }
 
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {

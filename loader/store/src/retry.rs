@@ -256,6 +256,16 @@ impl Store for RetryingStore {
             .await
     }
 
+    async fn owners(&self, directory: &StorePath) -> Result<Vec<crate::Ownership>> {
+        self.with_retries(Operation::List, || self.inner.owners(directory))
+            .await
+    }
+
+    async fn is_spread(&self, directory: &StorePath) -> Result<bool> {
+        self.with_retries(Operation::Stat, || self.inner.is_spread(directory))
+            .await
+    }
+
     async fn mkdir(&self, directory: &StorePath) -> Result<()> {
         self.with_retries(Operation::Mkdir, || self.inner.mkdir(directory))
             .await

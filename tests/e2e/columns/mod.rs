@@ -10,6 +10,7 @@ mod drift;
 mod generated_drift;
 mod guesses;
 mod layout;
+mod old_times;
 mod readers;
 mod reshape;
 mod webhooks;

@@ -279,3 +279,49 @@ fn long_topics() {
     println!("the same as 200 single loads: {:?}", started.elapsed());
     five_broken_among(1_000, 10);
 }
+
+#[test]
+fn topics_of_one_shape_share_their_settings_and_a_deleted_topic_holds_up_nothing() {
+    let broker = OurBroker::start();
+    let timed = serde_json::json!({"timestamp": crate::harness::now_ms()});
+    for number in 0..12 {
+        let topic = format!("app.{number}");
+        broker.create_topic(&topic, 1, &[]);
+        broker.produce(&topic, 0, &vec![timed.to_string(); 20]);
+    }
+    fill(&broker, &["app.other"], 20);
+
+    let job = Job::from_init(&broker.address, "app.*", &[]);
+    let text = fs::read_to_string(&job.file).unwrap();
+    let entries = text.lines().filter(|line| line.ends_with(".grouping]"));
+    assert_eq!(
+        Vec::from_iter(entries),
+        [
+            r#"[overrides."like app.0".grouping]"#,
+            r#"[overrides."app.other".grouping]"#
+        ]
+    );
+    job.load().expect(0);
+
+    for topic in ["app.3", "app.other"] {
+        assert_success(&broker.topics(&["delete", topic]));
+    }
+    fill(&broker, &["app.new"], 20);
+    job.load().expect(0);
+    job.prints("status", &["--max-age=1h"]);
+    let newest = job.run("history", &["--topic=app.new"]).expect(0);
+    assert_eq!(newest.json["counts"]["rows"], 20);
+
+    // A topic's own entry adds to the one that lists it.
+    let own = "[overrides.'app.5'.limits]\nmax_offsets_per_partition = 1";
+    job.edit(
+        "[overrides.\"like app.0\"]",
+        &format!("{own}\n[overrides.\"like app.0\"]"),
+    );
+    broker.produce("app.5", 0, &events(0, 2, 100));
+    assert_eq!(job.load_with(&["--topic=app.5"]).rows(), 1);
+
+    // A name that has never had a dataset is still taken for a mistake.
+    job.edit("\"app.other\"", "\"app.othr\"");
+    job.load().expect(2).says(&["selects no topic"]);
+}

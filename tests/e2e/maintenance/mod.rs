@@ -1,5 +1,7 @@
 //! The commands that check, repair and shorten a dataset, and the formats that they must open.
 
+mod backups;
+mod conversion;
 mod damage;
 pub(crate) mod prune;
 pub(crate) mod restore;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::conversion::ConversionNote;
 use loader_dataset::envelope::{Document, decode, encode};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
@@ -478,4 +479,12 @@ fn a_current_state_table_of_0_10_equals_its_log_and_is_rebuilt() {
             job.prints("maintain", &["--rebuild-current"]);
         }
     });
+}
+
+#[test]
+fn the_note_of_a_conversion_is_read_without_loss() {
+    let stored = fs::read("tests/samples/conversion-1.json").unwrap();
+    let note = decode::<ConversionNote>(&stored).unwrap();
+    assert!(note.is_finished);
+    assert_eq!(encode(&note).unwrap(), stored);
 }

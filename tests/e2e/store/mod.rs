@@ -3,3 +3,5 @@
 mod failover;
 mod faults;
 mod hdfs_faults;
+mod router;
+mod users;

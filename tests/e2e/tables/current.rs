@@ -68,7 +68,7 @@ fn change(operation: &str, id: u64, text: &str, lsn: u64) -> String {
 }
 
 impl Fixture {
-    fn ask_current(&self, command: &Value) -> Value {
+    pub(super) fn ask_current(&self, command: &Value) -> Value {
         let [catalog, log] = &self.table;
         let table = [
             json!(catalog),

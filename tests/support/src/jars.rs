@@ -315,6 +315,25 @@ pub const HADOOP: Jars = Jars {
     ],
 };
 
+/// The router of an HDFS federation.
+pub const ROUTER: Jars = Jars {
+    name: "hadoop-router",
+    version: HADOOP.version,
+    artifacts: &[
+        "org.apache.hadoop:hadoop-common:$",
+        "org.apache.hadoop:hadoop-hdfs:$",
+        "org.apache.hadoop:hadoop-hdfs-client:$",
+        "org.apache.hadoop:hadoop-hdfs-rbf:$",
+    ],
+};
+
+/// Spark 3's reader for Avro. Spark itself comes from the Python package `pyspark`.
+pub const SPARK_3_AVRO: Jars = Jars {
+    name: "spark-3-avro",
+    version: "3.5.7",
+    artifacts: &["org.apache.spark:spark-avro_2.12:$"],
+};
+
 /// Hadoop's key server.
 pub const KMS: Jars = Jars {
     name: "hadoop-kms",

@@ -107,6 +107,7 @@ impl Dataset {
         let store = &location.store;
         make_directories(location).await?;
         failpoint!("dataset.directories");
+        super::admission::require_usable(location).await?;
         let bytes = envelope::encode(&self)?;
         let hidden = location.layout.hidden();
         let file = PendingFile::write(&**store, &hidden, TEMP_SUFFIX, &bytes).await?;

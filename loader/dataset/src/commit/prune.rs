@@ -16,6 +16,7 @@ use loader_store::Error::{NoSpace, Quota};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::admission::require_usable;
 use super::dataset::{Dataset, make_directories};
 use super::latest::{checked_run_numbers, exists, read_manifest};
 use super::rewind_cleanup::{self, is_rewound};
@@ -167,6 +168,7 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             options.now_ms
         } else {
             make_directories(location).await?;
+            require_usable(location).await?;
             empty_trash(location).await;
             rewind_cleanup::finish(location, &newest).await?;
             store_time_ms(location).await?
@@ -183,10 +185,13 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
                 continue;
             }
             // A marked run is always finished, regardless of `keep`.
-            if !is_marked && (*number >= kept_from || is_young(&run, options.keep, now_ms)) {
+            if !is_marked && *number >= kept_from {
                 break;
             }
             let manifest = read_manifest(location, *number).await?;
+            if !is_marked && is_young(&run, &manifest, options.keep, now_ms) {
+                break;
+            }
             let gone = PrunedRun::of(&manifest);
             report.runs.push(*number);
             newest.warn_of_deleting(&manifest);
@@ -287,12 +292,16 @@ async fn oldest_kept(
     Ok(RunNumber(0))
 }
 
-/// Returns true if a run is too young to prune. A restored copy is judged by its modification times.
-fn is_young(run: &RemovableRun<'_>, keep: Keep, now_ms: i64) -> bool {
+/// Returns true if a run is too young to prune. A restored copy is judged by its modification times, and a converted run by
+/// the time of the last load that it holds.
+fn is_young(run: &RemovableRun<'_>, manifest: &Manifest, keep: Keep, now_ms: i64) -> bool {
     let Keep::Younger(age) = keep else {
         return false;
     };
+    let made_ms = match manifest.converted {
+        Some(_) => Some(manifest.planned_at_ms),
+        None => run.entry(MANIFEST).map(|file| file.modified_ms),
+    };
     let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-    run.entry(MANIFEST)
-        .is_some_and(|manifest| now_ms.saturating_sub(manifest.modified_ms) < age_ms)
+    made_ms.is_some_and(|made_ms| now_ms.saturating_sub(made_ms) < age_ms)
 }

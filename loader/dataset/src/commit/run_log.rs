@@ -25,7 +25,9 @@ pub(super) async fn begin_staging(location: &DatasetLocation) -> Result<Uuid, cr
         return Ok(claims::begin_staging(location, bucket).await?);
     }
     let run = Uuid::new_v4();
-    ops::make_directory(&*location.store, location.layout.staging(run).directory()).await?;
+    let staging = location.layout.staging(run);
+    ops::make_directory(&*location.store, staging.directory()).await?;
+    super::admission::admit(location, staging.directory()).await?;
     Ok(run)
 }
 
@@ -60,17 +62,23 @@ pub(super) async fn take_over(location: &DatasetLocation, dead: &StorePath) -> R
 }
 
 /// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
-pub async fn probe(store: &dyn Store, directory: &StorePath) -> Result<()> {
-    let id = Uuid::new_v4();
+pub async fn probe(location: &DatasetLocation, directory: &StorePath) -> Result<(), crate::Error> {
+    let (store, id) = (&*location.store, Uuid::new_v4());
     let [first, second] =
         ["a", "b"].map(|end| directory.join(&format!(".logferry-check-{id}-{end}")));
     let probed = async {
         store.mkdir(&first).await?;
+        if store.is_spread(&first).await? {
+            let location = location.uri();
+            return Err(crate::Error::SpreadMount { location });
+        }
         // Unlike `put`, this also checks the erasure coding policy.
         store.replace(&first.join("probe"), "probe".into()).await?;
         store.rename_no_overwrite(&first, &second).await?;
-        store.read(&second.join("probe")).await
+        Ok(store.read(&second.join("probe")).await?)
     };
-    let probed = probed.await.and(store.delete(&first).await);
-    probed.and(store.delete(&second).await).map(drop)
+    let probed = probed.await;
+    let deleted = store.delete(&first).await.and(store.delete(&second).await);
+    probed?;
+    Ok(deleted.map(drop)?)
 }

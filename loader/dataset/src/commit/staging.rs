@@ -342,8 +342,11 @@ impl Staging {
             tracing::warn!(%error, "cannot delete unfinished attempts");
         }
         // Renew immediately: a directory without a lease looks abandoned.
-        claimed.renew_lease().await?;
-        Ok(Some(claimed))
+        match claimed.renew_lease().await {
+            // Another user has left it. This load does its work again.
+            Err(Error::Store(error)) if error.is_denial() => Ok(None),
+            renewed => renewed.map(|()| Some(claimed)),
+        }
     }
 
     /// Deletes unfinished attempts. They cannot be resumed and may be filling the quota or disk.
@@ -402,7 +405,12 @@ impl Staging {
     /// Any store error.
     pub async fn remove_dead_runs(&self) -> Result<(), Error> {
         for dead in self.still_dead(self.dead().await?).await? {
-            trash(&self.location, &dead.path).await?;
+            match trash(&self.location, &dead.path).await {
+                Err(error) if error.is_denial() && !self.location.is_in_bucket() => {
+                    tracing::warn!(%error, "cannot remove another user's dead run");
+                }
+                removed => removed?,
+            }
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::run_log;
-use loader_pipeline::error::Exit;
+use loader_dataset::commit::{admission, run_log};
+use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::job::placeholders::{TOPIC, placeholder};
 use loader_pipeline::run::session::Session;
@@ -123,9 +123,11 @@ pub(super) async fn directories(
             if probed.insert(directory.clone()) {
                 let uri = place.store.uri(&directory);
                 let fine = CheckResult::Fine(format!("wrote, renamed and read a file in {uri}"));
-                let written = run_log::probe(&*place.store, &directory).await;
+                let written = run_log::probe(&place, &directory).await;
+                let written = written.map_err(Error::from);
                 findings.add("write", written.map(|()| fine).map_err(Failure::from));
             }
+            findings.add("owner", owners(&place).await);
             let Some(hdfs) = session.stores().hdfs(location).await? else {
                 return Ok(());
             };
@@ -150,6 +152,26 @@ pub(super) async fn directories(
             findings.add("write", Err(failure));
         }
     }
+}
+
+/// Checks that this user may load the dataset, and that no other has left anything in it that its owner cannot remove.
+async fn owners(place: &DatasetLocation) -> Result<CheckResult, Failure> {
+    let checked = async {
+        admission::require_usable(place).await?;
+        admission::foreign_directories(place).await
+    };
+    let foreign = checked.await.map_err(Error::from)?;
+    let Some((path, user)) = foreign.first() else {
+        return Ok(CheckResult::Unused);
+    };
+    let problem = format!(
+        "the dataset's owner cannot remove {}, such as {path}, which belongs to {user}",
+        crate::text::counted(foreign.len(), "run")
+    );
+    Err(Failure::usage(problem).try_this(format!(
+        "give all of {} back to its owner with `chown -R`",
+        place.layout.root()
+    )))
 }
 
 async fn probe_bucket(bucket: &S3Store, place: &DatasetLocation) -> Result<CheckResult, Failure> {

@@ -30,6 +30,23 @@ pub(super) enum Origin {
 #[expect(missing_debug_implementations, reason = "it may hold passwords")]
 pub struct Layers(Vec<(Origin, Value)>);
 
+/// One entry of `[overrides]`.
+#[derive(Debug, serde::Deserialize)]
+pub(super) struct OverrideEntry {
+    /// The topics that share it. Without them, its name is its topic or pattern.
+    pub(super) topics: Option<Vec<String>>,
+    #[serde(flatten)]
+    tables: BTreeMap<String, Dict>,
+}
+
+impl OverrideEntry {
+    /// Returns each key that it sets, as `table.key`.
+    pub(super) fn keys(&self) -> impl Iterator<Item = String> {
+        let tables = self.tables.iter();
+        tables.flat_map(|(name, table)| table.keys().map(move |key| format!("{name}.{key}")))
+    }
+}
+
 impl Layers {
     pub fn add_defaults(&mut self, defaults: &impl Serialize) -> Result<(), Failure> {
         let values = Value::serialize(defaults).map_err(Failure::usage)?;
@@ -96,41 +113,31 @@ impl Layers {
         Ok(())
     }
 
-    /// Lists the tables in `[overrides]`, each with the dotted keys that it sets.
-    pub(super) fn overrides(&self) -> Result<Vec<(String, Vec<String>)>, Failure> {
+    /// Returns the entries of `[overrides]` by their names.
+    pub(super) fn overrides(&self) -> Result<BTreeMap<String, OverrideEntry>, Failure> {
         let Some(all) = self.merged().find(OVERRIDES) else {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         };
-        let all: BTreeMap<String, BTreeMap<String, Dict>> = all.deserialize().map_err(|_| {
+        let all: BTreeMap<String, OverrideEntry> = all.deserialize().map_err(|_| {
             Failure::usage("`overrides` must have a table of tables for each topic or pattern")
                 .try_this("write it as [overrides.\"logs-*\".records], followed by the keys")
         })?;
-        let keys = |tables: &BTreeMap<String, Dict>| {
-            tables
-                .iter()
-                .flat_map(|(name, table)| table.keys().map(move |key| format!("{name}.{key}")))
-                .collect()
-        };
-        Ok(all
-            .into_iter()
-            .map(|(topics, tables)| (topics, keys(&tables)))
-            .collect())
+        Ok(all)
     }
 
-    /// Returns the layers without `[overrides]`, each followed by its table there for `topics`.
-    pub(super) fn with_override(&self, topics: Option<&str>) -> Self {
+    /// Returns the layers without `[overrides]`, each followed by its tables there for these entries.
+    pub(super) fn with_overrides(&self, entries: &[&str]) -> Self {
         let mut layers = Vec::new();
         for (origin, values) in &self.0 {
             let mut common = values.as_dict().cloned().unwrap_or_default();
-            let own = common
-                .remove(OVERRIDES)
-                .and_then(|all| child(&all, topics?).cloned());
-            layers.extend(
-                [common.into()]
-                    .into_iter()
-                    .chain(own)
-                    .map(|values| (origin.clone(), values)),
-            );
+            let all = common.remove(OVERRIDES);
+            layers.push((origin.clone(), common.into()));
+
+            let own = entries.iter().filter_map(|name| child(all.as_ref()?, name));
+            for mut tables in own.filter_map(|entry| entry.as_dict().cloned()) {
+                tables.remove("topics");
+                layers.push((origin.clone(), tables.into()));
+            }
         }
         Self(layers)
     }

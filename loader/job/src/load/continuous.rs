@@ -202,7 +202,8 @@ impl ContinuousLoad {
 
     async fn find_datasets(&mut self) {
         let mut worst = Worst::default();
-        match self.options.loads(&self.context.session, &mut worst).await {
+        let (job, session) = (&self.context.job, &self.context.session);
+        match self.options.loads(job, session, &mut worst).await {
             Ok(mut loads) => {
                 let count = loads.len();
                 for load in &mut loads {

@@ -93,6 +93,10 @@ impl OpenDataset {
 }
 
 impl Snapshot<'_> {
+    pub(crate) const fn place(&self) -> &loader_dataset::DatasetLocation {
+        &self.dataset.place
+    }
+
     pub(crate) async fn table(&self) -> Result<Option<TableFollower>, Error> {
         match &self.newest {
             Some(newest) => self.dataset.table(newest, Access::Read).await,

@@ -9,6 +9,7 @@
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
 
+mod abandoned_columns;
 mod catch_up;
 pub(crate) mod checksums;
 mod columns;
@@ -23,6 +24,7 @@ mod followed_rewinds;
 pub(crate) mod follower;
 pub(crate) mod identity;
 pub(crate) mod lost_runs;
+pub(crate) mod names;
 mod owner;
 mod partitions;
 pub(crate) mod position;

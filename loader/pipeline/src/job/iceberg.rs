@@ -22,7 +22,7 @@ pub struct IcebergConfig {
     /// The address of a REST catalog, or `thrift://…` for a Hive Metastore. Default: none; the table lies in
     /// `<dataset>/_iceberg`.
     pub catalog: Option<String>,
-    /// `namespace.table` in the catalog, in which `{topic}` stands for the escaped name of the topic.
+    /// `namespace.table` in the catalog, in which `{topic}` stands for the name of the topic in lower case.
     pub table: Option<String>,
     /// The location of a new table in a catalog. Default `<dataset>/_iceberg`.
     pub location: Option<String>,
@@ -263,9 +263,11 @@ impl IcebergConfig {
         let mut problems = broken(rules);
         let placeholder = placeholder(job).unwrap_or(TOPIC);
         for (key, text) in [("table", &self.table), ("location", &self.location)] {
+            let is_own_name = key == "table" && job.is_for_one_topic;
             if text.as_ref().is_some_and(|text| {
                 text.contains(placeholder) != job.output.dataset.contains(placeholder)
-            }) {
+            }) && !is_own_name
+            {
                 problems.push(format!("`iceberg.{key}` must contain {placeholder} if `output.dataset` does, and only then"));
             }
         }

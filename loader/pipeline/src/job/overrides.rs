@@ -51,6 +51,11 @@ impl JobConfig {
             quarantine: own.quarantine,
             drift: own.drift,
             current: own.current,
+            iceberg: self.iceberg.clone().map(|mut iceberg| {
+                iceberg.table = own.iceberg.and_then(|own| own.table).or(iceberg.table);
+                iceberg
+            }),
+            is_for_one_topic: own.is_for_one_topic,
             completeness: own.completeness,
             overrides: BTreeMap::new(),
             ..self.clone()

@@ -17,15 +17,18 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use futures::future::BoxFuture;
+use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, is_same_grouping};
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
+use loader_dataset::conversion::ConversionNote;
 use loader_dataset::history::{RunState, Runs};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Alert, ConversionOrigin, FileKind, Manifest, bytes_in, rows_in};
 use loader_dataset::plan::{Plan, PlannedSource};
+use loader_dataset::topic_states::TopicStates;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_rows::columns::TableSchema;
 use loader_rows::decode::ValueFormat;
@@ -191,7 +194,8 @@ impl<'a> Conversion<'a> {
             };
             self.to.progress.begin("copying", bytes);
             let (mut left, mut published) = (left.into_iter().peekable(), 0);
-            while let Some(span) = Span::read(&old.snapshot, &mut left).await? {
+            let is_plain = job.table().is_none();
+            while let Some(span) = Span::read(&old.snapshot, &mut left, is_plain).await? {
                 let staging = Staging::without_plan(&self.to.place, lease_timeout(job)).await?;
                 let copied = Box::pin(self.copy(&span, &old, &new, &staging)).await;
                 staging.discard().await;
@@ -210,7 +214,7 @@ impl<'a> Conversion<'a> {
                 }
 
                 // A Hive table still shows the old dataset, so it waits for the first load.
-                if job.table().is_none() {
+                if is_plain {
                     continue;
                 }
                 let at = DatasetHead::new(&self.to.place, Some(run), Access::Write);
@@ -223,6 +227,7 @@ impl<'a> Conversion<'a> {
             }
             // An erasure during the copy may have missed rows that were already read.
             self.converted_through(&self.read_old().await?, new.newest.as_ref())?;
+            self.write_note(&old, true).await?;
 
             if let Some(table) = &old.table {
                 table
@@ -246,6 +251,25 @@ impl<'a> Conversion<'a> {
         })
     }
 
+    /// Makes loads wait for a conversion that has not begun yet. A mistake is left for [`Self::run`] to report.
+    pub async fn announce(self) {
+        if let Ok(None) = latest_if_any(&self.to.place).await
+            && let Ok(old) = Box::pin(self.read_old()).await
+            && let Err(error) = self.write_note(&old, false).await
+        {
+            tracing::info!(%error, "cannot announce a conversion");
+        }
+    }
+
+    async fn write_note(self, old: &OldDataset<'_>, is_finished: bool) -> Result<(), Error> {
+        let note = ConversionNote {
+            from: self.from.place.uri(),
+            dataset: old.dataset.uuid,
+            is_finished,
+        };
+        Ok(note.write(&self.to.place).await?)
+    }
+
     async fn open_new(
         self,
         old: &OldDataset<'_>,
@@ -257,7 +281,14 @@ impl<'a> Conversion<'a> {
             true => Some(Box::pin(self.plan_reshaping(old, left, newest.as_ref())).await?),
             false => None,
         };
-        let dataset = match Dataset::read(&self.to.place).await? {
+
+        // The note precedes the dataset, in which a load would otherwise begin at the start of the topic.
+        let existing = Dataset::read(&self.to.place).await?;
+        if existing.is_some() {
+            require_usable(&self.to.place).await?;
+        }
+        self.write_note(old, false).await?;
+        let dataset = match existing {
             Some(dataset) => dataset,
             None => {
                 let schema = reshaped
@@ -278,6 +309,13 @@ impl<'a> Conversion<'a> {
                 new.make(&self.to.place).await?
             }
         };
+
+        // The copy of a backup needs the topics' settings too, if only to protect it from a prune.
+        if newest.is_none()
+            && let Ok(Some(states)) = TopicStates::read(&self.from.place).await
+        {
+            states.write(&self.to.place).await?;
+        }
         Ok(NewDataset {
             dataset,
             newest,

@@ -36,6 +36,7 @@ use crate::error::{Error, refused};
 use crate::followers::Access;
 use crate::followers::iceberg::current::CurrentRequest;
 use crate::followers::iceberg::follower::TableFollower;
+use crate::run::conversion::require_finished;
 use crate::run::load::{LoadFailure, lease_timeout};
 
 /// Marks the staging directory of an erasure.
@@ -150,6 +151,7 @@ impl Erasure {
                     "name at least one field, and only values with text",
                 ));
             }
+            require_finished(&dataset.session, &dataset.place).await?;
             Dataset::require(&dataset.place).await?;
             if self.dry_run {
                 return Box::pin(self.steps(dataset, None)).await;

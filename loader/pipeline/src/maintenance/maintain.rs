@@ -14,6 +14,7 @@ mod sort;
 mod sweep;
 
 use futures::future::BoxFuture;
+use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::{read_number, write_number};
@@ -75,6 +76,9 @@ pub struct MaintenanceReport {
     pub table: Option<String>,
     /// The rows that were older than `iceberg.keep`.
     pub expired_rows: u64,
+    /// The reason for which `iceberg.keep` was not applied to a backup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unexpired_because: Option<String>,
     /// The small files that were merged.
     pub merged_files: usize,
     /// The files that they became.
@@ -176,9 +180,15 @@ impl Maintenance {
         }
         if !self.dry_run {
             require_exclusion(place).await?;
+            require_usable(place).await?;
             follower.catch_up().await?;
         }
         let mut rows = expiry::ExpireRows::new(follower, newest, self);
+        if rows.before_ms.is_some() {
+            report.unexpired_because = dataset.reason_to_keep_all().await?;
+            rows.before_ms
+                .take_if(|_| report.unexpired_because.is_some());
+        }
         follower.apply(&mut rows).await?;
         report.expired_rows = rows.expired;
         let progress = &*dataset.progress;

@@ -6,6 +6,7 @@
 
 use futures::future::BoxFuture;
 use jiff::civil::Date;
+use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::dataset::make_directories;
 use loader_dataset::commit::prune::refuse_table;
 use loader_dataset::failpoint;
@@ -46,7 +47,11 @@ pub fn prune_days(
         let Some(newest) = snapshot.newest.clone() else {
             return Ok(report);
         };
+        let may_prune = dataset.may_prune().await?;
         refuse_table(place, &newest)?;
+        if !may_prune {
+            return Ok(report);
+        }
         if newest.grouping.keys.iter().all(|key| key.time.is_none()) {
             return Err(refused(
                 "the dataset's files are not grouped by time, so they have no days",
@@ -76,6 +81,7 @@ pub fn prune_days(
             return Ok(report);
         }
         make_directories(place).await?;
+        require_usable(place).await?;
         if report.files > 0 {
             days.record(place, now_ms()).await?;
             failpoint!("prune.days_recorded");

@@ -24,6 +24,7 @@ use crate::error::{Error, chain};
 pub use crate::followers::iceberg::CurrentStatus;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
+use crate::run::conversion::OpenConversion;
 use crate::run::load::LoadFailure;
 use crate::run::session::Session;
 use crate::source::snapshot::{self, SourceSnapshot, StaleCopy};
@@ -96,6 +97,9 @@ pub struct Status {
     /// Describes the settings and groups that a backup lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backup_omissions: Vec<String>,
+    /// Describes a conversion into the dataset that is at work, or was interrupted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unfinished_conversion: Option<String>,
 }
 
 /// Position of one partition.
@@ -176,6 +180,19 @@ impl OpenDataset {
         }
     }
 
+    async fn unfinished_conversion(
+        &self,
+        newest: Option<&Manifest>,
+    ) -> Result<Option<String>, Error> {
+        let Some(conversion) = OpenConversion::of(&self.place, newest).await? else {
+            return Ok(None);
+        };
+        let finished = Box::pin(conversion.require_finished(&self.session)).await;
+        Ok(finished
+            .err()
+            .map(|error| format!("{error}; {}", error.remedy().unwrap_or_default())))
+    }
+
     /// See [`status`].
     #[doc(hidden)]
     pub fn status<'a>(
@@ -215,6 +232,7 @@ impl OpenDataset {
                 table: Box::pin(TableStatus::of(&mut held)).await?,
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
                 backup_omissions: self.backup_omissions().await,
+                unfinished_conversion: self.unfinished_conversion(held.newest.as_ref()).await?,
                 ..Status::default()
             };
             let Some(newest) = held.next_after(RunNumber(0)).await? else {

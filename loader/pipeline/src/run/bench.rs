@@ -195,6 +195,7 @@ fn decode_all(
 ) -> Result<Vec<RecordBatch>, Error> {
     let mut spec = plan.transform_settings();
     (spec.schema.headers, spec.schema.cluster, spec.schema.key) = (false, false, true);
+    spec.schema.operation = false;
     spec.schema.file_order.clear();
     let (mut offsets, mut timestamps) = (Vec::new(), Vec::new());
     let mut batches = Vec::new();

@@ -35,12 +35,13 @@ pub(crate) fn check_job(
 /// Sets the plan's format and columns. Fails if the columns are incompatible with the earlier run `pins`.
 pub(crate) async fn set_columns(
     plan: &mut Plan,
-    input: &InferenceInput<'_>,
+    mut input: InferenceInput<'_>,
     place: &DatasetLocation,
     location: &str,
     pins: Option<&Manifest>,
 ) -> Result<(), Error> {
     let job = input.job;
+    input.compares_older_runs = true;
     let found = input.describe().await?;
     let warn = |warning: String| tracing::warn!(dataset = location, "{warning}");
     found.warnings.into_iter().for_each(warn);
@@ -55,7 +56,7 @@ pub(crate) async fn set_columns(
     plan.guessed_columns = found.guessed;
     if let Some(run) = pins {
         refuse_misfit(&run.schema, &plan.schema)?;
-        infer::check_privacy_of_older_runs(place, job, &run.schema, &plan.schema).await?;
+        infer::check_privacy_of_older_runs(place, location, job, &run.schema, &plan.schema).await?;
         hive::evolution::check(job, run, &plan.schema)?
             .into_iter()
             .for_each(warn);

@@ -42,6 +42,7 @@ use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead, TableUpdates};
 use crate::job::{EngineConfig, JobConfig, StartAt};
 use crate::run::session::Session;
+use crate::run::table_names::TableClash;
 use crate::run::targets::Target;
 use crate::scan::progress::{Progress, Quiet};
 
@@ -76,6 +77,9 @@ pub struct Load {
     pub stop: CancellationToken,
     /// Plan time, milliseconds since the epoch.
     pub now_ms: i64,
+    /// Makes the load fail before it writes anything.
+    #[doc(hidden)]
+    pub clash: Option<TableClash>,
 }
 
 /// The outcome of a load that did not fail.
@@ -122,11 +126,15 @@ impl Load {
             progress: Arc::new(Quiet),
             stop: CancellationToken::new(),
             now_ms,
+            clash: None,
         }
     }
 
     /// Opens the dataset's store, with retries for transient errors.
     async fn open(&self, session: &Session) -> Result<DatasetLocation, Error> {
+        if let Some(clash) = &self.clash {
+            return Err(clash.clone().into());
+        }
         let spill = &self.job.engine.spill_dir;
         if let Some(missing) = spill.as_ref().filter(|directory| !directory.is_dir()) {
             let missing = missing.display();
@@ -168,6 +176,7 @@ impl Load {
                 Error::Stopped
                 | Error::Store(_)
                 | Error::NoDataset { .. }
+                | Error::NotAdmitted { .. }
                 | Error::PublishUnknown { .. },
             ) = loaded
             {

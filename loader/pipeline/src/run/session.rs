@@ -25,6 +25,7 @@ use crate::run::engine::Engine;
 use crate::run::memory::TaskMemory;
 use crate::run::task::TaskContext;
 use crate::run::yarn;
+use crate::source::infer::FieldSearches;
 use crate::source::topic_state::{ClusterGroups, GroupCache};
 
 /// The most memory that a dataset takes outside its tasks, for samples, plan and manifest.
@@ -51,6 +52,7 @@ struct SessionResources {
     memory: TaskMemory,
     metastore: Option<Metastore>,
     groups: GroupCache,
+    field_searches: FieldSearches,
 }
 
 impl Session {
@@ -83,6 +85,7 @@ impl Session {
             memory,
             metastore: metastore(job),
             groups: GroupCache::default(),
+            field_searches: FieldSearches::default(),
         };
         Self {
             job: Arc::new(job.clone()),
@@ -167,6 +170,10 @@ impl Session {
             .as_ref()
             .map_or(&[][..], |backup| &backup.groups);
         self.shared.groups.get(client, patterns).await
+    }
+
+    pub(crate) fn field_searches(&self) -> &FieldSearches {
+        &self.shared.field_searches
     }
 
     /// The stores.

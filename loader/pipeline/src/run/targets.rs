@@ -56,7 +56,7 @@ pub(crate) fn is_matched(job: &JobConfig, topics: &[TopicName]) -> bool {
 pub struct Targets {
     /// The datasets: those of named topics in the job's order, then the others by name.
     pub found: Vec<Target>,
-    /// The patterns and the keys of `[overrides]` that select no topic.
+    /// The patterns and the keys of `[overrides]` that select no topic. Such a key is left out if it has a dataset.
     pub unmatched: Vec<String>,
 }
 
@@ -108,9 +108,27 @@ pub fn at_source(session: &Session) -> BoxFuture<'_, Result<Targets, Error>> {
             .overrides
             .keys()
             .filter(|pattern| !names().any(|name| fits(pattern, name)));
-        unmatched.extend(unused.map(|pattern| format!("overrides.{pattern:?}")));
+        for pattern in Vec::from_iter(unused) {
+            if !has_loaded_match(session, pattern).await {
+                unmatched.push(format!("overrides.{pattern:?}"));
+            }
+        }
         Ok(Targets { found, unmatched })
     })
+}
+
+/// Returns true if a topic that matches has a dataset. The name is then no mistake: the topic was deleted or excluded.
+async fn has_loaded_match(session: &Session, pattern: &str) -> bool {
+    let names = match pattern.parse() {
+        Ok(name) => vec![name],
+        Err(_) => candidates(session).await.unwrap_or_default(),
+    };
+    for name in names.iter().filter(|name| fits(pattern, name.as_str())) {
+        if !matches!(has_dataset(session, name).await, Ok(Some(false))) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Matches the job's patterns against the datasets in the store. A dataset that all topics share is returned with
@@ -286,7 +304,7 @@ pub fn location(job: &JobConfig, topic: &TopicName) -> String {
 }
 
 /// Lists the directory above the first placeholder of the path, and returns the names that its entries may stand for.
-async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
+pub(super) async fn candidates(session: &Session) -> Result<Vec<TopicName>, Error> {
     let job = session.job();
     let Some(placeholder) =
         placeholder(job).filter(|found| *found == ORIGINAL || job.source.has_patterns())

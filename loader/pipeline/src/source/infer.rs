@@ -7,6 +7,7 @@ mod json;
 mod key;
 mod lines;
 mod named_fields;
+mod other_tables;
 mod privacy;
 mod proposal;
 mod reader_schema;
@@ -30,6 +31,7 @@ use tokio::sync::OnceCell;
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
 pub use self::key::{SampledKeys, detect_key_format, sample_keys};
+pub(crate) use self::other_tables::FieldSearches;
 pub(crate) use self::privacy::check_privacy_of_older_runs;
 pub use self::proposal::{JobProposal, TimeOffer, propose};
 use self::sample::SampleRange;
@@ -53,6 +55,10 @@ pub(crate) struct InferenceInput<'a> {
     pub(crate) schemas: SchemaResolver<'a>,
     /// `None` until a run has pinned columns.
     pub(crate) pinned: Option<PinnedSchema<'a>>,
+    /// Without it, each dataset searches the job's other tables by itself.
+    pub(crate) field_searches: Option<&'a FieldSearches>,
+    /// True if the caller goes on to [`check_privacy_of_older_runs`], whose advice is more exact.
+    pub(crate) compares_older_runs: bool,
     sample_filter: SampleFilter,
     /// Fetched once, so that all steps see the same latest version.
     reader: OnceCell<Option<SchemaBundle>>,
@@ -97,7 +103,7 @@ pub(crate) async fn first_format(
 }
 
 impl<'a> InferenceInput<'a> {
-    fn of_new_dataset(
+    pub(crate) fn of_new_dataset(
         client: &'a Client,
         job: &'a JobConfig,
         source: &'a SourceSnapshot,
@@ -126,6 +132,8 @@ impl<'a> InferenceInput<'a> {
             source,
             schemas,
             pinned,
+            field_searches: None,
+            compares_older_runs: false,
             sample_filter: SampleFilter::default(),
             reader: OnceCell::new(),
         }

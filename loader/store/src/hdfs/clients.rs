@@ -55,6 +55,15 @@ impl ClientSettings {
         stated.and_then(|text| text.parse().ok()).unwrap_or(1 << 20)
     }
 
+    /// Returns false if the cluster lets every user do everything, as far as this machine's settings show.
+    pub(super) fn checks_permissions(&self) -> bool {
+        let stated = self
+            .conf
+            .site()
+            .and_then(|site| site.get("dfs.permissions.enabled"));
+        stated.is_none_or(|text| !text.eq_ignore_ascii_case("false"))
+    }
+
     /// Creates a client. This may wait for the KDC, but does not connect to a NameNode.
     pub(super) fn client(&self, route: NameNodeGroup) -> Result<Client, Failure> {
         let mut properties = self.conf.for_client(&self.cluster, route);

@@ -2,11 +2,12 @@
 
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_number;
+use loader_dataset::commit::staging;
 use loader_dataset::layout::StagingLayout;
 use loader_dataset::manifest::{FileKind, Manifest, TablePin};
 use loader_dataset::plan::Plan;
 use loader_iceberg::commit::Commit;
-use loader_iceberg::evolution::{FittedColumns, fit};
+use loader_iceberg::evolution::{FittedColumns, fit, remove};
 use loader_iceberg::io::{OWN_PREFIX, manifest_name};
 use loader_iceberg::schema::{Field, Schema, Type};
 use loader_rows::columns::ColumnType;
@@ -15,10 +16,10 @@ use loader_store::Operation;
 use uuid::Uuid;
 
 use super::context::IcebergContext;
-use super::file_layout;
 use super::follower::{TableChange, TableFollower, TableState};
 use super::owner::{self, ADOPTED_KEY};
 use super::partitions::PartitionLayout;
+use super::{abandoned_columns, file_layout};
 use crate::columns::TableSchema;
 use crate::error::{Error, Exit, chain, refused};
 use crate::followers::{Access, DatasetHead, Planning};
@@ -53,7 +54,7 @@ pub(super) async fn pin(
             None => {}
         }
         if planning.has_work {
-            change.may_replace = change.earlier.is_empty() && is_alone(at, staging).await?;
+            change.beside = Some((at, staging));
             let state = follower.apply(&mut change).await?;
             pin.uuid = state.metadata().table_uuid;
             if is_in_place && pin.data.is_none() {
@@ -108,11 +109,7 @@ async fn data_path(follower: &TableFollower, state: &TableState) -> Result<Strin
 
 /// Returns true if no other load has been given ids that no run pins yet.
 async fn is_alone(at: DatasetHead<'_>, staging: &StagingLayout) -> Result<bool, Error> {
-    // In a bucket, a load can go on after its staging area was removed.
-    if at.place.is_in_bucket() {
-        return Ok(false);
-    }
-    let all = at.place.store.list(&at.place.layout.all_staging()).await?;
+    let all = staging::list_all(at.place).await?;
     Ok(all.iter().all(|entry| entry.path == *staging.directory())
         && latest_number(at.place).await? == at.newest.map(|run| run.number))
 }
@@ -153,7 +150,7 @@ pub(super) async fn check(
         return Ok(format!("the first load creates {}{doubt}", follower.name()));
     };
     let mut change = FitColumns::new(context, plan, at.newest)?;
-    change.may_replace = change.earlier.is_empty() && !at.place.is_in_bucket();
+    change.find_replaceable(&follower, &state).await?;
     context
         .job
         .iter()
@@ -212,6 +209,7 @@ fn ids_of(schema: &Schema) -> Vec<i32> {
 /// Gives a table the columns, the partition spec and the properties of a run.
 struct FitColumns<'a> {
     plan: &'a Plan,
+    newest: Option<&'a Manifest>,
     /// The plan's columns, with the table's types for the inferred ones.
     schema: TableSchema,
     rules: OwnerRules,
@@ -222,6 +220,10 @@ struct FitColumns<'a> {
     last_pin: Option<TablePin>,
     /// The columns of the last run, with their ids.
     earlier: Vec<Field>,
+    /// The dataset and the load's staging directory, beside which other loads may be at work; `None` for a check.
+    beside: Option<(DatasetHead<'a>, &'a StagingLayout)>,
+    /// The ids of the abandoned fields that make way for the plan's.
+    abandoned: Vec<i32>,
     /// True if an empty table may change the type of a column, because no file has the old one.
     may_replace: bool,
     field_ids: Vec<i32>,
@@ -231,7 +233,7 @@ impl<'a> FitColumns<'a> {
     fn new(
         context: &IcebergContext,
         plan: &'a Plan,
-        newest: Option<&Manifest>,
+        newest: Option<&'a Manifest>,
     ) -> Result<Self, Error> {
         in_iceberg(&plan.schema, &[])?;
         let earlier = newest
@@ -239,6 +241,7 @@ impl<'a> FitColumns<'a> {
             .and_then(|run| Schema::from_arrow(&run.file_schema(FileKind::Data)).ok());
         Ok(Self {
             plan,
+            newest,
             schema: plan.schema.clone(),
             rules: OwnerRules::default(),
             declared_columns: context
@@ -253,6 +256,8 @@ impl<'a> FitColumns<'a> {
                 .any(|job| owner::decides_types(job, &plan.format)),
             last_pin: newest.and_then(|run| run.table.clone()),
             earlier: earlier.map(|schema| schema.fields).unwrap_or_default(),
+            beside: None,
+            abandoned: Vec::new(),
             may_replace: false,
             field_ids: Vec::new(),
         })
@@ -280,6 +285,27 @@ impl<'a> FitColumns<'a> {
             || state.metadata().properties.contains_key(ADOPTED_KEY)
     }
 
+    /// Decides which of the table's columns may get another type. None may while another load could be filling it.
+    async fn find_replaceable(
+        &mut self,
+        follower: &TableFollower,
+        state: &TableState,
+    ) -> Result<(), Error> {
+        let wanted = in_iceberg(&self.plan.schema, &[])?;
+        self.abandoned =
+            abandoned_columns::find(follower, state, &wanted, (self.newest, &self.earlier)).await?;
+        self.may_replace = self.earlier.is_empty() && !follower.place.is_in_bucket();
+
+        if let Some((at, staging)) = self.beside
+            && (self.may_replace || !self.abandoned.is_empty())
+            && !is_alone(at, staging).await?
+        {
+            self.abandoned.clear();
+            self.may_replace = false;
+        }
+        Ok(())
+    }
+
     /// Decides the types, the ids and the rules of the run's files.
     fn fit(
         &mut self,
@@ -289,12 +315,14 @@ impl<'a> FitColumns<'a> {
         let (table, plan) = (state.metadata(), self.plan);
         // A table that logferry has created follows the job until a run has pinned anything.
         let follows_job = self.earlier.is_empty() && is_empty(state) && !self.is_adopted(state);
+        let mut stored = table.schema()?.clone();
+        remove(&mut stored.fields, &self.abandoned);
         self.schema.clone_from(&plan.schema);
         if self.has_inferred_types && !follows_job {
             for column in self.schema.columns.iter_mut().skip(self.declared_columns) {
                 owner::take_type(
                     column,
-                    &table.schema()?.fields,
+                    &stored.fields,
                     &self.earlier,
                     table.property(ADOPTED_KEY).unwrap_or(0),
                 );
@@ -313,7 +341,7 @@ impl<'a> FitColumns<'a> {
         let fitted = fit(
             in_iceberg(&self.schema, &[])?,
             &self.earlier,
-            (table.schema()?, table.last_column_id),
+            (&stored, table.last_column_id),
             may_replace,
         )
         .map_err(|problem| misfit(follower, &problem))?;
@@ -399,6 +427,7 @@ impl TableChange for FitColumns<'_> {
         follower: &TableFollower,
         state: &TableState,
     ) -> Result<Option<Commit>, Error> {
+        self.find_replaceable(follower, state).await?;
         let (table, fitted, mut commit) =
             (state.metadata(), self.fit(follower, state)?, state.commit());
         let layout = self.layout();
@@ -421,6 +450,10 @@ impl TableChange for FitColumns<'_> {
             );
         } else if fitted.table != *table.schema()? {
             commit.set_schema(table, fitted.table, fitted.last_column_id);
+            commit.set_properties(
+                table,
+                abandoned_columns::record(table, fitted.last_column_id),
+            );
         } else if self.rules.partitioning.is_none() && table.spec_like(&layout.fields).is_none() {
             commit.add_spec(table, &layout.fields, is_empty(state));
         } else {

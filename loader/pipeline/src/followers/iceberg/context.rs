@@ -7,6 +7,7 @@ use broker_client::SecretSource;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::manifest::TablePin;
 use loader_hive::Metastore;
 use loader_iceberg::catalog::{
     CatalogEntry, Credentials, HiveEntry, PathEntry, RestCatalog, RestEntry, RestSettings,
@@ -20,11 +21,12 @@ use uuid::Uuid;
 
 use super::follower::TableFollower;
 use super::identity::LastCommit;
+use super::names::TableNames;
 use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead};
 use crate::job::clients::metastore_at;
 use crate::job::placeholders::{name_in, placeholder};
-use crate::job::{CurrentConfig, IcebergConfig, JobConfig};
+use crate::job::{IcebergConfig, JobConfig};
 
 /// The means to reach the tables of a job's datasets.
 #[derive(Debug)]
@@ -87,6 +89,7 @@ impl IcebergContext {
                 .as_mut()
                 .filter(|own| own.catalog == last.catalog)?
                 .table = last.table;
+            job.overrides.clear();
             Some(job)
         });
         Self::new(job.as_ref(), Arc::clone(&self.stores))
@@ -97,7 +100,7 @@ impl IcebergContext {
     /// Opens the table if its files need the catalog's keys.
     pub(crate) async fn fetch_keys(&self, place: &DatasetLocation) -> Result<(), Error> {
         if self
-            .settings(place)
+            .settings(place, None)
             .is_some_and(|config| config.vended_credentials)
         {
             let newest = latest_if_any(place).await?;
@@ -118,7 +121,7 @@ impl IcebergContext {
         dataset: Uuid,
     ) -> Result<TableFollower, Error> {
         let (place, pin) = (at.place, at.pin());
-        let (config, catalog) = if let Some(config) = self.settings(place) {
+        let (config, catalog) = if let Some(config) = self.settings(place, pin) {
             let catalog = self
                 .catalog
                 .get_or_try_init(|| self.connect(&config, place))
@@ -141,20 +144,17 @@ impl IcebergContext {
     }
 
     /// Returns the follower of the current-state table that belongs to the table of `log`.
-    pub(super) fn follower_of_current(
-        &self,
-        log: &TableFollower,
-        current: &CurrentConfig,
-    ) -> Result<TableFollower, Error> {
+    pub(super) fn follower_of_current(&self, log: &TableFollower) -> Result<TableFollower, Error> {
         let mut config = log.config.clone();
         let beside = |name: String| format!("{}_current", name.trim_end_matches('/'));
-        config.table = current.table.clone().or_else(|| config.table.map(beside));
+        let named = self.names(&log.place, log.pinned.as_ref()).current;
+        config.table = named.or_else(|| config.table.map(beside));
         config.location = config.location.map(beside);
         let catalog = self.catalog.get().cloned().unwrap_or(Catalog::None);
         self.follower_in(
             DatasetHead::new(&log.place, None, log.access),
             log.dataset,
-            (self.with_topic(config, &log.place), catalog),
+            (config, catalog),
             log.place.layout.current(),
         )
     }
@@ -227,24 +227,20 @@ impl IcebergContext {
     }
 
     /// Returns the job's `[iceberg]` with the dataset's topic in place of the placeholder.
-    fn settings(&self, place: &DatasetLocation) -> Option<IcebergConfig> {
-        Some(self.with_topic(self.job.as_ref()?.table()?.clone(), place))
+    fn settings(&self, place: &DatasetLocation, pin: Option<&TablePin>) -> Option<IcebergConfig> {
+        let job = self.job.as_ref()?;
+        let mut config = job.table()?.clone();
+        config.table = self.names(place, pin).log;
+        if let Some((placeholder, topic)) = placeholder(job).zip(name_in(job, &place.uri())) {
+            let fill = |uri: String| uri.replace(placeholder, topic.as_str());
+            config.location = config.location.map(fill);
+        }
+        Some(config)
     }
 
-    fn with_topic(&self, mut config: IcebergConfig, place: &DatasetLocation) -> IcebergConfig {
-        if let Some((placeholder, topic)) = self
-            .job
-            .as_ref()
-            .and_then(|job| placeholder(job).zip(name_in(job, &place.uri())))
-        {
-            config.table = config
-                .table
-                .map(|name| name.replace(placeholder, &loader_hive::escape(topic.as_str())));
-            config.location = config
-                .location
-                .map(|uri| uri.replace(placeholder, topic.as_str()));
-        }
-        config
+    fn names(&self, place: &DatasetLocation, pin: Option<&TablePin>) -> TableNames {
+        let names = |job| TableNames::of(job, name_in(job, &place.uri()).as_ref(), pin);
+        self.job.as_ref().map(names).unwrap_or_default()
     }
 
     async fn connect(

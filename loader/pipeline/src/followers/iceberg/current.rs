@@ -64,7 +64,7 @@ fn arrow_failed(error: arrow_schema::ArrowError) -> Error {
 impl IcebergContext {
     /// Returns true if a dataset whose job lacks `[current]` still has that table, under its default name or location.
     pub(crate) async fn has_abandoned_current(&self, log: &TableFollower) -> bool {
-        let Ok(table) = self.follower_of_current(log, &CurrentConfig::default()) else {
+        let Ok(table) = self.follower_of_current(log) else {
             return false;
         };
         matches!(table.open_if_any().await, Ok(Some(_)))
@@ -92,7 +92,7 @@ impl IcebergContext {
             return Ok(None);
         };
         Ok(Some(CurrentTable {
-            table: self.follower_of_current(log, config)?,
+            table: self.follower_of_current(log)?,
             log,
             config,
             topic,

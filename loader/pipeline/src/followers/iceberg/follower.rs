@@ -319,7 +319,7 @@ impl TableFollower {
         {
             return Err(refused(
                 format!("the table {name} exists, and is not this dataset's current-state table"),
-                "choose another `current.table`, or drop that table",
+                "choose another `current.table`; in a job with many topics, set it in `[overrides.\"TOPIC\".current]`",
             ));
         }
         if let Some((_, other)) = positions
@@ -417,6 +417,7 @@ impl TableFollower {
         mut change: SnapshotChange,
         mut position: Position,
     ) -> Result<Commit, Error> {
+        commit.mend_layout(state.metadata());
         let changed = (!commit.is_empty()).then(|| commit.preview(state.metadata()));
         let base = changed.as_ref().unwrap_or_else(|| state.metadata());
         state.warn_of_rollback();

@@ -35,7 +35,7 @@ pub struct TableFile {
     projection: Arc<TableProjection>,
 }
 
-async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
+pub(super) async fn locate(io: &FileIo, file: &LiveFile) -> Result<StoredFile, Error> {
     let (store, path) = io.locate(&file.uri).await?;
     Ok(StoredFile::new(store, path, file.bytes))
 }

@@ -106,8 +106,12 @@ impl Conversion<'_> {
     ) -> Result<Vec<(TopicName, Records)>, Error> {
         let mut samples = Vec::new();
         for part in left.chunks(left.len().div_ceil(SAMPLED_PARTS).max(1)) {
-            let span =
-                Span::read(&old.snapshot, &mut Vec::from(part).into_iter().peekable()).await?;
+            let span = Span::read(
+                &old.snapshot,
+                &mut Vec::from(part).into_iter().peekable(),
+                false,
+            )
+            .await?;
             let Some(span) =
                 span.filter(|span| has_whole_records(self.to.session.job(), span.last()))
             else {

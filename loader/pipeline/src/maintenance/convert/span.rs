@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 
+use loader_dataset::DatasetLocation;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest, RunKind};
@@ -18,6 +19,8 @@ const MAX_BYTES: u64 = 1 << 30;
 const MAX_DIRECTORIES: usize = 1_000;
 const MAX_RUNS: usize = 1_000;
 
+const DAY_MS: i64 = 86_400_000;
+
 /// Runs with the same cluster and columns, each of which continues the one before it without a gap.
 #[derive(Debug)]
 pub(super) struct Span {
@@ -27,10 +30,12 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Takes the next span from the runs that are left.
+    /// Takes the next span from the runs that are left. A plain dataset is pruned by the age of its runs, so for one a span
+    /// `ends_daily`.
     pub(super) async fn read(
         old: &Snapshot<'_>,
         left: &mut Peekable<std::vec::IntoIter<(RunNumber, RunState)>>,
+        ends_daily: bool,
     ) -> Result<Option<Self>, Error> {
         let (mut runs, mut directories, mut bytes) = (Vec::<Manifest>::new(), BTreeSet::new(), 0);
         while let Some(&(number, state)) = left.peek().filter(|_| {
@@ -38,7 +43,12 @@ impl Span {
         }) {
             let live = old.run(number, state).await?;
             let (files, mut run) = (old.stored_files(&live).await?, live.manifest);
-            if runs.last().is_some_and(|before| !continues(&run, before)) {
+            if ends_daily {
+                run.planned_at_ms = time_of_age(old.place(), &run).await?;
+            }
+            let day = |run: &Manifest| run.planned_at_ms.div_euclid(DAY_MS);
+            let ends = |last| !continues(&run, last) || (ends_daily && day(&run) != day(last));
+            if runs.last().is_some_and(ends) {
                 break;
             }
             run.files = files;
@@ -137,6 +147,14 @@ impl Span {
         manifest.ranges = ranges.into_values().collect();
         manifest
     }
+}
+
+/// Returns the time from which the age of a run's copy counts. The copy is never younger than a prune found the run.
+async fn time_of_age(place: &DatasetLocation, run: &Manifest) -> Result<i64, Error> {
+    let stored = place.store.stat(&place.layout.manifest(run.number)).await?;
+    Ok(stored.map_or(run.planned_at_ms, |file| {
+        file.modified_ms.min(run.planned_at_ms)
+    }))
 }
 
 fn continues(run: &Manifest, before: &Manifest) -> bool {

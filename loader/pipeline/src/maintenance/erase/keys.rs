@@ -33,6 +33,12 @@ pub(super) fn fields_of_key(
         _ => vec![name],
     };
     let allowed = Vec::from_iter(current.key_in(schema).into_iter().flat_map(paths));
+    if named.iter().any(|field| field == KEY) && !schema.stores_key() {
+        return Err(refused(
+            "the newest events are stored without `_key`, so an erasure by it would miss them",
+            format!("erase by `{}`", allowed.join("` or `")),
+        ));
+    }
     for field in named
         .iter()
         .filter(|field| *field != KEY && !allowed.contains(field))

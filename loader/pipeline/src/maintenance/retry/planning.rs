@@ -65,7 +65,7 @@ pub(super) async fn plan(
         schemas,
         Some(pinned),
     );
-    set_columns(&mut plan, &input, place, &place.uri(), Some(newest)).await?;
+    set_columns(&mut plan, input, place, &place.uri(), Some(newest)).await?;
     if let (Some(rest), None) = (&newest.schema.rest_column, &plan.schema.rest_column) {
         return Err(refused(
             "the retry would drop the rest column, and later loads that infer their columns would inherit that",

@@ -227,24 +227,26 @@ fn check_columns(
         ));
     }
     for name in key {
-        let field = schema
-            .columns
-            .iter()
-            .find(|column| column.name == *name)
-            .map_or(KEY_FIELD, |column| column.json_key());
+        // A rule for a field that the key lacks does not change it.
         let secret = |schema: &TableSchema| {
-            schema
-                .privacy
-                .clone()
-                .filter(|rules| rules.has_hashes_at(field))?
-                .secret_check
+            let rules = schema.privacy.as_ref()?;
+            let is_hashed = match schema.columns.iter().find(|column| column.name == *name) {
+                Some(column) => {
+                    !rules
+                        .hashed_columns(std::slice::from_ref(column))
+                        .is_empty()
+                        || rules.covers(column.json_key())
+                }
+                None => rules.has_hashes_at(KEY_FIELD),
+            };
+            rules.secret_check.clone().filter(|_| is_hashed)
         };
         if last.is_some_and(|run| secret(&run.schema) != secret(schema)) {
             return Err(refused(
                 format!(
                     "`[privacy]` now stores the key `{name}` differently, so `[current]` would not find the earlier rows"
                 ),
-                "restore the secret and the rules for the key, or load into a new dataset",
+                "if the earlier keys are not hashed, set `privacy.keep_key = true`; otherwise restore the secret and the rules for the key, or load into a new dataset",
             ));
         }
     }

@@ -24,7 +24,10 @@ impl LoadFailure {
     /// Notes an error, unless it says nothing about the job's health or the store is the cause.
     pub(crate) async fn record(place: &DatasetLocation, at_ms: i64, error: &Error) {
         if matches!(error.exit(), Exit::Fenced | Exit::Stopped)
-            || matches!(error, Error::Store(_) | Error::PublishUnknown { .. })
+            || matches!(
+                error,
+                Error::Store(_) | Error::NotAdmitted { .. } | Error::PublishUnknown { .. }
+            )
             || (place.is_in_bucket()
                 && !matches!(place.store.stat(&place.layout.dataset()).await, Ok(Some(_))))
         {

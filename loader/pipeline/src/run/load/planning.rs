@@ -20,11 +20,12 @@ use crate::error::{Error, Exit, refused};
 use crate::followers::{Access, DatasetHead, Planning};
 use crate::job::placeholders::{SPLIT_BY_FIELD, unknown_placeholder};
 use crate::run::completeness;
+use crate::run::conversion::OpenConversion;
 use crate::run::job_checks::{check_job, check_schema, set_columns};
 use crate::run::planner::{PlanRequest, checked_skips, plan, resumption};
 use crate::run::session::Session;
 use crate::run::targets::{has_begun, is_matched};
-use crate::source::infer::{self, InferenceInput, PinnedSchema, SampleSource};
+use crate::source::infer::{InferenceInput, PinnedSchema, SampleSource};
 use crate::source::one_registry::check_one_registry;
 use crate::source::schemas::SchemaResolver;
 use crate::source::snapshot::{self, SourceSnapshot};
@@ -82,6 +83,9 @@ impl Load {
             return Ok(dataset);
         }
         let former = former_uuid(place, self.create).await?;
+        if let Some(conversion) = OpenConversion::of(place, None).await? {
+            Box::pin(conversion.require_finished(session)).await?;
+        }
         if !self.create {
             return Err(Error::NoDataset {
                 location: self.location.clone(),
@@ -110,7 +114,9 @@ impl Load {
         check_one_registry(client, &self.job, &snapshot).await?;
 
         let is_empty = snapshot.logs().all(|(.., log)| log.earliest == log.end);
-        let schema = match infer::first_format(client, &self.job, &snapshot).await {
+        let mut input = InferenceInput::of_new_dataset(client, &self.job, &snapshot)?;
+        input.field_searches = Some(session.field_searches());
+        let schema = match input.describe().await {
             Err(error)
                 if is_empty
                     && error.exit() == Exit::Usage
@@ -141,17 +147,30 @@ impl Load {
         let job = &self.job;
         let client = &driver.client;
         let pins = newest.filter(|manifest| manifest.pins());
+        let conversion = OpenConversion::of(&driver.place, newest).await?;
+        if let Some(conversion) = &conversion {
+            Box::pin(conversion.require_finished(&driver.session)).await?;
+        }
         check_job(&driver.dataset, job, newest)?;
 
         let source = self.query_source(driver, newest).await?;
-        let mut plan = plan(&PlanRequest {
-            job,
-            schema: &driver.dataset.schema,
-            newest,
-            source: &source,
-            accept_gap: self.accept_gap,
-            now_ms: self.now_ms,
-        })?;
+        let plan_with = |accept_gap| {
+            plan(&PlanRequest {
+                job,
+                schema: &driver.dataset.schema,
+                newest,
+                source: &source,
+                accept_gap,
+                now_ms: self.now_ms,
+            })
+        };
+        // The old dataset may hold the records of a gap, so not even the operator's consent skips them.
+        if let Some(conversion) = &conversion
+            && matches!(plan_with(false), Err(Error::OffsetsGone { .. }))
+        {
+            Box::pin(conversion.require_all_copied(&driver.session)).await?;
+        }
+        let mut plan = plan_with(self.accept_gap)?;
         if let Some(newest) = newest {
             Box::pin(self.refuse_new_cluster(driver, newest, &source, &plan)).await?;
         }
@@ -172,8 +191,10 @@ impl Load {
             schema: &run.schema,
             partitions: &partitions,
         });
-        let input = InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
-        set_columns(&mut plan, &input, &driver.place, &self.location, pins).await?;
+        let mut input =
+            InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
+        input.field_searches = Some(driver.session.field_searches());
+        set_columns(&mut plan, input, &driver.place, &self.location, pins).await?;
         Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
 
         // The tables come last, because they take their columns from the plan.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_client::Client;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
+use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::staging::{read_plan, taken_over};
 use loader_dataset::layout::{Layout, StagingLayout};
 use loader_store::{S3Settings, Stores};
@@ -74,6 +75,8 @@ impl SingleTask {
                 store,
                 layout: Layout::new(dataset_root(&directory)?),
             };
+            require_usable(&place).await?;
+
             let staging = StagingLayout::at(directory);
             let result = self.run_at(&place, &staging, task).await;
             if let Err(error) = &result {

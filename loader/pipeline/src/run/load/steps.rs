@@ -43,6 +43,7 @@ impl Load {
         let (mut staging, dead_run) = staging.resume(&fingerprint(&self.job)?).await?;
         let lease_lost = staging.keep_lease();
 
+        let is_resumed = dead_run.is_some();
         let mut outcome = self
             .run_steps(&driver, &staging, dead_run, &engine, &lease_lost)
             .await;
@@ -55,6 +56,8 @@ impl Load {
         }
 
         let has_useful_work = match &outcome {
+            // The tasks may be another user's, on which every later load would fail too.
+            Err(Error::Store(loader_store::Error::PermissionDenied { .. })) if is_resumed => false,
             Err(error) if error.leaves_work() => true,
             Err(error) => error.spares_other_tasks() && staging.has_finished_task().await,
             Ok(outcome) => matches!(outcome, Outcome::OutOfTime),

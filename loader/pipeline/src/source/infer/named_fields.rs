@@ -227,13 +227,37 @@ impl InferenceInput<'_> {
             .into_iter()
             .map(|header| ("header", header));
         for (kind, name) in fields.into_iter().chain(headers) {
-            if !self.job.records.rare_fields.iter().any(|rare| rare == name) {
+            let is_rare = self.job.records.rare_fields.iter().any(|rare| rare == name);
+            if !is_rare && !self.is_rule_for_other_table(name).await? {
                 found
                     .warnings
                     .push(self.refuse_or_warn_of_missing(kind, name)?);
             }
         }
         Ok(())
+    }
+
+    /// Returns true for a rule of `[privacy]` whose column belongs to another table of the database.
+    async fn is_rule_for_other_table(&self, field: &str) -> Result<bool, Error> {
+        let is_only_private = self.private_fields().any(|path| path == field)
+            && self.filter_fields().all(|path| path != field);
+        let pinned = self.pinned.map(|pinned| pinned.schema);
+        if !self.is_one_of_many_tables()
+            || !is_only_private
+            || pinned.is_some_and(|schema| schema.has_field(field))
+        {
+            return Ok(false);
+        }
+
+        // The load that first had the rule has checked its spelling.
+        let rules = pinned.and_then(|schema| schema.privacy.as_ref());
+        Ok(rules.is_some_and(|rules| {
+            rules
+                .mask
+                .iter()
+                .chain(&rules.exclude)
+                .any(|path| path == field)
+        }) || self.is_in_any_table(field).await?)
     }
 
     /// Gives each column that the newest run has its meaning there, and returns the other fields with a dot.

@@ -13,13 +13,29 @@ use crate::error::{Error, refused};
 use crate::job::{JobConfig, MaskSecret, PrivacyConfig};
 
 impl InferenceInput<'_> {
+    /// Returns true if the job has `[privacy]`, and the record's key is not hashed as a whole.
+    ///
+    /// A replica must go on finding its rows by the keys that it has stored. They consist of its columns, whose rules apply
+    /// inside them too.
+    pub(super) fn keeps_key(&self) -> bool {
+        let has_plain_keys = self.pinned.is_some_and(|pinned| {
+            let rules = pinned.schema.privacy.as_ref();
+            rules.is_none_or(|rules| rules.keeps_key)
+        });
+        (self.job.privacy.as_ref())
+            .is_some_and(|rules| rules.keep_key || (self.is_replica() && has_plain_keys))
+    }
+
+    /// Returns true if a current-state table finds its rows by the decoded keys of change events.
+    fn is_replica(&self) -> bool {
+        let (records, mut current) = (&self.job.records, self.job.current.iter());
+        records.has_envelope()
+            && records.key_format.is_some()
+            && current.any(|current| current.key.is_empty() && !current.log_only)
+    }
+
     fn keeps_decoded_key(&self) -> bool {
-        self.job.records.key_format.is_some()
-            && self
-                .job
-                .privacy
-                .as_ref()
-                .is_some_and(|privacy| privacy.keep_key)
+        self.job.records.key_format.is_some() && self.keeps_key()
     }
 
     /// Returns a rule's path, and the same inside a key that is kept, which often repeats a field of its value.
@@ -37,14 +53,13 @@ impl InferenceInput<'_> {
         if let Some(config) = &self.job.privacy {
             let key = MaskSecret::read(config.secret().as_ref()).await?;
             let mut rules = config.rules(key.as_ref());
+            rules.keeps_key = self.keeps_key();
             for paths in [&mut rules.mask, &mut rules.exclude] {
                 let stated = paths.iter().flat_map(|path| self.private_paths(path));
                 *paths = stated
                     .flat_map(|path| schema.aliases.spellings(&path))
                     .collect();
             }
-            // The key's bytes would show what the rules take out of its column.
-            schema.key &= !self.keeps_decoded_key() || self.job.records.key == Some(true);
             for column in &schema.columns {
                 if let Some(alias) = rules.unequal_alias(column) {
                     return Err(refused(
@@ -61,8 +76,26 @@ impl InferenceInput<'_> {
             if let Some(declared) = &self.job.schema {
                 refuse_declared(declared, &stored)?;
             }
+
+            // The key's bytes would show what the rules take out of its column. If they take nothing, a replica goes on
+            // storing them, so that an erasure by `_key` finds all events of a row.
+            let is_key = |column: &&Column| is_of_key(column.json_key());
+            let has_whole_key = schema
+                .columns
+                .iter()
+                .filter(is_key)
+                .eq(stored.iter().filter(is_key))
+                && rules
+                    .hashed_columns(&Vec::from_iter(stored.iter().filter(is_key).cloned()))
+                    .is_empty();
+            let stays_whole = has_whole_key
+                && self.is_replica()
+                && self.pinned.is_some_and(|pinned| pinned.schema.stores_key());
+            schema.key &=
+                !self.keeps_decoded_key() || self.job.records.key == Some(true) || stays_whole;
+
             schema.columns = stored;
-            schema.key &= key.is_some() || config.keep_key;
+            schema.key &= key.is_some() || rules.keeps_key;
             schema.key &= !config.exclude.iter().any(|path| path == KEY_FIELD);
             schema.privacy = Some(rules);
             schema.drop_stray_units();
@@ -71,7 +104,14 @@ impl InferenceInput<'_> {
             return Ok(());
         };
         refuse_other_secret(pinned, schema, self.job.privacy.as_ref())?;
-        refuse_mixed_columns(pinned, schema)?;
+        if !self.compares_older_runs
+            && let Some(problem) = mixed_column(pinned, schema)
+        {
+            return Err(refused(
+                problem,
+                "run `logferry check JOB`, which names the way out",
+            ));
+        }
         let hashes_key = |schema: &TableSchema| {
             schema
                 .privacy
@@ -161,6 +201,7 @@ pub(super) fn warning_of_stored<'a>(
 /// Compares a change of columns or rules with all runs that readers see, because the newest may lack a column or a secret.
 pub(crate) async fn check_privacy_of_older_runs(
     place: &DatasetLocation,
+    location: &str,
     job: &JobConfig,
     pinned: &TableSchema,
     planned: &TableSchema,
@@ -169,20 +210,52 @@ pub(crate) async fn check_privacy_of_older_runs(
     if is_unchanged || (pinned.privacy.is_none() && planned.privacy.is_none()) {
         return Ok(());
     }
+
     let (mut runs, mut has_seen_secret) = (Runs::of(place).await?, false);
+    // The problem, and the newest run from before all that have it.
+    let mut mixed = None;
     while !runs.are_all_pruned()
         && let Some((run, state)) = runs.next_after(RunNumber(0)).await?
     {
         if state != RunState::Published || !run.pins() {
             continue;
         }
-        refuse_mixed_columns(&run.schema, planned)?;
+        match (mixed_column(&run.schema, planned), &mut mixed) {
+            (Some(problem), _) => mixed = Some((problem, None)),
+            (None, Some((_, last_good))) => *last_good = last_good.or(Some(run.number)),
+            (None, None) => {}
+        }
         if !has_seen_secret {
             refuse_other_secret(&run.schema, planned, job.privacy.as_ref())?;
             has_seen_secret = secret_check(&run.schema).is_some();
         }
     }
-    Ok(())
+    mixed.map_or(Ok(()), |(problem, last_good)| {
+        let remedy = advice_on_mixed_column(job, location, last_good.unwrap_or_default());
+        Err(refused(problem, remedy))
+    })
+}
+
+fn advice_on_mixed_column(job: &JobConfig, location: &str, last_good: RunNumber) -> String {
+    let topic = job
+        .topic_in(location)
+        .map(|name| format!(" --topic {name}"));
+    let topic = topic.unwrap_or_default();
+    let mut advice = format!(
+        "to load those records again, run `logferry rewind JOB --to {}{topic}`",
+        last_good.0
+    );
+    if job.table().is_some() {
+        advice += &format!(
+            ", and after the next load `logferry maintain JOB --snapshot-age 0s{topic}`, which deletes the old files"
+        );
+    }
+    if !job.current.iter().any(|current| current.follow_schema) {
+        advice += &format!(
+            "; to keep those runs, paste all that `logferry schema JOB{topic}` prints into the job, and give the column another `name` with its `field`"
+        );
+    }
+    advice
 }
 
 fn secret_check(schema: &TableSchema) -> Option<String> {
@@ -225,8 +298,8 @@ fn refuse_other_secret(
     }
 }
 
-/// Refuses a column that would hold values in some runs and hashes in others.
-fn refuse_mixed_columns(pinned: &TableSchema, planned: &TableSchema) -> Result<(), Error> {
+/// Describes a column that would hold values in some runs and hashes in others.
+fn mixed_column(pinned: &TableSchema, planned: &TableSchema) -> Option<String> {
     let hashed = |schema: &TableSchema| -> BTreeSet<String> {
         let rules = schema.privacy.iter();
         rules
@@ -235,16 +308,11 @@ fn refuse_mixed_columns(pinned: &TableSchema, planned: &TableSchema) -> Result<(
     };
     let (before, now) = (hashed(pinned), hashed(planned));
     let mut changed = before.symmetric_difference(&now);
-    match changed.find(|path| pinned.has_field(path) && planned.has_field(path)) {
-        None => Ok(()),
-        Some(path) => Err(Error::Refused {
-            problem: match now.contains(path) {
-                true => format!("`privacy.mask` hashes column `{path}`, but earlier runs hold its values"),
-                false => format!("earlier runs hold hashes in column `{path}`, but `privacy.mask` no longer names it"),
-            },
-            remedy: "to load all records again, run `logferry rewind JOB --to 0`; to keep those runs, paste all that `logferry \
-                     schema JOB` prints into the job, and give the column another `name` with its `field`"
-                .to_owned(),
-        }),
-    }
+    let path = changed.find(|path| pinned.has_field(path) && planned.has_field(path))?;
+    Some(match now.contains(path) {
+        true => format!("`privacy.mask` hashes column `{path}`, but earlier runs hold its values"),
+        false => format!(
+            "earlier runs hold hashes in column `{path}`, but `privacy.mask` no longer names it"
+        ),
+    })
 }

@@ -69,7 +69,7 @@ impl InferenceInput<'_> {
             schema.privacy.clone_from(&pinned.privacy);
             schema.adopt_units(&pinned.units);
         }
-        let hashes_keys = self.job.privacy.iter().any(|privacy| !privacy.keep_key);
+        let hashes_keys = self.job.privacy.is_some() && !self.keeps_key();
         survey
             .apply(
                 &mut schema,
