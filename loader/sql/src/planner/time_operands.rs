@@ -14,7 +14,7 @@ use crate::json::JSON;
 use crate::statement::Conversion;
 use crate::text_kinds::TextKind;
 use crate::times::reading::DefaultUnit;
-use crate::times::{arithmetic, is_zoned, nanos_per_tick};
+use crate::times::{arithmetic, nanos_per_tick};
 
 const DIFFERENCE: DataType = DataType::Duration(TimeUnit::Microsecond);
 pub(super) const LOCAL_TIME: DataType = DataType::Timestamp(TimeUnit::Microsecond, None);
@@ -113,14 +113,16 @@ impl TypedPlanner {
                 };
                 return Ok(is_epoch.then(|| self.epoch_instant(value.clone(), default)));
             }
-            // `DataFusion` would take the date's midnight in UTC.
-            (Date32, Timestamp(..)) if is_sum || is_zoned(others) => others.clone(),
-            // Nanoseconds end in 2262, and people write 9999-12-31 for "never".
-            (Timestamp(TimeUnit::Nanosecond, zone), Timestamp(TimeUnit::Microsecond, _))
-                if is_now(value) =>
-            {
+            (Date32, Timestamp(_, zone)) if is_now(other) => {
                 Timestamp(TimeUnit::Microsecond, zone.clone())
             }
+            // `DataFusion` would take the date's midnight in UTC, and in nanoseconds.
+            (Date32, Timestamp(..)) => others.clone(),
+            // Nanoseconds end in 2262, and people write 9999-12-31 for "never".
+            (
+                Timestamp(TimeUnit::Nanosecond, zone),
+                Timestamp(TimeUnit::Microsecond, _) | Date32,
+            ) if is_now(value) => Timestamp(TimeUnit::Microsecond, zone.clone()),
             (Date32, _) if is_length(others) && !is_in_whole_ticks((other, others), own) => {
                 LOCAL_TIME
             }
