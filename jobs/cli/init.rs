@@ -23,6 +23,7 @@ use loader_pipeline::job::{
     RecordsConfig, SourceConfig,
 };
 use loader_pipeline::joined;
+use loader_pipeline::source::infer::connector_warnings;
 use serde_json::{Value, json};
 
 use self::policies::Policies;
@@ -225,6 +226,9 @@ impl Init {
             .warnings
             .iter()
             .for_each(|warning| warn(warning));
+        for warning in connector_warnings(&client, &own.job, &[topic]).await {
+            warn(&warning);
+        }
         if own.lacks_keys {
             warn(
                 "no sampled record has a key; name the columns that identify a row in `current.key`",

@@ -51,6 +51,10 @@ impl Init {
         }
 
         let is_database = self.adopt_database(&mut job, &mut found);
+        for warning in infer::connector_warnings(&client, &job, &topics).await {
+            warn(&warning);
+        }
+
         let mut special = Vec::new();
         let mut preview = Vec::new();
         for (topic, own) in &found {

@@ -129,6 +129,11 @@ impl Document for Plan {
             ("unopened-values", |plan| {
                 plan.limits.max_untaken.contains_key(&Kind::UnopenedValues)
             }),
+            ("contradicted-keys", |plan| {
+                plan.limits
+                    .max_untaken
+                    .contains_key(&Kind::ContradictedKeys)
+            }),
             ("unavailable-values", |plan| {
                 plan.limits
                     .max_untaken

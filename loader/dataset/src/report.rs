@@ -95,6 +95,9 @@ impl Document for AttemptReport {
             ("unopened-values", |report| {
                 report.untaken.total(Kind::UnopenedValues) > 0
             }),
+            ("contradicted-keys", |report| {
+                report.untaken.total(Kind::ContradictedKeys) > 0
+            }),
             ("unavailable-values", |report| {
                 report.untaken.total(Kind::UnavailableValues) > 0
             }),

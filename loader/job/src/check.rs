@@ -115,6 +115,9 @@ impl Job {
                 source::retention(&session, &targets, every, &mut findings).await;
                 findings.add("backup", source::backup(&session, &targets).await);
             }
+            if has_source && has_schemas {
+                source::connector(&session, &targets, &mut findings).await;
+            }
             if has_store && has_source && has_schemas {
                 for target in targets {
                     let planned =

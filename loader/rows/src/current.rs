@@ -3,6 +3,7 @@
 //! docs/internals/current-protocol.md has the rules.
 
 mod changes;
+mod contradictions;
 mod doubts;
 mod projection;
 mod shards;
@@ -27,7 +28,8 @@ use crate::columns::{KEY, OFFSET, OPERATION, TIMESTAMP, TableSchema, is_of_key};
 use crate::conform::{Matching, conform, position_of};
 use crate::decode::{SOURCE, SOURCE_TIME};
 
-pub use self::changes::{Changes, EventOrigin, without_superseded};
+pub use self::changes::{Changes, EventOrigin, IncompleteRow, without_superseded};
+pub use self::contradictions::{Contradictions, KeyHistories, Occurrences, StreamMarks};
 pub use self::doubts::{DoubtCounter, RowDoubt};
 pub use self::projection::Projection;
 pub use self::shards::Shards;

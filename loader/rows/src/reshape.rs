@@ -198,7 +198,8 @@ impl Reshaping {
             Kind::DroppedFields
             | Kind::SkippedOffsets
             | Kind::UnopenedValues
-            | Kind::UnavailableValues => true,
+            | Kind::UnavailableValues
+            | Kind::ContradictedKeys => true,
             Kind::MisfitValues
             | Kind::EmptyColumns
             | Kind::UnreadableTimes

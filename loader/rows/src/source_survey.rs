@@ -1,6 +1,8 @@
 //! Finds the definitions of a table in samples of its change events. This module is internal to logferry.
 
+mod connector;
 mod json_types;
+mod partitions;
 mod timeline;
 
 use std::sync::Arc;
@@ -24,6 +26,9 @@ use crate::decode::{
     Decoder, RecordPart, Refusal, SOURCE, SampledRow, change_columns, is_document, is_null_payload,
     source_example,
 };
+
+pub use self::connector::{ColumnSign, ConnectorSurvey};
+pub use self::partitions::SnapshotRows;
 
 /// The evidence of the records so far.
 #[derive(Debug, Default)]
@@ -140,6 +145,7 @@ impl SourceSurvey {
         if let Some(key) = key {
             let json = keys.render(key)?;
             self.key_types.add(time, &with_key(&json));
+            self.key_types.note_infinities(&json);
             self.keys
                 .add(time, Some(names_in(&json)), || source(values));
         } else if let Some(value) = value

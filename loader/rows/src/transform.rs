@@ -496,6 +496,10 @@ impl RecordTransform {
         match decoded {
             Ok(unknown_fields) => {
                 counts.unknown_fields += unknown_fields;
+                if value.is_some() {
+                    self.reader
+                        .check_key(|| record_name(&self.topic, partition, record.offset));
+                }
                 self.reader
                     .values
                     .count_leftovers(|| record_name(&self.topic, partition, record.offset));

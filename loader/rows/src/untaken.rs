@@ -45,6 +45,8 @@ pub enum Kind {
     UnavailableValues,
     /// Values such as `[]` and `{}` of fields without a column, kept in the rest column. Named by path.
     EmptyFields,
+    /// Change events whose row had another key before the change. Named by the key's field.
+    ContradictedKeys,
 }
 
 impl Kind {
@@ -76,6 +78,7 @@ impl fmt::Display for Kind {
             Self::BadTimes => "event times outside the window, not used for grouping",
             Self::UnopenedValues => "values that `[privacy]` cannot open, stored as they are",
             Self::UnavailableValues => "Debezium's placeholders, stored instead of values",
+            Self::ContradictedKeys => "events whose `before` contradicts their key",
             Self::RoundedTimes => {
                 "times cut to their column's unit, kept exactly in the rest column"
             }

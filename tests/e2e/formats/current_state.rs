@@ -107,6 +107,8 @@ fn long_current_state_equals_postgresql_through_50_kills() {
                 &options[..1]
             },
         );
+        // With it, the large values that this test loses on purpose would change the exit codes.
+        job.edit("follow_schema = true", "");
         job.load().expect(0);
         job
     });
@@ -121,18 +123,12 @@ fn long_current_state_equals_postgresql_through_50_kills() {
     }
     run(SNAPSHOT);
     wait_until_equal(&capture, &jobs);
-    let nulls = |job: &Job| {
-        job.verify()["current"]["omissions"]["unavailable_values"]
-            .as_u64()
-            .unwrap()
-    };
-    let earlier_nulls = jobs.each_ref().map(nulls);
     run(
         "update items set n = -n where id % 3 = 0; update items set id = -id where id = (select max(id) from items)",
     );
     let expected = wait_until_equal(&capture, &jobs);
     let mut spark = LineClient::spark(&["type=hadoop".to_owned(), "warehouse=file:///".to_owned()]);
-    for (job, earlier) in jobs.iter().zip(earlier_nulls) {
+    for job in &jobs {
         let table = format!("{}/_current", job.dataset);
         for _ in 0..2 {
             let mut rows = pyiceberg(&json!(["", table, "select", COLUMNS]));
@@ -150,7 +146,10 @@ fn long_current_state_equals_postgresql_through_50_kills() {
                     .unwrap()
                     == expected
             );
-            assert_eq!(nulls(job), earlier + 2);
+            assert_eq!(
+                job.verify()["current"]["omissions"]["unavailable_values"],
+                2
+            );
             job.run("maintain", &["--snapshot-age=0s"]).expect(0);
         }
     }

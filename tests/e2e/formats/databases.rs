@@ -1,6 +1,8 @@
 //! Real Debezium on whole databases. Each table equals its source, or its status fails and the advice makes it equal.
 
 mod mongodb;
+mod postgresql;
+mod recording;
 mod relational;
 
 use std::collections::BTreeSet;
@@ -51,6 +53,11 @@ impl Database {
     fn run(&mut self, statements: &str) {
         assert_eq!(self.client.ask(&json!(["run", statements])), Value::Null);
     }
+}
+
+/// The [`Database::insert`] of a relational database.
+fn insert(table: &str, id: usize, kind: &str, data: &Value) -> String {
+    format!("insert into {table} values ('{id}', '{kind}', '{data}')")
 }
 
 /// A database, its connector, and a job for each format.

@@ -2,6 +2,7 @@
 
 mod alterations;
 mod connectors;
+mod contradictions;
 mod snapshots;
 
 use std::collections::BTreeMap;

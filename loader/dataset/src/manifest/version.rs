@@ -44,6 +44,9 @@ impl Document for Manifest {
             ("unopened-values", |run| {
                 run.untaken.total(Kind::UnopenedValues) > 0
             }),
+            ("contradicted-keys", |run| {
+                run.untaken.total(Kind::ContradictedKeys) > 0
+            }),
             ("unavailable-values", |run| {
                 run.untaken.total(Kind::UnavailableValues) > 0
             }),

@@ -1,4 +1,4 @@
-//! Checks the brokers, the retention of the topics, and the schema registry.
+//! Checks the brokers, the retention of the topics, the schema registry, and the events of a connector.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use loader_pipeline::quantity::Period;
 use loader_pipeline::run::load::Load;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
+use loader_pipeline::source::infer::connector_warnings;
 
 use super::{CheckResult, Findings};
 use crate::failure::Failure;
@@ -71,6 +72,17 @@ pub(super) async fn backup(session: &Session, targets: &[Target]) -> Result<Chec
     Ok(CheckResult::Fine(
         "the topics' settings and the groups' offsets can be read".to_owned(),
     ))
+}
+
+/// Reports the signs that change events lack something that their database has.
+pub(super) async fn connector(session: &Session, targets: &[Target], findings: &mut Findings<'_>) {
+    let Ok(client) = session.client().await else {
+        return;
+    };
+    let topics = Vec::from_iter(targets.iter().flat_map(|target| target.topics.clone()));
+    for warning in connector_warnings(&client, session.job(), &topics).await {
+        findings.add("connector", Ok(CheckResult::Doubtful(warning)));
+    }
 }
 
 /// Reports each topic whose records may expire before they are loaded, and the others in one line.

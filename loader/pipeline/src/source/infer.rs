@@ -1,6 +1,7 @@
 //! Determines the format and the columns of a run: from the job, the newest run, and samples of the records.
 
 mod avro;
+mod connector;
 mod converters;
 mod detection;
 mod json;
@@ -28,6 +29,7 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::plan::PlannedPartition;
 use tokio::sync::OnceCell;
 
+pub use self::connector::connector_warnings;
 pub(crate) use self::detection::describe_unknown;
 pub use self::detection::detect;
 pub use self::key::{SampledKeys, detect_key_format, sample_keys};

@@ -10,7 +10,9 @@ use arrow_schema::{ArrowError, DataType, Field, Fields, Schema};
 use arrow_select::filter::filter_record_batch;
 use arrow_select::interleave::{interleave, interleave_record_batch};
 use foldhash::fast::RandomState;
+use serde::{Deserialize, Serialize};
 
+use super::contradictions::{JUDGED_EVENTS, KeyHistories, Occurrences, Trace};
 use super::values::ValueEncoder;
 use super::{ChangeColumns, KeylessDeletes};
 use crate::conform::{Matching, conform};
@@ -136,6 +138,42 @@ fn ordered(
     Ok((events, numbers))
 }
 
+/// Returns the newest events of each key, or nothing if they cannot be judged.
+fn histories(
+    columns: &ChangeColumns,
+    deletes: &KeylessDeletes,
+    batches: &[RecordBatch],
+    events: &[Event],
+) -> Result<KeyHistories, ArrowError> {
+    let mut histories = KeyHistories::default();
+    if !has_log_places(columns, batches)? {
+        return Ok(histories);
+    }
+
+    let parts = |rows| Ok((columns.headers_of(rows)?, columns.keys_of(rows)?));
+    let parts = batches
+        .iter()
+        .map(parts)
+        .collect::<Result<Vec<_>, ArrowError>>()?;
+    let trace = |event: &Event| {
+        let ((batch, row), Event { step, run, .. }) = (event.at, *event);
+        let (headers, keys) = parts.get(batch)?;
+        let is_void = !event.has_row && deletes.remove(headers, row, EventOrigin { step, run });
+        Some(Trace::of((headers, keys.columns()), row, run, is_void))
+    };
+    for events in events.chunk_by(|one, next| one.key == next.key) {
+        let newest = events.rchunks(JUDGED_EVENTS).next().unwrap_or_default();
+        histories.push(newest.iter().filter_map(trace));
+    }
+    Ok(histories)
+}
+
+fn has_log_places(columns: &ChangeColumns, batches: &[RecordBatch]) -> Result<bool, ArrowError> {
+    batches.first().map_or(Ok(false), |rows| {
+        Ok(columns.headers_of(rows)?.has_log_places())
+    })
+}
+
 /// Returns the columns in which an event has a placeholder.
 fn placeholders(
     columns: &ChangeColumns,
@@ -153,15 +191,27 @@ fn placeholders(
         .collect()
 }
 
-/// Drops the events that cannot count, whichever others follow. That bounds the memory for a key that changes often.
+/// Drops the events that can neither give a row nor be judged, whichever others follow. That bounds the memory for a key
+/// that changes often.
 pub fn without_superseded(
     columns: &ChangeColumns,
     batches: &[RecordBatch],
 ) -> Result<RecordBatch, ArrowError> {
     let (mut events, _) = ordered(columns, &KeylessDeletes::default(), batches)?;
     events.reverse();
+    let judged = if has_log_places(columns, batches)? {
+        JUDGED_EVENTS
+    } else {
+        0
+    };
+    let mut newer = 0;
     events.dedup_by(|earlier, later| {
-        if earlier.key != later.key {
+        newer = if earlier.key == later.key {
+            newer + 1
+        } else {
+            0
+        };
+        if earlier.key != later.key || newer < judged {
             return false;
         }
         let needed = placeholders(columns, batches, later.at);
@@ -187,9 +237,20 @@ enum ValueSource {
     Unavailable,
 }
 
+/// A row that has nulls in place of placeholders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct IncompleteRow {
+    /// The partition and the offset of its event.
+    pub event: (i32, i64),
+    /// The number of those nulls.
+    pub values: u64,
+}
+
 #[derive(Debug)]
 struct NewRow {
     run: u64,
+    event: (i32, i64),
     at: RowIndex,
     /// By column.
     filled: Vec<(usize, ValueSource)>,
@@ -215,10 +276,10 @@ pub struct Changes<'a> {
     /// The first key that [`Self::next_rows`] has not passed.
     next: usize,
     batch_rows: usize,
-    /// The placeholders that have become nulls.
-    pub unavailable_values: u64,
-    /// The last run with one of them.
-    pub unavailable_run: u64,
+    /// The placeholders that have become nulls, and their rows.
+    pub unavailable_values: Occurrences,
+    pub incomplete_rows: Vec<IncompleteRow>,
+    pub histories: KeyHistories,
 }
 
 impl<'a> Changes<'a> {
@@ -242,6 +303,7 @@ impl<'a> Changes<'a> {
             Some(NewRow {
                 at: last.at,
                 run: last.run,
+                event: (last.partition, last.offset),
                 filled: placeholders(columns, &batches, last.at)
                     .into_iter()
                     .map(source)
@@ -253,14 +315,15 @@ impl<'a> Changes<'a> {
             .map(new_row)
             .collect();
         Ok(Self {
+            histories: histories(columns, deletes, &batches, &events)?,
             columns,
             batches,
             keys,
             rows,
             next: 0,
             batch_rows: events.len() / (bytes / BATCH_BYTES + 1) + 1,
-            unavailable_values: 0,
-            unavailable_run: 0,
+            unavailable_values: Occurrences::default(),
+            incomplete_rows: Vec::new(),
         })
     }
 
@@ -357,13 +420,19 @@ impl<'a> Changes<'a> {
 
         // A placeholder never stands for null, so the earlier row of a renamed column does not fill it.
         for (at, (row, _)) in rows.iter().enumerate() {
-            for _ in row
+            let is_null =
+                |column: usize| arrays.get(column).is_some_and(|values| values.is_null(at));
+            let values = row
                 .filled
                 .iter()
-                .filter(|(column, _)| arrays.get(*column).is_some_and(|values| values.is_null(at)))
-            {
-                self.unavailable_values += 1;
-                self.unavailable_run = self.unavailable_run.max(row.run);
+                .filter(|(column, _)| is_null(*column))
+                .count() as u64;
+            if values > 0 {
+                self.unavailable_values.add(values, row.run);
+                self.incomplete_rows.push(IncompleteRow {
+                    event: row.event,
+                    values,
+                });
             }
         }
         RecordBatch::try_new(Arc::clone(&self.columns.all), arrays)

@@ -5,12 +5,16 @@ use arrow_array::types::Int64Type;
 use arrow_array::{Array as _, ArrayRef};
 
 use super::EventHeaders;
+use super::contradictions::LogPlace;
 use crate::columns::source_table::SourcePosition;
 use crate::decode::SOURCE;
 use crate::decode::json::{FieldLookup, lookup, string_of};
 
 /// The fields that give a position in a database's log, the most significant first.
 const POSITION_FIELDS: [&str; 6] = ["lsn", "file", "pos", "scn", "commit_lsn", "change_lsn"];
+
+/// The fields in which `PostgreSQL`'s connector writes a position and its transaction.
+const LOG_PLACE_FIELDS: [&str; 2] = ["lsn", "txId"];
 
 /// The fields that tell the tables apart whose events a transform routes to one topic.
 const SHARD_FIELDS: [&str; 5] = ["name", "db", "schema", "table", "collection"];
@@ -103,6 +107,29 @@ impl EventHeaders {
                 .filter_map(|name| self.source_field(name, row))
                 .map(part),
         )
+    }
+
+    /// Returns true if the events have the fields of [`Self::log_place`], as only those of `PostgreSQL` do.
+    pub(super) fn has_log_places(&self) -> bool {
+        let source = self.sources.as_struct_opt();
+        source.is_some_and(|source| {
+            LOG_PLACE_FIELDS
+                .iter()
+                .all(|name| source.column_by_name(name).is_some())
+        })
+    }
+
+    pub(super) fn log_place(&self, row: usize) -> Option<LogPlace> {
+        let [lsn, transaction] = LOG_PLACE_FIELDS.map(|name| {
+            let numbers = self
+                .source_field(name, row)?
+                .as_primitive_opt::<Int64Type>()?;
+            numbers.is_valid(row).then(|| numbers.value(row))
+        });
+        Some(LogPlace {
+            lsn: lsn?,
+            transaction: transaction?,
+        })
     }
 
     pub(super) fn is_of_shard(&self, row: usize, shard: &str) -> bool {

@@ -11,6 +11,7 @@ mod connect;
 mod connect_payload;
 mod converters;
 mod debezium;
+mod key_check;
 mod mongodb;
 mod placeholders;
 
@@ -18,12 +19,14 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::change_json::ChangeColumns;
 use self::connect::ConnectReader;
+pub(crate) use self::connect::REQUIRED_DEFAULT;
 pub use self::connect::is_null_payload;
 pub use self::converters::needs_envelope;
 use self::debezium::ChangeReader;
 pub(super) use self::debezium::read_variable_decimal;
 pub(crate) use self::debezium::{SOURCE, SOURCE_TIME, is_change_field, is_variable_decimal};
 pub use self::debezium::{change_columns, source_example};
+pub(super) use self::key_check::KeyCheck;
 pub use self::mongodb::is_document_event;
 pub(crate) use self::mongodb::{is_document, is_document_date};
 pub(crate) use self::placeholders::{count_placeholders, is_placeholder, restore_placeholders};
@@ -89,6 +92,11 @@ impl EnvelopeReader {
             reads_json_schemas: true,
             changes: (envelope == Envelope::Debezium).then(ChangeReader::default),
         }
+    }
+
+    /// Returns `None` unless the records are change events.
+    pub(super) fn key_check(&mut self) -> Option<&mut KeyCheck> {
+        Some(&mut self.changes.as_mut()?.key_check)
     }
 
     pub(super) fn open<'a>(&'a mut self, content: Content<'a>) -> Result<Content<'a>, String> {

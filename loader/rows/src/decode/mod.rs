@@ -20,6 +20,7 @@ mod decimal;
 mod envelope;
 mod expansion;
 mod format;
+mod infinity;
 pub mod json;
 mod leftovers;
 mod leniency;
@@ -47,7 +48,7 @@ use jiff::tz::TimeZone;
 
 use self::avro::AvroDecoder;
 use self::content::{Content, ContentReader};
-use self::envelope::ChangeColumns;
+use self::envelope::{ChangeColumns, KeyCheck};
 use self::lines::LineDecoder;
 use self::protobuf::ProtobufDecoder;
 use self::rows::RowBuilder;
@@ -61,12 +62,13 @@ pub(crate) use self::coercion::number_in;
 pub use self::content::{Payload, RecordPart, RowSchema};
 pub use self::envelope::{Envelope, change_columns};
 pub(crate) use self::envelope::{
-    SOURCE, SOURCE_TIME, count_placeholders, is_change_field, is_document, is_document_date,
-    is_placeholder, is_variable_decimal, restore_placeholders,
+    REQUIRED_DEFAULT, SOURCE, SOURCE_TIME, count_placeholders, is_change_field, is_document,
+    is_document_date, is_placeholder, is_variable_decimal, restore_placeholders,
 };
 #[doc(hidden)]
 pub use self::envelope::{is_document_event, is_null_payload, needs_envelope, source_example};
 pub use self::format::{ProtobufFormat, UnusableFormat, ValueFormat};
+pub(crate) use self::infinity::is_infinite_number;
 pub use self::leniency::Leniency;
 pub(crate) use self::leniency::NON_FINITE;
 #[doc(hidden)]
@@ -165,6 +167,7 @@ impl Decoder {
         let layout = PathLayout::of(schema).map_err(UnusableFormat::Setting)?;
         let mut decoder = Self::with_layout(schema, layout);
         (decoder.format, decoder.contents) = (format.clone(), ContentReader::new(format)?);
+        decoder.rows.scratch.reads_infinity = format.has_envelope();
         decoder.avro.reader = format.reader()?.map(Arc::new);
         if format.has_changes() && format.without_envelope().is_json() {
             decoder.changes = ChangeColumns::find(&decoder.rows.columns);
@@ -271,6 +274,24 @@ impl Decoder {
         self
     }
 
+    /// Lets [`Self::contradicted_key_field`] judge these fields of change events.
+    pub(crate) fn checking_key(mut self, fields: Vec<String>) -> Self {
+        if let Some(check) = self.key_check() {
+            check.fields = fields;
+        }
+        self
+    }
+
+    /// Returns a field in which the row before the event just decoded differs from the row after it, or from its key.
+    pub(crate) fn contradicted_key_field(&mut self) -> Option<&str> {
+        let check = self.contents.envelope.as_mut()?.key_check()?;
+        check.contradicted_field(self.rows.key_json())
+    }
+
+    fn key_check(&mut self) -> Option<&mut KeyCheck> {
+        self.contents.envelope.as_mut()?.key_check()
+    }
+
     /// Sets the zone for times without one. The default is UTC.
     pub(crate) fn in_zone(mut self, zone: TimeZone) -> Self {
         self.rows.scratch.zone = zone;
@@ -337,6 +358,9 @@ impl Decoder {
         if let Some(changes) = self.changes
             && let Some(unknown_fields) = changes.decode(rows, payload.bytes)
         {
+            if let Some(check) = self.key_check() {
+                check.note_json(payload.bytes);
+            }
             return Ok(unknown_fields);
         }
         let decoded = match self.contents.read(payload) {

@@ -85,6 +85,8 @@ pub(super) struct Scratch {
     pub(super) coerces: bool,
     /// True if the size of a number gives its unit in a timestamp of microseconds.
     pub(super) reads_any_unit: bool,
+    /// True if a time may be one of [`PostgreSQL`'s infinite ones](super::infinity).
+    pub(super) reads_infinity: bool,
     /// The units of the number columns that hold times, by path.
     pub(super) units: HashMap<String, NumberUnit>,
     /// See [`super::Decoder::withholding`].
@@ -125,6 +127,7 @@ impl Scratch {
             has_lenient_text: false,
             coerces: false,
             reads_any_unit: false,
+            reads_infinity: false,
             units: HashMap::new(),
             withholds_data: false,
         }

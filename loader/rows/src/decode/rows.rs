@@ -66,6 +66,11 @@ impl RowBuilder {
         }
     }
 
+    /// Returns the key that was set last, or else nothing.
+    pub(super) fn key_json(&self) -> &str {
+        self.key.as_ref().map_or("", |(_, json)| json)
+    }
+
     /// Replaces the null that the value has left in the key's column.
     #[cold]
     fn fill_key(&mut self) -> Result<(), String> {

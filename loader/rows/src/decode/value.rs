@@ -7,6 +7,7 @@ use broker_avro::logical::{Logical, Unit};
 use super::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values, VarBytes};
 use super::coercion::respelled;
 use super::decimal::{DecimalFault, parse_decimal};
+use super::infinity::Infinity;
 use super::leniency::NON_FINITE;
 use super::object::{LeftoverCheckpoint, Scratch};
 use super::time::{Instant, parse_date, parse_time};
@@ -334,12 +335,24 @@ fn civil(
     };
     let ticks = match cursor.peek() {
         Some(b'"') => logical.parse_time(string(cursor, scratch, at, wanted)?),
-        _ => Some(cursor.integer(wanted)?),
+        _ => Some(match (cursor.integer(wanted)?, logical) {
+            (ticks, Logical::LocalTimestamp(unit)) => finite(ticks, unit, scratch),
+            (ticks, _) => ticks,
+        }),
     };
     let kind = FaultKind::NotA(wanted);
     ticks
         .filter(|ticks| range.contains(ticks))
         .ok_or(Fault { at, kind })
+}
+
+/// Returns the ticks of a timestamp, or those that stand for its infinity.
+#[inline]
+fn finite(ticks: i64, unit: Unit, scratch: &Scratch) -> i64 {
+    match scratch.reads_infinity {
+        true => Infinity::of_ticks(ticks).map_or(ticks, |infinity| infinity.ticks(unit)),
+        false => ticks,
+    }
 }
 
 fn float32(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Result<f32, Fault> {
@@ -425,6 +438,7 @@ fn string<'a: 's, 's>(
 
 /// The resolution of a timestamp column.
 struct Resolution {
+    unit: Unit,
     per_second: i64,
     nanos_per_tick: u32,
     name: &'static str,
@@ -432,18 +446,21 @@ struct Resolution {
 }
 
 const MILLIS: Resolution = Resolution {
+    unit: Unit::Millis,
     per_second: 1_000,
     nanos_per_tick: 1_000_000,
     name: "a timestamp (integer milliseconds or ISO 8601 text)",
     finer: "a timestamp_ms (timestamp_us keeps microseconds)",
 };
 const MICROS: Resolution = Resolution {
+    unit: Unit::Micros,
     per_second: 1_000_000,
     nanos_per_tick: 1_000,
     name: "a timestamp (integer microseconds or ISO 8601 text)",
     finer: "a timestamp_us (timestamp_ns keeps nanoseconds)",
 };
 const NANOS: Resolution = Resolution {
+    unit: Unit::Nanos,
     per_second: 1_000_000_000,
     nanos_per_tick: 1,
     name: "a timestamp (integer nanoseconds or ISO 8601 text)",
@@ -457,16 +474,22 @@ fn timestamp(
     resolution: &Resolution,
 ) -> Result<i64, Fault> {
     if cursor.peek() != Some(b'"') {
-        return cursor.integer(resolution.name);
+        let ticks = cursor.integer(resolution.name)?;
+        return Ok(finite(ticks, resolution.unit, scratch));
     }
     let plain = cursor.string(&mut scratch.unescaped)?;
     let text = plain.unwrap_or(&scratch.unescaped);
-    let instant = parse_time(text, &scratch.zone);
-    let Instant {
+    let Some(Instant {
         seconds,
         nanos,
         finer,
-    } = instant.ok_or_else(|| FaultKind::NotA(resolution.name).at(at))?;
+    }) = parse_time(text, &scratch.zone)
+    else {
+        let infinity = Infinity::of_text(text).filter(|_| scratch.reads_infinity);
+        return infinity
+            .map(|infinity| infinity.ticks(resolution.unit))
+            .ok_or_else(|| FaultKind::NotA(resolution.name).at(at));
+    };
     if finer || nanos % resolution.nanos_per_tick != 0 {
         return Err(FaultKind::Inexact(resolution.finer).at(at));
     }

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use crate::columns::source_table::types::common;
 use crate::columns::source_table::{RecordTime, SourceColumn, SourceTable};
 use crate::columns::{Column, ColumnType, KEY_FIELD, Sampler};
-use crate::decode::is_document_date;
+use crate::decode::json::members;
+use crate::decode::{is_document_date, is_infinite_number};
 
 #[derive(Debug, Default)]
 pub(super) struct JsonTypes {
@@ -15,6 +16,8 @@ pub(super) struct JsonTypes {
     newest_time: Option<RecordTime>,
     /// The fields of documents that have had text other than a date.
     texts: BTreeSet<String>,
+    /// The fields of keys that have had an infinite time.
+    infinite: BTreeSet<String>,
 }
 
 fn type_in<'a>(columns: &'a [Column], field: &str) -> Option<&'a ColumnType> {
@@ -73,6 +76,13 @@ impl JsonTypes {
         }
     }
 
+    pub(super) fn note_infinities(&mut self, key: &str) {
+        let fields = members(key.as_bytes()).into_iter().flatten();
+        let infinite = fields.filter(|(_, json)| is_infinite_number(json));
+        self.infinite
+            .extend(infinite.map(|(field, _)| field.into_owned()));
+    }
+
     pub(super) fn fields(&self) -> impl Iterator<Item = String> {
         self.all.columns().into_iter().map(|column| column.name)
     }
@@ -111,11 +121,12 @@ impl JsonTypes {
             return choose(old, all, newest).unwrap_or(ColumnType::String);
         }
         let member = |field: &String| {
-            let found = choose(
-                member_type(old, field),
-                member_type(all, field),
-                member_type(newest, field),
-            );
+            // An infinite time among the texts of other times is no change of the type.
+            let newest = match self.infinite.contains(field) {
+                true => Some(&ColumnType::String),
+                false => member_type(newest, field),
+            };
+            let found = choose(member_type(old, field), member_type(all, field), newest);
             Column::new(field, found.unwrap_or(ColumnType::String))
         };
         ColumnType::Struct(fields.iter().map(member).collect())

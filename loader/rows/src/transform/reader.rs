@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use super::policy::TombstonePolicy;
 use super::{TransformError, TransformSettings};
 use crate::aliases::{AliasSources, PathAliases};
-use crate::columns::{Column, TableSchema, is_of_key};
+use crate::columns::{Column, ColumnType, TableSchema, is_of_key};
 use crate::decode::{
     Decoder, FoundSchema, ParsedSchema, RecordPart, Refusal, ValueFormat, count_placeholders,
     is_null_payload, restore_placeholders,
@@ -31,13 +31,37 @@ pub(super) struct RecordReader {
     is_change_log: bool,
     /// True if a converter's null counts as a tombstone. Otherwise it is a bad record.
     reads_null_payloads: bool,
-    /// The placeholders and the unopened values in the finished rows.
+    /// The contradicted keys, and the placeholders and the unopened values in the finished rows.
     findings: Untaken,
     aliases: PathAliases,
     /// The types of the rows; `None` if their fields have the names of the job's own schema, or no lasting numbers.
     writer_types: Option<Vec<String>>,
     /// The part whose schema the last refusal needs.
     pub(super) needed_schema_part: RecordPart,
+}
+
+/// Returns the fields of a row by which a current-state table identifies it.
+fn identifying_fields(settings: &TransformSettings) -> Vec<String> {
+    let schema = settings.schema.before_redaction();
+    let source_key = settings
+        .schema
+        .source_table
+        .as_ref()
+        .map(|table| table.key.fields());
+    let fields_of = |column: &Column| match (&column.column_type, &source_key) {
+        _ if !is_of_key(column.json_key()) => vec![column.json_key().to_owned()],
+        (_, Some(fields)) => fields.iter().map(|field| (*field).to_owned()).collect(),
+        (ColumnType::Struct(parts), None) => parts
+            .iter()
+            .map(|part| part.json_key().to_owned())
+            .collect(),
+        _ => Vec::new(),
+    };
+    let key = schema
+        .columns
+        .iter()
+        .filter(|column| settings.row_key.contains(&column.name));
+    key.flat_map(fields_of).collect()
 }
 
 impl RecordReader {
@@ -66,6 +90,7 @@ impl RecordReader {
                             is_of_key(column.json_key()) && settings.row_key.contains(&column.name)
                         }),
                 )
+                .checking_key(identifying_fields(settings))
                 .withholding(is_private),
             keys: keys.map(|keys| Box::new(keys.withholding(is_private))),
             filter: filter.transpose()?,
@@ -137,6 +162,17 @@ impl RecordReader {
         filter
             .filter(|_| !self.is_change_log || record.key.is_some())
             .map_or(Ok(true), |filter| filter.takes_key(key))
+    }
+
+    /// Counts the event just decoded if it contradicts its key. `sample` names its record.
+    #[inline]
+    pub(super) fn check_key(&mut self, sample: impl FnOnce() -> String) {
+        if self.is_change_log
+            && let Some(field) = self.values.contradicted_key_field()
+        {
+            self.findings
+                .add(Kind::ContradictedKeys, field, 1, || Some(sample()));
+        }
     }
 
     pub(super) fn learn(&mut self, id: SchemaId, schema: FoundSchema) {

@@ -1,23 +1,19 @@
 //! The tables of `tables.txt` in `MariaDB` and `PostgreSQL`, and a few of their events without a database.
 
-use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use test_support::jars::{DEBEZIUM, DEBEZIUM_MARIADB, Jars};
 use test_support::{DatabaseServer, Postgres};
 
-use super::{Database, PROGRESS, Replication, SIGNALS, follow};
+use super::recording::Recording;
+use super::{Database, PROGRESS, Replication, SIGNALS, follow, insert};
 use crate::formats::envelopes::postgres_connector;
-use crate::harness::{Job, OurBroker, assert_success};
+use crate::harness::{Job, OurBroker};
 use crate::tables::clients::pyiceberg;
 
-/// Lines of `TOPIC|KEY|VALUE`. `LOGFERRY_TEST_REWRITE=1 tests/long database_mariadb` writes it.
-const CAPTURE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/e2e/formats/databases/mariadb.txt.gz"
-);
+/// `LOGFERRY_TEST_REWRITE=1 tests/long database_mariadb` writes it.
+const CAPTURE: Recording = Recording("mariadb.txt.gz");
 const CAPTURED: [&str; 6] = [
     "transaction",
     "test.keyless",
@@ -40,10 +36,6 @@ impl Dialect {
             Self::Postgres => spellings.last(),
         }
     }
-}
-
-fn insert(table: &str, id: usize, kind: &str, data: &Value) -> String {
-    format!("insert into {table} values ('{id}', '{kind}', '{data}')")
 }
 
 fn create(name: &str, columns: &str, value: &str) -> String {
@@ -153,51 +145,18 @@ fn long_database_mariadb() {
         server.port()
     );
     let own = replicate(database, Dialect::MariaDb, DEBEZIUM_MARIADB, &settings);
-    if std::env::var_os("LOGFERRY_TEST_REWRITE").is_some() {
-        let read = |name: &str| {
-            let mut kcat = Command::new("kcat");
-            kcat.args([
-                "-Ceq",
-                "-c12",
-                "-f%T %t|%k|%s\n",
-                "-b",
-                &own.world.broker.address,
-                &format!("-tjson.{name}"),
-            ]);
-            String::from_utf8(kcat.output().unwrap().stdout).unwrap()
-        };
-        let text = CAPTURED.map(read).concat();
-        let mut lines = Vec::from_iter(
-            text.split_inclusive('\n')
-                .map(|line| line.split_once(' ').unwrap()),
-        );
-        lines.sort_by_key(|(timestamp, _)| *timestamp);
-        let plain = Path::new(CAPTURE).with_extension("");
-        fs::write(
-            &plain,
-            String::from_iter(lines.iter().map(|(_, line)| *line)),
-        )
-        .unwrap();
-        assert_success(
-            &Command::new("gzip")
-                .arg("-9nf")
-                .arg(plain)
-                .output()
-                .unwrap(),
-        );
-    }
+    CAPTURE.rewrite(
+        &own.world.broker,
+        &CAPTURED.map(|name| format!("json.{name}")),
+    );
 }
 
 #[test]
 fn one_job_follows_a_capture_of_mariadb() {
-    let capture =
-        String::from_utf8(Command::new("zcat").arg(CAPTURE).output().unwrap().stdout).unwrap();
     let broker = OurBroker::start();
     let replay = |of_snapshot: bool| {
         for topic in CAPTURED.map(|name| format!("json.{name}")) {
-            let own = capture
-                .lines()
-                .filter_map(|line| line.strip_prefix(&format!("{topic}|")));
+            let own = CAPTURE.events(&topic).into_iter();
             let (read, changed): (Vec<_>, Vec<_>) =
                 own.partition(|line| line.contains(r#""op":"r""#));
             if of_snapshot != read.is_empty() {

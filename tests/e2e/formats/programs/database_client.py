@@ -16,6 +16,7 @@ import psycopg
 import pymongo
 import pymysql
 from bson import json_util
+from psycopg.types.string import TextLoader
 from pyiceberg.table import StaticTable
 
 Row = dict[str, Any]
@@ -64,8 +65,12 @@ def is_equal(source: Any, copy: Any, is_document: bool) -> bool:
         return is_equal(str(source), copy, is_document)
     if isinstance(source, datetime.datetime) and isinstance(copy, datetime.datetime):
         return source.replace(tzinfo=None) == copy.replace(tzinfo=None)
+    if isinstance(source, datetime.time) and isinstance(copy, int):
+        return ((source.hour * 60 + source.minute) * 60 + source.second) * 10**6 + source.microsecond == copy
+    if isinstance(source, datetime.timedelta) and isinstance(copy, int):
+        return source == datetime.timedelta(microseconds=copy)
     if isinstance(source, decimal.Decimal) and isinstance(copy, str):
-        return str(source) == copy
+        return source == decimal.Decimal(copy)
     if isinstance(copy, str) and source != copy and (is_document or isinstance(source, dict)):
         return json.dumps(source, separators=(",", ":"), default=str) == copy.replace(" ", "")
     return bool(source == copy)
@@ -78,12 +83,32 @@ def compare(rows: list[Row], location: str, is_document: bool) -> str | None:
     return None if has_all and len(own) == len(rows) else f"{rows} became {own}"
 
 
+def load_infinity(connection: Any, name: str, rest: bytes) -> None:
+    """Reads the infinite values of a type as the manual's days. `rest` follows the day in that type's text."""
+    finite = connection.adapters.get_loader(connection.adapters.types[name].oid, psycopg.pq.Format.TEXT)
+    days = {b"infinity": b"9999-12-30" + rest, b"-infinity": b"0001-01-02" + rest}
+
+    def load(loader: Any, data: Any) -> Any:
+        return finite(loader.oid, loader.connection).load(days.get(bytes(data), data))
+
+    connection.adapters.register_loader(name, type("InfinityLoader", (psycopg.adapt.Loader,), {"load": load}))
+
+
+def connect_postgresql(port: int) -> Any:
+    connection = psycopg.connect(host="127.0.0.1", port=port, user="postgres", autocommit=True)
+    for name, rest in [("date", b""), ("timestamp", b" 00:00:00"), ("timestamptz", b" 00:00:00+00")]:
+        load_infinity(connection, name, rest)
+    for name in ["inet", "int4range"]:
+        connection.adapters.register_loader(name, TextLoader)
+    return connection
+
+
 def connect(kind: str, port: int) -> Relational | Documents:
     if kind == "mongodb":
         return Documents(port)
     if kind == "mariadb":
         return Relational(pymysql.connect(host="127.0.0.1", port=port, user="root", database="test", autocommit=True))
-    return Relational(psycopg.connect(host="127.0.0.1", port=port, user="postgres", autocommit=True))
+    return Relational(connect_postgresql(port))
 
 
 def main() -> None:

@@ -9,6 +9,7 @@ mod change_log;
 mod events;
 mod findings;
 mod inspect;
+mod notes;
 mod spill;
 mod steps;
 mod update;
@@ -21,13 +22,14 @@ use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::LiveFiles;
 use loader_iceberg::schema::Schema;
 use loader_iceberg::snapshot::SnapshotChange;
-use loader_rows::current::DoubtCounter;
+use loader_rows::current::{Contradictions, DoubtCounter};
 
 use self::change_log::ChangeLog;
 use self::events::Events;
+use self::notes::{MAX_INCOMPLETE_ROWS, UpdateNotes};
 use self::steps::Steps;
 use self::update::TableUpdate;
-use super::current_position::{CurrentPosition, EventLoss};
+use super::current_position::CurrentPosition;
 use super::follower::{TableChange, TableFollower, TableState};
 use super::{Followed, IcebergContext};
 use crate::error::{Error, internal};
@@ -237,7 +239,11 @@ impl TableChange for FollowLog<'_> {
             }
             *current = steps.start_of_rebuild(&current.decisions);
         }
-        let change = Box::pin(self.write(state, &log, &steps, current)).await?;
+        let mut notes = UpdateNotes::read(table, steps.after);
+        let change = Box::pin(self.write(state, &log, &steps, current, &mut notes)).await?;
+        if self.current.has_change_events || !notes.incomplete_rows.is_empty() {
+            commit.set_properties(table, notes.into_property(steps.through));
+        }
         current.key_ids = log.key_ids();
         current.log_snapshot_id = log_snapshot_id;
         position.run = steps.through;
@@ -256,6 +262,7 @@ impl FollowLog<'_> {
         log: &ChangeLog<'_>,
         steps: &Steps,
         position: &mut CurrentPosition,
+        notes: &mut UpdateNotes,
     ) -> Result<SnapshotChange, Error> {
         let follower = &self.current.table;
         let earlier = position.clone();
@@ -294,14 +301,7 @@ impl FollowLog<'_> {
         if position.truncates != earlier.truncates || !events.deletes.tombstones.is_empty() {
             update.delete(&events.deletes).await?;
         }
-        while let Some(mut changes) = events.next_pass()? {
-            update.apply(&mut changes, &mut doubts).await?;
-            events.omissions.add(
-                findings::UNAVAILABLE_VALUES,
-                changes.unavailable_values,
-                EventLoss::inside(RunNumber(changes.unavailable_run)),
-            );
-        }
+        apply_events(&mut events, &mut update, &mut doubts, position, notes).await?;
         if has_new_columns
             || !earlier.doubts.is_empty()
             || position.whole_snapshots().has_rows_after(steps.after.0)
@@ -330,4 +330,47 @@ impl FollowLog<'_> {
         position.settle();
         Ok(change)
     }
+}
+
+/// Writes the new rows, counts what they lack or contradict, and withdraws what the replaced rows have lacked.
+async fn apply_events(
+    events: &mut Events<'_>,
+    update: &mut TableUpdate<'_>,
+    doubts: &mut DoubtCounter<'_>,
+    position: &mut CurrentPosition,
+    notes: &mut UpdateNotes,
+) -> Result<(), Error> {
+    let mut contradictions = Contradictions::after(std::mem::take(&mut notes.marks));
+    let mut incomplete_rows = Vec::new();
+    while let Some(mut changes) = events.next_pass()? {
+        update
+            .apply(&mut changes, doubts, &mut contradictions)
+            .await?;
+        events
+            .omissions
+            .add_in_runs(findings::UNAVAILABLE_VALUES, changes.unavailable_values);
+        incomplete_rows.append(&mut changes.incomplete_rows);
+        incomplete_rows.truncate(MAX_INCOMPLETE_ROWS);
+    }
+
+    events
+        .omissions
+        .add_in_runs(findings::SHARED_KEYS, contradictions.shared_keys);
+    events
+        .omissions
+        .add_in_runs(findings::BLANK_KEYS, contradictions.blank_keys);
+    notes.marks = contradictions.into_marks();
+
+    // A snapshot or the user may have settled the rows that were listed.
+    if !position
+        .omissions
+        .contains_key(findings::UNAVAILABLE_VALUES)
+    {
+        notes.incomplete_rows.clear();
+    }
+    let ended = update.forget_replaced(&mut notes.incomplete_rows).await?;
+    position.withdraw(findings::UNAVAILABLE_VALUES, ended);
+    notes.incomplete_rows.append(&mut incomplete_rows);
+    notes.incomplete_rows.truncate(MAX_INCOMPLETE_ROWS);
+    Ok(())
 }

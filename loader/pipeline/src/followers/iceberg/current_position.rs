@@ -120,6 +120,15 @@ impl CurrentPosition {
             });
     }
 
+    /// Takes some omissions of one kind back.
+    pub(super) fn withdraw(&mut self, kind: &str, count: u64) {
+        if let Some(left) = self.omissions.get_mut(kind) {
+            *left = left.saturating_sub(count);
+        }
+        self.omissions.retain(|_, left| *left > 0);
+        self.last_loss = self.last_loss.filter(|_| !self.omissions.is_empty());
+    }
+
     /// Returns the doubts that the user has not accepted.
     pub(super) fn open_doubts(&self) -> impl Iterator<Item = &(RowDoubt, u64)> {
         self.doubts

@@ -242,11 +242,26 @@ impl<'a> Compiler<'a> {
             {
                 Op::TimeText
             }
-            (_, wanted) => {
-                let unit = self.units.get(path).copied();
-                scalar(written, self.meaning(pair), wanted, unit)?
-            }
+            (_, wanted) => self.scalar(pair, wanted, path)?,
         })
+    }
+
+    /// Compiles a type without types inside it. A time may be infinite if it has Connect's name, or comes in an envelope.
+    fn scalar(&self, pair: TypePair, wanted: &ColumnType, path: &str) -> Result<Op, String> {
+        let (meaning, unit) = (self.meaning(pair), self.units.get(path).copied());
+        let is_of_database = match meaning {
+            Some(LogicalKind::ConnectTime(_)) => true,
+            Some(LogicalKind::Logical(_)) => self.scratch.reads_infinity,
+            Some(LogicalKind::Decimal(_)) | None => false,
+        };
+        Ok(
+            match scalar(self.writer.get(pair.written), meaning, wanted, unit)? {
+                Op::Integer { is_int, rescale } if is_of_database => {
+                    Op::DatabaseTime { is_int, rescale }
+                }
+                op => op,
+            },
+        )
     }
 
     /// The meaning of a value as its writer states it, or else as its reader does.

@@ -22,6 +22,11 @@ pub(super) enum Op {
         is_int: bool,
         rescale: Rescale,
     },
+    /// A date or a timestamp of a database, which may be infinite.
+    DatabaseTime {
+        is_int: bool,
+        rescale: Rescale,
+    },
     Float,
     Double,
     String,

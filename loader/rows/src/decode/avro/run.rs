@@ -16,6 +16,7 @@ use super::program::{
 use crate::columns::avro::TYPE_FIELD;
 use crate::decode::builder::{ColumnBuilder, ListBuilder, MapBuilder, OFFSET_BYTES, Values};
 use crate::decode::envelope::read_variable_decimal;
+use crate::decode::infinity::Infinity;
 use crate::decode::object::{FieldBuilder, LeftoverCheckpoint, ObjectBuilder, Scratch};
 use crate::decode::value::{decode_json_text, push_coerced, push_rounded_time};
 use crate::decode::{Fault, parse_decimal};
@@ -215,6 +216,10 @@ fn keep_misfit(
     if let Op::Integer {
         rescale: Rescale::Divide(_),
         ..
+    }
+    | Op::DatabaseTime {
+        rescale: Rescale::Divide(_),
+        ..
     } = op
     {
         // A timestamp column reads Debezium's times without a zone as UTC.
@@ -362,6 +367,16 @@ fn uncommon(
             let symbol = chosen(symbols, from)?;
             expand(symbol.len(), scratch)?;
             values.push(symbol.as_bytes())?;
+        }
+        (Op::DatabaseTime { is_int, rescale }, values) => {
+            let ticks = if *is_int {
+                from.int()?.into()
+            } else {
+                from.long()?
+            };
+            let ticks = in_place_of_infinity(ticks, values)
+                .map_or_else(|| rescaled(ticks, *rescale), Ok)?;
+            integer(ticks, values, scratch)?;
         }
         (Op::Float, Values::Float32(values)) => values.push(from.float()?),
         (Op::Float, Values::Float64(values)) => values.push(from.float()?.into()),
@@ -558,6 +573,19 @@ fn map(
     }
     scratch.rest.close(rest_start, '}');
     Ok(entries.list.close_list()?)
+}
+
+/// Returns the value that a column of dates or timestamps has for an infinite one.
+fn in_place_of_infinity(ticks: i64, values: &Values) -> Option<i64> {
+    let unit = match values {
+        Values::Date(_) => return Some(Infinity::of_days(ticks)?.days().into()),
+        Values::TimestampMs(_) => Unit::Millis,
+        Values::TimestampUs(_) => Unit::Micros,
+        Values::TimestampNs(_) => Unit::Nanos,
+        Values::LocalTimestamp(_, unit) => *unit,
+        _ => return None,
+    };
+    Some(Infinity::of_ticks(ticks)?.ticks(unit))
 }
 
 fn rescaled(ticks: i64, rescale: Rescale) -> Result<i64, DatumError> {

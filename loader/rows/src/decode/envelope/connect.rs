@@ -19,6 +19,9 @@ const MAX_KEPT_BYTES: usize = 4 << 20;
 /// The number of a registry's schemas that a reader keeps.
 const MAX_TRANSLATIONS: usize = 64;
 
+/// The default that marks a field as required, since every field of a translated schema may be null.
+pub(crate) const REQUIRED_DEFAULT: &str = "\0required";
+
 const UNKNOWN_SCHEMA: &str = "the record's schema is unknown";
 
 /// A registry's schema, and the same in Avro or the reason that it is not Connect's.
@@ -250,10 +253,10 @@ fn avro_type(connect: &Value, records: &mut usize) -> Result<Value, String> {
             let field = |field: &Value| {
                 // No reader uses this default. It only tells that a row from before the field has a value too.
                 let is_required = field.get("optional") == Some(&Value::Bool(false));
-                let default = field
-                    .get("default")
-                    .cloned()
-                    .or_else(|| is_required.then_some(Value::Bool(true)));
+                let default = match is_required {
+                    true => Some(Value::from(REQUIRED_DEFAULT)),
+                    false => field.get("default").cloned(),
+                };
                 Ok(
                     json!({ "name": field.get("field"), "type": nullable(Some(field), records)?, "default": default }),
                 )

@@ -148,7 +148,7 @@ impl Translator {
                 json!({ "type": "struct", "name": name, "fields": fields })
             }
             (Some(word), _) | (None, &[word @ ("boolean" | "string")]) => {
-                json!({ "type": word, "name": name, "parameters": schema.get("connect.parameters") })
+                json!({ "type": word, "name": name, "parameters": schema.get("connect.parameters"), "default": schema.get("default") })
             }
             _ => return Err("a type has no `connect.type`".to_owned()),
         })

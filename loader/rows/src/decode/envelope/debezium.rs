@@ -9,6 +9,7 @@ use broker_avro::logical::{AnyDecimal, Logical, Unit};
 use broker_avro::schema::{Field, Kind, Name, Schema, Type, TypeId};
 use broker_avro::to_json::{self, quote};
 
+use super::key_check::KeyCheck;
 use super::mongodb;
 use crate::columns::{Column, ColumnType, OPERATION};
 use crate::decode::content::{AvroDatum, Content};
@@ -67,21 +68,25 @@ pub(super) struct ChangeReader {
     schemas: BTreeMap<usize, (Arc<Schema>, Option<Arc<Schema>>)>,
     datum: Vec<u8>,
     json: String,
+    pub(super) key_check: KeyCheck,
 }
 
 /// An Avro value other than null.
 #[derive(Clone, Copy)]
-struct AvroValue<'a> {
-    schema: &'a Schema,
-    id: TypeId,
-    bytes: &'a [u8],
+pub(super) struct AvroValue<'a> {
+    pub(super) schema: &'a Schema,
+    pub(super) id: TypeId,
+    pub(super) bytes: &'a [u8],
 }
 
 impl ChangeReader {
     pub(super) fn open<'a>(&'a mut self, content: Content<'a>) -> Result<Content<'a>, String> {
         match content {
             Content::Json(json, _) => match row_as_json(json, &mut self.json) {
-                Some(()) => Ok(Content::Json(self.json.as_bytes(), None)),
+                Some(()) => {
+                    self.key_check.note_json(json);
+                    Ok(Content::Json(self.json.as_bytes(), None))
+                }
                 // The decoder describes malformed JSON.
                 None if checked(json).is_err() => Ok(content),
                 None => Err(NO_EVENT.to_owned()),
@@ -106,7 +111,7 @@ impl ChangeReader {
                     return Ok(Content::Json(self.json.as_bytes(), None));
                 };
                 self.datum.clear();
-                row_as_avro(event, &mut self.datum)
+                row_as_avro(event, &mut self.datum, &mut self.key_check)
                     .map_err(|why| format!("not a datum of {}: {why}", event.label()))?;
                 Ok(Content::Avro(AvroDatum {
                     schema,
@@ -267,14 +272,21 @@ fn row_schema(event: &Schema) -> Option<Schema> {
 }
 
 /// Appends a datum of the [`row_schema`].
-fn row_as_avro(event: AvroDatum<'_>, out: &mut Vec<u8>) -> Result<(), Malformed> {
+fn row_as_avro(
+    event: AvroDatum<'_>,
+    out: &mut Vec<u8>,
+    key_check: &mut KeyCheck,
+) -> Result<(), Malformed> {
     let whole = AvroValue::read(event.schema, event.schema.root(), event.bytes)?;
     let fields = whole
         .map(AvroValue::fields)
         .transpose()?
         .unwrap_or_default();
     let field = |wanted| named(event.schema, &fields, wanted);
-    let (branch, row) = match (field("after")?, field("before")?) {
+    let (after, before) = (field("after")?, field("before")?);
+    key_check.note_avro(before, after)?;
+
+    let (branch, row) = match (after, before) {
         (after @ Some(_), _) => (0, after),
         (None, before) => (if before.is_some() { 1 } else { 2 }, before),
     };
@@ -352,7 +364,7 @@ impl<'a> AvroValue<'a> {
     }
 
     /// Reads a record as far as one of its fields.
-    fn field(self, wanted: &str) -> Result<Option<Self>, Malformed> {
+    pub(super) fn field(self, wanted: &str) -> Result<Option<Self>, Malformed> {
         let mut from = Reader::new(self.bytes);
         for field in self.schema.get(self.id).kind.fields() {
             let bytes = take_value(self.schema, field.type_id, &mut from)?;

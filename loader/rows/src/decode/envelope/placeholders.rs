@@ -91,7 +91,7 @@ pub(crate) fn is_placeholder(array: &dyn Array, row: usize) -> bool {
 }
 
 /// Tests a string, or the JSON of any value.
-fn is_placeholder_text(text: &str) -> bool {
+pub(super) fn is_placeholder_text(text: &str) -> bool {
     if text.len() < PLACEHOLDER.len() {
         return false;
     }

@@ -10,6 +10,9 @@ use crate::followers::iceberg::current_position::CurrentPosition;
 pub(super) const UNAVAILABLE_VALUES: &str = "unavailable_values";
 pub(super) const MISSING_START: &str = "missing_start";
 pub(super) const CHANGED_KEYS: &str = "changed_keys";
+pub(super) const SHARED_KEYS: &str = "shared_keys";
+pub(super) const BLANK_KEYS: &str = "blank_keys";
+pub(super) const CONTRADICTED_KEYS: &str = "contradicted_keys";
 
 const SNAPSHOT: &str = "have the connector take a blocking snapshot of the table, and load";
 
@@ -25,6 +28,19 @@ pub(super) fn describe_omission(kind: &str, count: u64) -> String {
         UNAVAILABLE_VALUES => format!("large values that were stored as null, because no event of their key had them: {count}; `replica identity full` prevents that"),
         MISSING_START => "rows may be missing, because the first load did not begin with the table's first events".to_owned(),
         CHANGED_KEYS => "rows may be missing or doubled, because the table has a new key".to_owned(),
+        SHARED_KEYS => format!(
+            "rows that are missing because two rows had one key within a transaction, as a deferrable key allows: {count}; \
+             to prevent that, name columns that are always unique in the connector's `message.key.columns`"
+        ),
+        BLANK_KEYS => format!(
+            "deleted rows may remain, because the database has not logged the key of these deletes: {count}; to prevent \
+             that, give the table `replica identity full`, or name the columns of its replica identity in the connector's \
+             `message.key.columns`"
+        ),
+        CONTRADICTED_KEYS => format!(
+            "rows may remain under a former key, because `before` contradicts the key of these events: {count}; to prevent \
+             that, name the key's columns in the connector's `message.key.columns`, and not in `current.key` or a transform"
+        ),
         _ => format!("rows may be missing or outdated because of {}: {count}", kind.replace('_', " ")),
     }
 }

@@ -9,10 +9,11 @@ use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
 use loader_rows::columns::Column;
 use loader_rows::conform::field_id;
-use loader_rows::current::EventOrigin;
+use loader_rows::current::{EventOrigin, Occurrences};
+use loader_rows::untaken::Kind;
 use roaring::RoaringTreemap;
 
-use super::findings::{CHANGED_KEYS, MISSING_START};
+use super::findings::{CHANGED_KEYS, CONTRADICTED_KEYS, MISSING_START};
 use crate::error::Error;
 use crate::followers::iceberg::current_position::{CurrentPosition, EventLoss, UserDecisions};
 
@@ -52,6 +53,14 @@ impl Omissions {
         }
     }
 
+    pub(super) fn add_in_runs(&mut self, kind: &'static str, found: Occurrences) {
+        self.add(
+            kind,
+            found.count,
+            EventLoss::inside(RunNumber(found.last_run)),
+        );
+    }
+
     pub(super) fn forget(&mut self, kind: &str) {
         self.0.remove(kind);
     }
@@ -81,7 +90,7 @@ struct RunOutline {
     is_behind: bool,
     /// Each with its partition, start and end.
     ranges: Vec<(i32, i64, i64)>,
-    omissions: [(&'static str, u64); 6],
+    omissions: [(&'static str, u64); 7],
     recovered: u64,
     /// True if it has change events, and begins after the first offset of a partition.
     starts_late: bool,
@@ -125,6 +134,7 @@ impl RunOutline {
                         ),
                 ),
                 ("skipped_offsets", counts.skipped),
+                (CONTRADICTED_KEYS, run.untaken.total(Kind::ContradictedKeys)),
                 (
                     CHANGED_KEYS,
                     u64::from(is_load && source.is_some_and(|table| table.has_new_key)),

@@ -1,15 +1,18 @@
 //! Finds the stored rows that changes replace, and writes their deletes and the new rows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arrow_array::{Int64Array, RecordBatch, StringArray};
+use arrow_schema::Fields;
 use futures::TryStreamExt;
-use loader_dataset::data_file::FileOutput;
+use loader_dataset::data_file::{FileOutput, FileRows};
 use loader_iceberg::deletes;
 use loader_iceberg::listing::LiveFiles;
 use loader_iceberg::snapshot::SnapshotChange;
 use loader_rows::current::{
-    ChangeColumns, Changes, DoubtCounter, EventOrigin, KeylessDeletes, RowDoubt,
+    ChangeColumns, Changes, Contradictions, DoubtCounter, EventOrigin, IncompleteRow,
+    KeylessDeletes, RowDoubt,
 };
 use roaring::RoaringTreemap;
 use uuid::Uuid;
@@ -112,46 +115,70 @@ impl<'a> TableUpdate<'a> {
         &mut self,
         changes: &mut Changes<'_>,
         doubts: &mut DoubtCounter<'_>,
+        contradictions: &mut Contradictions,
     ) -> Result<(), Error> {
         for stored in &mut self.stored {
             let replaced = stored.hide_replaced(self.columns, changes).await?;
+
+            let mut judged = replaced.clone();
+            judged.retain(|(_, key)| changes.histories.add_stored_row(*key, contradictions));
+            let mut reader =
+                ReplacedRows::new(&stored.file, self.columns.headers.fields(), &judged).await?;
+            while let Some((rows, here)) = reader.next().await? {
+                let headers = self.columns.headers_of(&rows).map_err(arrow_failed)?;
+                for (row, key) in here {
+                    changes.histories.add_stored_event(key, &headers, row);
+                }
+            }
+
             let inherited =
                 changes.inherited_columns(&Vec::from_iter(replaced.iter().map(|(_, key)| *key)));
             if inherited.is_empty() {
                 continue;
             }
-            let (mut batches, mut left, mut start) = (
-                stored
-                    .file
-                    .all_rows(&inherited)
-                    .await
-                    .map_err(read_failed)?,
-                replaced.as_slice(),
-                0,
-            );
-            while !left.is_empty()
-                && let Some(rows) = batches.try_next().await.map_err(read_failed)?
-            {
-                let (here, later) = left.split_at(
-                    left.partition_point(|(position, _)| *position < start + rows.num_rows()),
-                );
-                if !here.is_empty() {
-                    let here =
-                        Vec::from_iter(here.iter().map(|(position, key)| (position - start, *key)));
-                    self.output
-                        .write(
-                            &changes.inherit(&rows, &here).map_err(arrow_failed)?,
-                            doubts,
-                        )
-                        .await?;
-                }
-                (left, start) = (later, start + rows.num_rows());
+            let mut reader = ReplacedRows::new(&stored.file, &inherited, &replaced).await?;
+            while let Some((rows, here)) = reader.next().await? {
+                let rows = changes.inherit(&rows, &here).map_err(arrow_failed)?;
+                self.output.write(&rows, doubts).await?;
             }
         }
+        changes.histories.judge(contradictions);
+
         while let Some(rows) = changes.next_rows().map_err(arrow_failed)? {
             self.output.write(&rows, doubts).await?;
         }
         Ok(())
+    }
+
+    /// Removes the rows from `listed` that this update has replaced or deleted. Returns their number of missing values.
+    pub(super) async fn forget_replaced(
+        &mut self,
+        listed: &mut Vec<IncompleteRow>,
+    ) -> Result<u64, Error> {
+        if listed.is_empty() || self.stored.iter().all(|stored| !stored.has_changed) {
+            return Ok(0);
+        }
+
+        let mut gone: BTreeMap<_, _> = listed.iter().map(|row| (row.event, row.values)).collect();
+        for stored in &self.stored {
+            let fields = self.columns.headers.fields();
+            let mut batches = stored.file.all_rows(fields).await.map_err(read_failed)?;
+            let mut positions = 0..u64::MAX;
+            while let Some(rows) = batches.try_next().await.map_err(read_failed)? {
+                let headers = self.columns.headers_of(&rows).map_err(arrow_failed)?;
+                for (row, position) in (0..rows.num_rows()).zip(&mut positions) {
+                    if let Some(event) = headers
+                        .coordinates(row)
+                        .filter(|_| !stored.hidden.contains(position))
+                    {
+                        gone.remove(&event);
+                    }
+                }
+            }
+        }
+
+        listed.retain(|row| !gone.contains_key(&row.event));
+        Ok(gone.values().sum())
     }
 
     /// Counts the doubts of the stored rows that stay, which had the `earlier` ones.
@@ -251,6 +278,51 @@ impl StoredRows {
         }
         self.has_changed |= !replaced.is_empty();
         Ok(replaced)
+    }
+}
+
+/// Reads the batches of a file that have some replaced rows.
+struct ReplacedRows<'a> {
+    /// `None` if no row is wanted.
+    batches: Option<FileRows>,
+    /// The position and the key of each row from `start` on.
+    left: &'a [(usize, usize)],
+    start: usize,
+}
+
+impl<'a> ReplacedRows<'a> {
+    async fn new(
+        file: &TableFile,
+        fields: &Fields,
+        replaced: &'a [(usize, usize)],
+    ) -> Result<Self, Error> {
+        let batches = match replaced {
+            [] => None,
+            _ => Some(file.all_rows(fields).await.map_err(read_failed)?),
+        };
+        Ok(Self {
+            batches,
+            left: replaced,
+            start: 0,
+        })
+    }
+
+    /// Returns a batch, with the row in it and the key of each of its replaced rows.
+    async fn next(&mut self) -> Result<Option<(RecordBatch, Vec<(usize, usize)>)>, Error> {
+        while let Some(batches) = self.batches.as_mut().filter(|_| !self.left.is_empty())
+            && let Some(rows) = batches.try_next().await.map_err(read_failed)?
+        {
+            let (start, end) = (self.start, self.start + rows.num_rows());
+            let (here, later) = self
+                .left
+                .split_at(self.left.partition_point(|(position, _)| *position < end));
+            (self.left, self.start) = (later, end);
+            if !here.is_empty() {
+                let here = here.iter().map(|(position, key)| (position - start, *key));
+                return Ok(Some((rows, here.collect())));
+            }
+        }
+        Ok(None)
     }
 }
 
