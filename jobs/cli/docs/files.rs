@@ -7,11 +7,12 @@ use std::{fs, io};
 pub(crate) const PLACES: [&str; 3] = ["docs", "jobs/package/systemd", "tests/cases.md"];
 
 /// These parts of the manual come first, in the list of pages and in a search.
-const ORDER: [&str; 5] = [
+const ORDER: [&str; 6] = [
     "docs/concepts.md",
     "docs/guides",
     "docs/reference",
     "docs/compatibility.md",
+    "docs/older-upgrades.md",
     "docs/performance.md",
 ];
 
