@@ -52,7 +52,7 @@ impl Bench {
         let stop = shutdown::on_signal()?;
         let session = Session::new(&job, store_patience(&job.engine, &stop));
         let mut targets = at_source(&session).await?;
-        loader_job::selection::select_topics(&job, &mut targets.found, &self.topics.topic)?;
+        loader_job::selection::select_at_source(&job, &mut targets, &self.topics.topic)?;
         if let Some(pattern) = targets.unmatched.first() {
             return Err(loader_job::unmatched(pattern));
         }

@@ -56,9 +56,7 @@ pub(super) fn lines(
 /// Returns the steps around the edit. `rewind_to` is the last good run, if the edit leaves the types alone.
 fn repair(job: &JobConfig, location: &str, rewind_to: Option<u64>) -> Vec<String> {
     let topic = job.topic_in(location);
-    let selection = topic
-        .map(|topic| format!(" --topic {}", shell_quoted(topic)))
-        .unwrap_or_default();
+    let selection = job.topic_flag(location);
     let mut steps = Vec::new();
     if !job.declares_columns() {
         let table = topic.map_or_else(

@@ -131,14 +131,9 @@ impl Erase {
         }
 
         // Without the topic, the advice would also expire the snapshots of the job's other tables.
-        let topic = job.topic_in(dataset).map(|name| format!(" --topic {name}"));
-        let job = format!(
-            "{}{}",
-            shell_quoted(&self.job.to_string_lossy()),
-            topic.unwrap_or_default()
-        );
+        let arguments = shell_quoted(&self.job.to_string_lossy()) + &job.topic_flag(dataset);
         out::line(&match until_ms {
-            Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {job} --snapshot-age 0s` deletes them now", time(*until_ms)),
+            Some(_) => format!("  older snapshots keep the bytes until maintenance expires them, not before {}; `logferry maintain {arguments} --snapshot-age 0s` deletes them now", time(*until_ms)),
             None => "  older snapshots keep the bytes for as long as the table has 'gc.enabled' = 'false'".to_owned(),
         })?;
         match refs.is_empty() {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use loader_job::schema::{Dialect, describe};
-use loader_job::selection::select_topics;
+use loader_job::selection::select_at_source;
 use loader_job::unmatched;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::{Target, at_source, in_store};
@@ -40,13 +40,13 @@ impl Schema {
         let mut worst = Worst::default();
         let is_stored = job.select_stored(&mut targets, None).is_ok();
         if !is_stored || targets.iter().all(|target| target.topics.is_empty()) {
-            let at_source = at_source(&session).await?;
+            let mut at_source = at_source(&session).await?;
+            select_at_source(&job.config, &mut at_source, &job.topics)?;
             at_source
                 .unmatched
                 .iter()
                 .for_each(|pattern| worst.add(Err(unmatched(pattern))));
             targets = at_source.found;
-            select_topics(&job.config, &mut targets, &job.topics)?;
         }
 
         let are_several = targets.len() > 1;

@@ -1,7 +1,7 @@
 //! `logferry status` as a plugin of Nagios and its relatives: a verdict in the first line and in the exit code.
 
 use clap::Args;
-use loader_job::selection::select_topics;
+use loader_job::selection::select_at_source;
 use loader_job::{Job, unmatched};
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit, chain};
@@ -87,8 +87,8 @@ impl<'a> LimitsVerdict<'a> {
         let session = &job.without_patience().session();
         let mut targets = at_source(session).await?;
         let mut clashes = clashing_tables(session, &targets.found).await;
-        select_topics(&job.config, &mut targets.found, &job.topics)?;
-        for pattern in targets.unmatched.iter().filter(|_| job.topics.is_empty()) {
+        select_at_source(&job.config, &mut targets, &job.topics)?;
+        for pattern in &targets.unmatched {
             self.problems.push(unmatched(pattern).line());
         }
 

@@ -21,7 +21,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::operation::{Operation, Results};
-use crate::selection::select_topics;
+use crate::selection::select_at_source;
 use crate::text::counted;
 use crate::{Job, load, unmatched};
 
@@ -155,11 +155,11 @@ async fn targets(
     match at_source(session).await {
         Ok(mut targets) => {
             let mut clashes = clashing_tables(session, &targets.found).await;
-            if let Err(failure) = select_topics(&job.config, &mut targets.found, &job.topics) {
+            if let Err(failure) = select_at_source(&job.config, &mut targets, &job.topics) {
                 findings.add("topics", Err(failure));
                 return Vec::new();
             }
-            for pattern in targets.unmatched.iter().filter(|_| job.topics.is_empty()) {
+            for pattern in &targets.unmatched {
                 findings.add("topics", Err(unmatched(pattern)));
             }
             for target in &targets.found {

@@ -4,7 +4,6 @@ use broker_common::sync::Mutex;
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::joined;
-use loader_pipeline::run::conversion::awaited_datasets;
 use loader_pipeline::run::targets::{Target, in_store};
 
 use crate::failure::{Failure, Outcome};
@@ -28,9 +27,7 @@ impl Job {
     pub fn erase(&self, erasure: Erasure) -> Operation<'_, Report<ErasureReport>> {
         Operation::new(move |mut results| async move {
             let datasets = self.datasets(None).await?;
-            for waiting in awaited_datasets(&self.session(), &self.topics).await? {
-                results.worst.add(Err(waiting.into()));
-            }
+            self.add_awaited(&mut results.worst).await?;
             if self.topics.is_empty() {
                 self.warn_of_excluded().await;
             }

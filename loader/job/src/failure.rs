@@ -6,8 +6,6 @@ use loader_pipeline::error::{Exit, NEXT_LINE};
 
 use crate::text::printable;
 
-/// The separator between the lines of a remedy. Any other line break in a message is somebody's text.
-
 /// A command's failure.
 pub struct Failure {
     exit: Exit,

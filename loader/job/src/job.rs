@@ -101,7 +101,7 @@ impl Job {
             return Err(shared_dataset(&job.output.dataset));
         }
         select_topics(job, targets, &wanted).map_err(|failure| match job.source.has_patterns() {
-            true => failure.and_then_try("a new topic counts from its first load on"),
+            true => failure.and_then_try("a new topic can be selected only after its first load"),
             false => failure,
         })
     }

@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::report::{LoadOutcome, LoadReport, LoadSummary};
 use crate::failure::{Failure, Outcome, Worst};
 use crate::operation::{Operation, Report, Results};
-use crate::selection::select_topics;
+use crate::selection::select_at_source;
 use crate::{Job, Maintenance, unmatched};
 
 /// The options of `logferry load`.
@@ -81,14 +81,14 @@ impl LoadOptions {
         let found = self.stop.run_until_cancelled(search).await;
         let (mut targets, has_begun, clashes) = found.unwrap_or(Err(Error::Stopped))?;
         let wanted = job.wanted_topics(self.topic.as_deref());
-        select_topics(session.job(), &mut targets.found, &wanted)?;
+        select_at_source(session.job(), &mut targets, &wanted)?;
 
         let is_loaded = |topic| targets.found.iter().any(|one| one.topics.contains(topic));
         if let Some(skip) = self.skips.iter().find(|skip| !is_loaded(&skip.topic)) {
             let problem = format!("cannot skip {skip}: the job does not load that topic");
             return Err(Failure::usage(problem).try_this("name one of `source.topics`"));
         }
-        for pattern in targets.unmatched.iter().filter(|_| wanted.is_empty()) {
+        for pattern in &targets.unmatched {
             let mut failure = unmatched(pattern);
             if has_begun && session.job().backup.is_some() {
                 failure = failure.and_then_try(

@@ -16,10 +16,10 @@ use loader_pipeline::maintenance::prune_days::{PrunedFiles, prune_days};
 use loader_pipeline::maintenance::rewind::{Rewind, RewindReport};
 use loader_pipeline::maintenance::verify::{Problem, VerifyOptions, VerifyReport, verify_with};
 use loader_pipeline::now_ms;
-use loader_pipeline::run::conversion::require_finished;
+use loader_pipeline::run::conversion::{awaited_datasets, require_finished};
 use loader_pipeline::run::targets::{Target, at_source};
 
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, Worst};
 use crate::load::metrics;
 use crate::operation::{Operation, Report};
 use crate::selection::ALL_TOPICS;
@@ -78,7 +78,7 @@ impl Job {
 
     /// Proves from the stored files that no record is missing or duplicated. A problem is a failure.
     pub fn verify(&self, options: VerifyOptions) -> Operation<'_, Report<VerifyReport>> {
-        self.on_each("verify", move |target, dataset| async move {
+        let verify = move |target: Target, dataset: OpenDataset| async move {
             let report = verify_with(dataset.session.iceberg(), &dataset.place, options).await?;
             let mut outcome = outcome_of_proof(&report, &target.location);
             // Whoever takes the copy for complete may delete the old dataset next.
@@ -88,7 +88,20 @@ impl Job {
                 outcome = Err(unfinished.into());
             }
             Ok((report, outcome))
+        };
+        Operation::new(move |mut results| async move {
+            let datasets = self.datasets(None).await?;
+            self.add_awaited(&mut results.worst).await?;
+            Ok(self.in_turn("verify", datasets, results, verify).await)
         })
+    }
+
+    /// Adds a failure for each dataset that a conversion has yet to create.
+    pub(crate) async fn add_awaited(&self, worst: &mut Worst) -> Result<(), Failure> {
+        for waiting in awaited_datasets(&self.session(), &self.topics).await? {
+            worst.add(Err(waiting.into()));
+        }
+        Ok(())
     }
 
     /// Undoes the runs after run `to` in one dataset and its table, so that the next load reads their offsets again.
@@ -150,6 +163,7 @@ impl Job {
             let options = PruneOptions {
                 keep: match dataset.may_prune().await? {
                     true => keep,
+                    // This keeps every run, but still finishes an interrupted prune.
                     false => Keep::Younger(Duration::MAX),
                 },
                 dry_run,
@@ -233,10 +247,10 @@ impl Job {
                 value.map_or_else(|| to.to_owned(), |(name, value)| to.replace(name, value))
             };
 
-            // A load would begin the other datasets by itself, once a pattern's first one exists.
-            let first = datasets.first().map(|(target, _)| &target.location);
-            for (target, old) in &old.datasets(Some(ALL_TOPICS)).await? {
-                if Some(&target.location) != first
+            // A load would begin the other datasets by itself, once one of a pattern exists.
+            let all = old.datasets(Some(ALL_TOPICS)).await?;
+            for (target, old) in &all {
+                if all.len() > 1
                     && let Ok(to) = &self
                         .dataset(session, &moved(&target.location, from, new))
                         .await

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use broker_client::selection::fits;
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::joined;
-use loader_pipeline::run::targets::Target;
+use loader_pipeline::run::targets::{Target, Targets};
 
 use crate::failure::Failure;
 
@@ -46,6 +46,21 @@ pub fn select_topics(
     }
     targets.retain(is_selected);
     Ok(())
+}
+
+/// Like [`select_topics`], for what was found at the source. The job's other patterns are then of no concern.
+///
+/// # Errors
+/// Those of [`select_topics`].
+pub fn select_at_source(
+    job: &JobConfig,
+    targets: &mut Targets,
+    wanted: &[String],
+) -> Result<(), Failure> {
+    if !wanted.is_empty() {
+        targets.unmatched.clear();
+    }
+    select_topics(job, &mut targets.found, wanted)
 }
 
 /// Returns the name in a dataset's location, and its topics.

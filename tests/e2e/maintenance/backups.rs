@@ -36,7 +36,7 @@ impl Cluster {
 
         let dataset = format!("{}/backup/{{topic}}", dir.path().display());
         let more = format!(
-            "# inferred\n[grouping]\n[records]\nformat = 'raw'\ntombstones = 'write'\n[backup]\n{more}"
+            "# inferred\n[grouping]\n[records]\nformat = 'raw'\ntombstones = 'write'\nbad_times = 'keep'\n[backup]\n{more}"
         );
         Self {
             job: Job::at(dir, &broker.address, &["*", "_schemas"], dataset, &more),

@@ -124,6 +124,7 @@ fn a_pattern_does_not_begin_the_datasets_that_a_conversion_has_yet_to_reach() {
     assert_success(&convert(&new, &old).arg("--topic=s").output().unwrap());
     assert_waits(new.run("load", &[]));
     assert_waits(new.run("erase", &["--field=n", "--value=1"]));
+    assert_waits(new.run("verify", &[]));
 
     // The old dataset's absence is no sign that it has been copied.
     let (home, away) = (old.dir.path().join("data"), old.dir.path().join("away"));

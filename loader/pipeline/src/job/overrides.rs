@@ -16,6 +16,16 @@ impl JobConfig {
         placeholder_value(&self.output.dataset, placeholder(self)?, location)
     }
 
+    /// Returns the flag that selects a dataset in an advised command, after a space. A topic's name needs no quotes.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn topic_flag(&self, location: &str) -> String {
+        let flag = self
+            .topic_in(location)
+            .map(|name| format!(" --topic {name}"));
+        flag.unwrap_or_default()
+    }
+
     /// Returns the job as the table for a topic's name changes it, or else that for the longest pattern that matches.
     pub(crate) fn override_for(&self, topic: &str) -> Option<&Self> {
         let matching = self

@@ -312,7 +312,8 @@ impl<'a> Conversion<'a> {
 
         // The copy of a backup needs the topics' settings too, if only to protect it from a prune.
         if newest.is_none()
-            && let Ok(Some(states)) = TopicStates::read(&self.from.place).await
+            && (!self.reshapes || self.to.session.job().backup.is_some())
+            && let Some(states) = TopicStates::read(&self.from.place).await?
         {
             states.write(&self.to.place).await?;
         }

@@ -74,10 +74,17 @@ pub async fn clashing_tables(
             "iceberg"
         };
         let problem = format!("{tables} would have the same name, {name}");
-        let remedy = format!(
+        let mut remedy = format!(
             "add these lines to the job, with this name or another:{NEXT_LINE}[overrides.{:?}.{section}]{NEXT_LINE}table = \"{name}_2\"",
             renamed.topic
         );
+        let entry = job.override_for(&renamed.topic);
+        if entry.is_some_and(|entry| !entry.is_for_one_topic) {
+            remedy.extend([
+                NEXT_LINE,
+                "# This entry replaces that of the topic's pattern, so copy its keys too.",
+            ]);
+        }
 
         // A current-state table is named after its log, so a clash of the logs comes first, and its remedy ends both.
         let clash = TableClash { problem, remedy };

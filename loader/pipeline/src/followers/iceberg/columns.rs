@@ -108,6 +108,8 @@ async fn data_path(follower: &TableFollower, state: &TableState) -> Result<Strin
 }
 
 /// Returns true if no other load has been given ids that no run pins yet.
+///
+/// In a bucket, a load can go on after its staging area was removed. If it wins, its run has the old type, and the next load stops.
 async fn is_alone(at: DatasetHead<'_>, staging: &StagingLayout) -> Result<bool, Error> {
     let all = staging::list_all(at.place).await?;
     Ok(all.iter().all(|entry| entry.path == *staging.directory())

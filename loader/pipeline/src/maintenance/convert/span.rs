@@ -30,8 +30,8 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// Takes the next span from the runs that are left. A plain dataset is pruned by the age of its runs, so for one a span
-    /// `ends_daily`.
+    /// Takes the next span from the runs that are left. With `ends_daily` it holds one day's runs at most, because a plain
+    /// dataset is pruned by the age of its runs.
     pub(super) async fn read(
         old: &Snapshot<'_>,
         left: &mut Peekable<std::vec::IntoIter<(RunNumber, RunState)>>,
@@ -149,7 +149,7 @@ impl Span {
     }
 }
 
-/// Returns the time from which the age of a run's copy counts. The copy is never younger than a prune found the run.
+/// Returns the earlier of a run's plan time and its manifest's time, so that the copy is not younger than the run.
 async fn time_of_age(place: &DatasetLocation, run: &Manifest) -> Result<i64, Error> {
     let stored = place.store.stat(&place.layout.manifest(run.number)).await?;
     Ok(stored.map_or(run.planned_at_ms, |file| {

@@ -237,10 +237,7 @@ pub(crate) async fn check_privacy_of_older_runs(
 }
 
 fn advice_on_mixed_column(job: &JobConfig, location: &str, last_good: RunNumber) -> String {
-    let topic = job
-        .topic_in(location)
-        .map(|name| format!(" --topic {name}"));
-    let topic = topic.unwrap_or_default();
+    let topic = job.topic_flag(location);
     let mut advice = format!(
         "to load those records again, run `logferry rewind JOB --to {}{topic}`",
         last_good.0
