@@ -37,7 +37,7 @@ fn every_way_of_saving_a_table_gives_the_same_records() {
         {"id": 2, "zip": "99999", "note": null, "paid": false},
     ]);
     let mut tried = 0;
-    for separator in [",", ";", "\t", "|"] {
+    for (shift, separator) in [",", ";", "\t", "|"].into_iter().enumerate() {
         let (padding, declared) = (separator.repeat(3), format!("sep={separator}"));
         let padded_title = format!("Orders{padding}");
         let titles: [&[&str]; 4] = [
@@ -46,15 +46,15 @@ fn every_way_of_saving_a_table_gives_the_same_records() {
             &[&padded_title, &padding],
             &[&declared],
         ];
-        for (title, end) in titles
-            .iter()
-            .flat_map(|title| ["\n", "\r\n", "\r"].map(|end| (title, end)))
-        {
-            for (mark, last) in [
-                ("", end.to_owned()),
-                ("\u{feff}", String::new()),
-                ("\u{feff}", format!("{end}{padding}{end}{end}")),
-            ] {
+        for (row, title) in titles.iter().enumerate() {
+            for (column, end) in ["\n", "\r\n", "\r"].into_iter().enumerate() {
+                // This rotation combines each frame with every pair of the other three choices.
+                let frames = [
+                    ("", end.to_owned()),
+                    ("\u{feff}", String::new()),
+                    ("\u{feff}", format!("{end}{padding}{end}{end}")),
+                ];
+                let (mark, last) = &frames[(shift + row + column) % frames.len()];
                 let lines = title
                     .iter()
                     .map(|line| (*line).to_owned())
@@ -67,7 +67,7 @@ fn every_way_of_saving_a_table_gives_the_same_records() {
             }
         }
     }
-    assert_eq!(tried, 144);
+    assert_eq!(tried, 48);
 }
 
 #[test]

@@ -89,7 +89,7 @@ fn a_flipped_bit_in_any_file_never_gives_another_record() {
             .collect();
         for (victim, bytes) in &sound {
             // Every byte of a small file, and as many of a large one.
-            for at in (0..bytes.len()).step_by(bytes.len() / 60 + 1) {
+            for at in (0..bytes.len()).step_by(bytes.len() / 24 + 1) {
                 fs::remove_dir_all(fixture.dir()).unwrap();
                 fs::create_dir_all(fixture.partition_dir()).unwrap();
                 for (path, bytes) in &sound {

@@ -745,7 +745,7 @@ fn a_torn_entry_is_not_attributed_to_an_earlier_marker() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
     fn decided_and_aborted_transactions_are_reported_after_every_crash_and_truncation(

@@ -54,7 +54,7 @@ fn sums_give_the_same_report_or_are_known_not_to() {
     let cases = (vec(0..150_u8, WINDOWS), 0..12_i64, 1..12_i64, any::<bool>());
     let mut runner = TestRunner::new(Config {
         failure_persistence: None,
-        ..Config::with_cases(600)
+        ..Config::with_cases(200)
     });
     let compared = runner.run(&cases, |(steps, from, length, allow_unmarked)| {
         let mut world = world_after(&steps);

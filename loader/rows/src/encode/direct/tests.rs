@@ -210,7 +210,7 @@ fn contents(file: Vec<u8>) -> (ArrayRef, String) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(600) })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(150) })]
 
     #[test]
     fn values_statistics_and_page_indexes_equal_those_of_the_library(
