@@ -79,7 +79,9 @@ impl StateDirectory {
     /// Creates the directory if necessary, and waits for any other pass in it.
     pub(crate) async fn open(directory: PathBuf, settings_hash: u32) -> Result<Self, Error> {
         let directory = directory.join(format!("{settings_hash:08x}"));
-        let missing = directory.ancestors().take_while(|path| !path.exists());
+        let missing = directory
+            .ancestors()
+            .take_while(|path| matches!(path.try_exists(), Ok(false)));
         let top = missing.filter(|path| path.parent().is_some()).last();
         let top = top.unwrap_or(&directory).to_owned();
         for part in ["topics", "hours", "runs", "new/topics", "new/hours"] {

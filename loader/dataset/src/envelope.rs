@@ -320,7 +320,7 @@ fn body_as_written<D: Document>(bytes: &[u8]) -> Option<&str> {
 }
 
 /// Replaces a document in `.logferry` atomically.
-pub(crate) async fn replace<T: Document>(
+pub(crate) async fn replace<T: Document + Sync>(
     location: &crate::DatasetLocation,
     path: &StorePath,
     document: &T,

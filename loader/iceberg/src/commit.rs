@@ -102,8 +102,9 @@ impl Commit {
 
     /// Replaces the schema, and fits the sort order and the partition spec to it.
     pub fn set_schema(&mut self, base: &TableMetadata, schema: Schema, last_column_id: i32) {
-        self.switch_schema(base, schema.clone(), last_column_id);
-        self.fit_layout(base, &schema);
+        let columns = schema.clone();
+        self.switch_schema(base, schema, last_column_id);
+        self.fit_layout(base, &columns);
     }
 
     fn switch_schema(&mut self, base: &TableMetadata, mut schema: Schema, last_column_id: i32) {

@@ -1,7 +1,5 @@
 //! Neither `prune` nor `iceberg.keep` takes a live key or a schema from a backup.
 
-#![expect(clippy::print_stdout, reason = "long tests print their figures")]
-
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;

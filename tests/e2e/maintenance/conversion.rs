@@ -1,7 +1,7 @@
 //! A conversion beside the commands that cron runs: loads wait for it, and prunes find the rows as old as they were.
 
 use std::fs::File;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -145,8 +145,10 @@ fn converted_rows_keep_their_age() {
     for (run, days) in (0..).zip([100, 100, 91, 89, 0]) {
         load_ten(&broker, &old, run);
         let manifest = format!("{}/run={:06}/_manifest.json", old.dataset, run + 1);
-        let loaded = SystemTime::now() - Duration::from_secs(days * 86_400);
-        File::open(manifest).unwrap().set_modified(loaded).unwrap();
+        let file = File::open(manifest).unwrap();
+        let written = file.metadata().unwrap().modified().unwrap();
+        file.set_modified(written - Duration::from_secs(days * 86_400))
+            .unwrap();
     }
 
     let new = old.copy();

@@ -1,5 +1,10 @@
 //! Every dataset command on every kind of job. The manual's overview shows the same table.
 
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "most kinds of job behave alike"
+)]
+
 mod effects;
 mod world;
 

@@ -317,7 +317,7 @@ impl Load {
             dataset,
             session: session.clone(),
         };
-        self.plan(&driver, None, newest).await
+        Box::pin(self.plan(&driver, None, newest)).await
     }
 
     /// Creates and stores a plan for `load task`, and leaves it for the next `load` to assemble.
@@ -336,7 +336,7 @@ impl Load {
             };
             drop(staging.keep_lease());
 
-            match self.store_new_plan(&driver, &staging).await {
+            match Box::pin(self.store_new_plan(&driver, &staging)).await {
                 Ok(PlannedRun { plan, newest }) if plan.is_worth_publishing() => {
                     if self.accepts_expiry(newest.as_ref()) {
                         staging.accept_expiry().await?;

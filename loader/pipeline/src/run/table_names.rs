@@ -78,7 +78,7 @@ pub async fn clashing_tables(
             "add these lines to the job, with this name or another:{NEXT_LINE}[overrides.{:?}.{section}]{NEXT_LINE}table = \"{name}_2\"",
             renamed.topic
         );
-        let entry = job.override_for(&renamed.topic);
+        let entry = job.override_for(renamed.topic);
         if entry.is_some_and(|entry| !entry.is_for_one_topic) {
             remedy.extend([
                 NEXT_LINE,

@@ -251,7 +251,7 @@ impl Load {
 
         // Taking the dead run over was the acknowledged write between the two reads of the newest run.
         let base = newest.as_ref();
-        let fresh_plan = self.plan(driver, Some(staging.paths()), base).await?;
+        let fresh_plan = Box::pin(self.plan(driver, Some(staging.paths()), base)).await?;
         if let Some(merged) = resumption::merge(&plan, &done, fresh_plan, self.accepts_expiry(base))
         {
             staging.replace_plan(&merged).await?;
@@ -267,7 +267,7 @@ impl Load {
             );
         }
         staging.drop_plan().await?;
-        self.store_new_plan(driver, staging).await
+        Box::pin(self.store_new_plan(driver, staging)).await
     }
 
     /// Reads the newest run, plans, stores the plan and reads again, until the newest run is unchanged.

@@ -128,7 +128,7 @@ impl Load {
                 if self.job.table().is_some() {
                     Box::pin(staging.wait_for_other_jobs(&self.job.name)).await?;
                 }
-                self.store_new_plan(driver, staging).await?
+                Box::pin(self.store_new_plan(driver, staging)).await?
             }
         };
 
