@@ -63,6 +63,21 @@ pub(super) async fn take_over(location: &DatasetLocation, dead: &StorePath) -> R
 
 /// Writes, renames, reads and deletes a hidden directory, as a load does with a run.
 pub async fn probe(location: &DatasetLocation, directory: &StorePath) -> Result<(), crate::Error> {
+    use loader_store::Error::{NotFound, ParentMissing};
+    const MAX_RETRIES: usize = 4;
+
+    // The directory may be the trash, which a load at work empties.
+    let mut retries = 0..MAX_RETRIES;
+    loop {
+        match probe_once(location, directory).await {
+            Err(crate::Error::Store(NotFound { .. } | ParentMissing { .. }))
+                if retries.next().is_some() => {}
+            probed => return probed,
+        }
+    }
+}
+
+async fn probe_once(location: &DatasetLocation, directory: &StorePath) -> Result<(), crate::Error> {
     let (store, id) = (&*location.store, Uuid::new_v4());
     let [first, second] =
         ["a", "b"].map(|end| directory.join(&format!(".logferry-check-{id}-{end}")));
