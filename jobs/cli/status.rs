@@ -1,220 +1,221 @@
-//! `logferry status`
+//! `logferry status`: the verdict on one job with its details, or on many jobs at a glance.
 
-mod limits;
+mod details;
+mod overview;
+mod page;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
-use indicatif::HumanBytes;
-use loader_dataset::layout::RunNumber;
-use loader_job::CurrentStatus;
-use loader_pipeline::error::Exit;
-use loader_pipeline::job::JobConfig;
-use loader_pipeline::maintenance::status::{Status, TableStatus};
+use futures::{StreamExt as _, stream};
+use loader_job::{
+    Exit, HealthConfig, HealthOptions, HealthProblem, JobHealth, Period, Status, job_files,
+};
+use serde::Serialize;
 
-use self::limits::Limits;
+pub(super) use self::details::print_current;
+use self::overview::Overview;
 use super::dataset::TopicFlag;
-use super::{columns, out};
-use crate::failure::Outcome;
-use crate::text::{counted, time};
+use super::out;
+use crate::atomic_write;
+use crate::failure::{Failure, Outcome};
 
 /// The status whose code, 2, means CRITICAL to a monitor.
 pub(super) const CRITICAL: Exit = Exit::Usage;
 
-/// From this many snapshots on, a table is loaded so often that its history may be short.
-const MANY_SNAPSHOTS: usize = 200;
+const CONCURRENT_JOBS: usize = 16;
+/// The loads that a rate needs, and those in a chart.
+const RATE_LOADS: usize = 2;
+const CHART_LOADS: usize = 24;
 
-/// Show the state of a job's datasets: newest run, positions, lag, and loads in progress.
+/// Show whether jobs are healthy, and the state of their datasets.
+///
+/// For one job it prints the verdict, and then each dataset's newest run, positions and lag. For several jobs or a directory it
+/// prints one line for each dataset, the worst first. With several jobs, or with a limit from a flag or from `[health]`, it exits
+/// with 2 on a critical problem.
 #[derive(Debug, Args)]
 pub(super) struct StatusCommand {
-    /// Job file.
-    job: PathBuf,
+    /// Job files, or directories of them.
+    #[arg(required = true)]
+    job: Vec<PathBuf>,
     #[command(flatten)]
     topics: TopicFlag,
     /// Print the result as JSON.
-    #[arg(long, conflicts_with_all = ["max_lag", "max_age"])]
+    #[arg(long)]
     json: bool,
-    #[command(flatten)]
-    limits: Limits,
+    /// Also write the verdicts to this file, as a web page with a chart for each dataset.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Override `health.max_lag`: the most offsets that a dataset may lack.
+    #[arg(long, value_name = "OFFSETS")]
+    max_lag: Option<u64>,
+    /// Override `health.max_age`: how long a load or a table's update may be due, such as 2h.
+    #[arg(long, value_name = "PERIOD")]
+    max_age: Option<Period>,
+    /// Override `health.max_silence`: how long a topic may get no record.
+    #[arg(long, value_name = "PERIOD")]
+    max_silence: Option<Period>,
+    /// With several jobs: the time after which a service that does not answer counts as a problem.
+    #[arg(long, value_name = "PERIOD", default_value = "30s")]
+    timeout: Period,
+}
+
+/// The JSON of one dataset of a single job.
+#[derive(Serialize)]
+struct JudgedStatus<'a> {
+    dataset: &'a str,
+    #[serde(flatten)]
+    status: &'a Status,
+    problems: Vec<&'a HealthProblem>,
 }
 
 impl StatusCommand {
     pub(super) async fn run(self) -> Outcome {
-        let job = self.topics.open(&self.job);
-        if self.limits.are_set() {
-            return self.limits.judge(job).await;
+        match &self.job[..] {
+            [file] if !file.is_dir() && self.limits().is_empty() => self.show_details(file).await,
+            [file] if !file.is_dir() => self.check(file).await,
+            _ => self.show_overview().await,
         }
-        let job = job?;
-        out::reports(job.status(), (self.json, None), |location, status| {
-            print(&job.config.of_dataset(location), location, status)
-        })
-        .await
     }
-}
 
-/// Describes the last load's failure, an unfinished conversion, the alert on bad records, and what a backup lacks.
-fn open_problems(status: &Status) -> impl Iterator<Item = String> {
-    let omissions = status.backup_omissions.iter();
-    status
-        .failure
-        .iter()
-        .map(ToString::to_string)
-        .chain(status.unfinished_conversion.clone())
-        .chain(status.alert.map(|alert| alert.to_string()))
-        .chain(omissions.map(|omission| format!("the backup is incomplete: {omission}")))
-}
+    fn limits(&self) -> HealthConfig {
+        let mut limits = HealthConfig::default();
+        (limits.max_age, limits.max_silence, limits.max_lag) =
+            (self.max_age, self.max_silence, self.max_lag);
+        limits
+    }
 
-fn print(job: &JobConfig, dataset: &str, status: &Status) -> std::io::Result<()> {
-    let (location, planned) = (&status.location, time(status.planned_at_ms));
-    out::line(
-        &match (status.newest_run.map(RunNumber::directory), &status.rewind) {
-            (None, _) => format!("{location}: no run yet"),
-            (Some(newest), Some(rewind)) => format!(
-                "{location}: newest {newest} planned {planned}, a rewind that took back {}",
-                counted(rewind.taken_back.len(), "run")
-            ),
-            (Some(newest), None) => format!(
-                "{location}: newest {newest} planned {planned}, {} in {}, {} rejected",
-                counted(status.counts.rows, "row"),
-                counted(status.files, "file"),
-                status.counts.rejected
-            ),
-        },
-    )?;
-    if let Some(left) = status.live_rows.filter(|rows| *rows < status.counts.rows) {
-        out::line(&format!("readers see {left} of these rows"))?;
-    }
-    columns::print_untaken(&status.untaken)?;
-    out::lines(open_problems(status))?;
-    out::lines(super::drift::lines(
-        job,
-        dataset,
-        &status.drift,
-        status.alert.is_some(),
-    ))?;
-    if status.last_load_ms > status.planned_at_ms {
-        out::line(&format!(
-            "the last successful load, at {}, found nothing to do",
-            time(status.last_load_ms)
-        ))?;
-    }
-    if status.pruned_runs > 0 {
-        out::line(&format!(
-            "{} of {} runs were pruned",
-            status.pruned_runs, status.runs
-        ))?;
-    }
-    if status.pruned_before_ms.is_some() {
-        let before = time(status.pruned_before_ms);
-        out::line(&format!("rows from before {before} were pruned"))?;
-    }
-    if let Some(hour) = &status.complete {
-        out::line(&format!("complete up to and including {}", hour.directory))?;
-    }
-    if let Some(small) = status.small_files {
-        out::line(&format!(
-            "about {} files of {} on average make queries slow; `logferry convert` copies them into a table that merges them",
-            small.files,
-            HumanBytes(small.average_bytes)
-        ))?;
-    }
-    if let Some(limit) = status.run_limit {
-        out::line(&limit.to_string())?;
-    }
-    status.table.iter().try_for_each(print_table)?;
-    status.current.iter().try_for_each(print_current)?;
-    print_partitions(status)
-}
-
-pub(super) fn print_current(table: &CurrentStatus) -> std::io::Result<()> {
-    out::line(&format!(
-        "current-state table {}: {} as of {}",
-        table.name,
-        counted(table.rows, "row"),
-        table.run.directory()
-    ))?;
-    out::lines(table.warnings().map(|warning| format!("  {warning}")))
-}
-
-fn print_table(table: &TableStatus) -> std::io::Result<()> {
-    let name = &table.name;
-    if let Some(error) = &table.error {
-        return out::line(&format!("table {name} cannot be used: {error}"));
-    }
-    out::line(&format!(
-        "table {name}: {} in {}, {}, maintained {}",
-        counted(table.rows, "row"),
-        counted(table.files, "file"),
-        counted(table.snapshots, "snapshot"),
-        time(table.maintained_ms)
-    ))?;
-    if table.snapshots >= MANY_SNAPSHOTS {
-        out::line(&format!(
-            "its snapshots go back to {}",
-            time(table.oldest_snapshot_ms)
-        ))?;
-    }
-    if table.pending_runs > 0 {
-        out::line(&format!(
-            "the table lacks {}, which the next load adds unless `logferry verify` finds a problem",
-            counted(table.pending_runs, "run")
-        ))?;
-    }
-    if table.needs_maintenance {
-        out::line(
-            "its small files make queries and loads slow; run `logferry maintain` daily, or set `iceberg.maintain_every`",
-        )?;
-    }
-    Ok(())
-}
-
-fn print_partitions(status: &Status) -> std::io::Result<()> {
-    let clusters = status
-        .partitions
-        .iter()
-        .map(|partition| &partition.cluster_id);
-    let has_several = clusters.clone().min() != clusters.max();
-    for partition in &status.partitions {
-        let cluster = if has_several {
-            format!(" of cluster {}", partition.cluster_id)
+    fn options(&self, loads: usize) -> HealthOptions {
+        let mut options = HealthOptions::default();
+        options.limits = self.limits();
+        options.loads = if self.html.is_some() {
+            CHART_LOADS
         } else {
-            String::new()
+            loads
         };
-        let log = match (partition.log_start, partition.log_end, partition.lag) {
-            (Some(start), Some(end), Some(lag)) => format!("log {start} to {end}, lag {lag}"),
-            _ => "log unknown".to_owned(),
+        options
+    }
+
+    /// Prints the verdict on a job, and all that is known of its datasets.
+    async fn show_details(&self, file: &Path) -> Outcome {
+        let (job, mut reports) = (self.topics.open(file)?, Vec::new());
+        let collect = |report| {
+            reports.push(report);
+            Ok(())
         };
-        let loaded = match partition.end {
-            Some(end) => format!("loaded to {end}"),
-            None => "not loaded yet".to_owned(),
+        let worst = job.status().for_each(collect).await;
+        let mut settings = job.config.overrides.values().chain([&job.config]);
+        let has_limits = settings.any(|job| job.health.is_some_and(|limits| !limits.is_empty()));
+        if reports.is_empty() && !has_limits && self.html.is_none() {
+            return worst.outcome();
+        }
+
+        let known = reports
+            .iter()
+            .map(|report| (report.dataset.clone(), report.details.clone()));
+        let health = job.health_with(self.options(0), known.collect()).await;
+        let mut overview = Overview::default();
+        overview.add(file, Some(&job.config), health);
+
+        if !self.json {
+            overview.print_verdict(has_limits)?;
+        }
+        for report in &reports {
+            let (dataset, status) = (&report.dataset, &report.details);
+            if self.json {
+                let problems = overview.problems_of(dataset).collect();
+                out::json_of(
+                    report,
+                    &JudgedStatus {
+                        dataset,
+                        status,
+                        problems,
+                    },
+                )?;
+            } else {
+                let is_judged = overview.has(dataset);
+                details::print(&job.config.of_dataset(dataset), dataset, status, is_judged)?;
+            }
+        }
+
+        let exit = self.finish(&overview)?;
+        match worst.outcome() {
+            Err(failure) if has_limits && exit.is_some() => failure.print(),
+            Ok(None) if has_limits => {}
+            outcome => return outcome,
+        }
+        Ok(exit)
+    }
+
+    /// Prints only the verdict on a job, as Nagios and its relatives expect it.
+    async fn check(&self, file: &Path) -> Outcome {
+        let loads = if self.json { RATE_LOADS } else { 0 };
+        let overview = self
+            .judge(vec![Ok(file.to_owned())], self.options(loads))
+            .await;
+        match self.json {
+            true => overview.print_json()?,
+            false => overview.print_verdict(true)?,
+        }
+        self.finish(&overview)
+    }
+
+    async fn show_overview(&self) -> Outcome {
+        let mut files = Vec::new();
+        for path in &self.job {
+            match path.is_dir().then(|| job_files(path)) {
+                None => files.push(Ok(path.clone())),
+                Some(Ok(found)) => files.extend(found.into_iter().map(Ok)),
+                Some(Err(failure)) => files.push(Err((path.clone(), failure))),
+            }
+        }
+
+        let mut options = self.options(RATE_LOADS);
+        options.timeout = Some(self.timeout);
+        let overview = self.judge(files, options).await;
+        match self.json {
+            true => overview.print_json()?,
+            false => overview.print_table()?,
+        }
+        self.finish(&overview)
+    }
+
+    /// Judges the jobs side by side. A failure stands for a directory whose jobs are unknown.
+    async fn judge(
+        &self,
+        files: Vec<Result<PathBuf, (PathBuf, Failure)>>,
+        options: HealthOptions,
+    ) -> Overview {
+        let judge = async |file: Result<PathBuf, _>| {
+            let opened = file.and_then(|file| match self.topics.open(&file) {
+                Ok(job) => Ok((file, job)),
+                Err(failure) => Err((file, failure)),
+            });
+            match opened {
+                Ok((file, job)) => (file, job.health(options).await, Some(job.config)),
+                Err((file, failure)) => (file, JobHealth::of_invalid(&failure), None),
+            }
         };
-        out::line(&format!(
-            "  {}-{}{cluster}: {loaded}, {log}",
-            partition.topic, partition.partition
-        ))?;
+
+        let mut overview = Overview::default();
+        let mut judged = stream::iter(files)
+            .map(judge)
+            .buffer_unordered(CONCURRENT_JOBS);
+        while let Some((file, health, job)) = judged.next().await {
+            overview.add(&file, job.as_ref(), health);
+        }
+        overview
     }
-    out::lines(status.stale_copies.iter().map(|copy| format!("  {copy}")))?;
-    for left in &status.left_out {
-        out::line(&format!(
-            "  {}-{}: left out: {}",
-            left.topic, left.partition, left.reason
-        ))?;
+
+    /// Writes the page, and returns the exit status for a monitor.
+    fn finish(&self, overview: &Overview) -> Outcome {
+        if let Some(file) = &self.html {
+            atomic_write::file(file, &page::html(overview)).map_err(|error| {
+                Failure::new(Exit::Usage, error)
+                    .concerning(format!("cannot write {}", file.display()))
+                    .try_this("give --html a file in a directory that this user may write to")
+            })?;
+        }
+        Ok(overview.is_critical().then_some(CRITICAL))
     }
-    for stuck in &status.unavailable {
-        out::line(&format!(
-            "  {}-{}: {}",
-            stuck.topic, stuck.partition, stuck.reason
-        ))?;
-    }
-    for staging in &status.staging {
-        out::line(&format!(
-            "  running or waiting to be taken over: {}, lease renewed {}",
-            staging.run,
-            time(staging.lease_renewed_ms)
-        ))?;
-    }
-    if let Some(error) = &status.source_error {
-        out::line(&format!("the lag is unknown: {error}"))?;
-    }
-    Ok(())
 }

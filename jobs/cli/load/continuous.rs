@@ -19,8 +19,6 @@ use crate::failure::{Failure, Outcome};
 use crate::shutdown;
 use crate::supervisor::Supervisor;
 
-const MIN_DEFAULT_AGE_MS: i64 = 300_000;
-
 #[derive(Debug, Args)]
 pub(super) struct ContinuousFlags {
     /// Load again at this interval, such as 10s, until SIGTERM, and maintain the tables. Releases up to 0.9.0 cannot open
@@ -33,8 +31,7 @@ pub(super) struct ContinuousFlags {
     /// A further host name under which that address is asked. May be repeated.
     #[arg(long, value_name = "NAME", requires = "listen")]
     host: Vec<String>,
-    /// With --every: report a problem if a dataset's last successful load is older than this [default: three intervals,
-    /// and at least 5m].
+    /// With --every: override `health.max_age` [default: three intervals, and at least 5m].
     #[arg(long, value_name = "PERIOD", requires = "every")]
     max_age: Option<Period>,
     /// With --every: wait while another process with this flag loads the job.
@@ -51,14 +48,11 @@ impl ContinuousFlags {
         json: bool,
     ) -> Outcome {
         shutdown::outlive_hangups()?;
-        let max_age = self.max_age.unwrap_or_else(|| {
-            Period::from_ms(every.as_ms().saturating_mul(3).max(MIN_DEFAULT_AGE_MS))
-        });
         let load = ContinuousLoad::new(
             file.clone(),
             options.clone(),
             every,
-            max_age,
+            self.max_age,
             Arc::new(TurnPrinter { json }),
         )?;
         let health = load.health();

@@ -78,6 +78,11 @@ impl Failure {
         printable(&format!("{:#}", self.error))
     }
 
+    /// The mistakes of a configuration on one line, if it has any.
+    pub(crate) fn mistakes(&self) -> Option<String> {
+        (!self.problems.is_empty()).then(|| self.problems.join("; "))
+    }
+
     /// The suggested fix.
     #[must_use]
     pub fn remedy(&self) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! The loader as a library. A [`Job`] has one method for each command, which does all that the command does.
 //!
 //! ```text
-//! config ─► Job ─► load, check, maintenance ─► Operation: a Report for each dataset, and the worst failure
+//! config ─► Job ─► load, check, health, maintenance ─► Operation: a Report for each dataset, and the worst failure
 //! ```
 //! docs/guides/library.md has an example. The hidden items serve logferry's own programs, and may change in any release.
 
@@ -14,6 +14,7 @@ mod check;
 pub mod config;
 mod erase;
 pub mod failure;
+mod health;
 mod job;
 mod load;
 mod maintenance;
@@ -29,6 +30,9 @@ pub mod textfile;
 
 pub use check::{CheckOptions, Finding};
 pub use failure::{Failure, Worst};
+#[doc(hidden)]
+pub use health::job_files;
+pub use health::{DatasetHealth, HealthOptions, HealthProblem, JobHealth, Severity};
 pub use jiff::civil::Date;
 pub use job::{Job, JobProgress, unmatched};
 #[doc(hidden)]
@@ -48,10 +52,14 @@ pub use loader_pipeline::maintenance::{
     prune_days::PrunedFiles,
     retry::{ReasonGroup, RetryOptions, RetryReport, UntriedRecords},
     rewind::RewindReport,
-    status::{CurrentStatus, Status},
+    status::{CurrentStatus, RecentLoad, Status},
     verify::{VerifyOptions, VerifyReport},
 };
-pub use loader_pipeline::{error::Exit, job::JobConfig, quantity::Period};
+pub use loader_pipeline::{
+    error::Exit,
+    job::{HealthConfig, JobConfig},
+    quantity::Period,
+};
 pub use maintenance::RewindOptions;
 pub use operation::{Operation, Report};
 pub use tokio_util::sync::CancellationToken;

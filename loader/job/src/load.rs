@@ -3,12 +3,16 @@
 pub(crate) mod continuous;
 mod hooks;
 pub(crate) mod metrics;
+mod observation;
 mod report;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
 use loader_dataset::commit::flags::changed_days;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
@@ -16,6 +20,7 @@ use loader_dataset::skip::Skip;
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::job::JobConfig;
+use loader_pipeline::maintenance::status::{Step, StepFailure};
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, store_patience};
 use loader_pipeline::run::session::Session;
@@ -126,30 +131,62 @@ impl Job {
             // A failure here does not return, because the metrics and the hook must report it.
             let loads = options.loads(self, &session, &mut results.worst).await;
             let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
-            let summary = self
-                .load_all(&session, loads.unwrap_or_default(), &mut results)
-                .await;
+            let loads = loads.unwrap_or_default();
+            let mut summary = self.load_all(&session, &loads, &mut results).await;
             self.progress.end_steps();
 
             let mut worst = results.worst;
             let maintenance = Box::pin(self.maintain_due(&session, &summary, &mut worst));
             options.stop.run_until_cancelled(maintenance).await;
 
-            if let Some(config) = &job.metrics {
-                let took = started.elapsed();
-                let is_whole = options.topic.is_none() && self.topics.is_empty();
-                let whole = is_whole.then(|| metrics::JobResult {
-                    exit: worst.exit(),
-                    took,
-                    ended_ms: now_ms(),
-                });
-                worst.add_aside(metrics::write(&config.file, &job.name, &summary, whole));
+            if job.metrics.is_some() {
+                let observation = Box::pin(observe_all(&session, &loads, &mut summary));
+                options.stop.run_until_cancelled(observation).await;
             }
-            if let Some(config) = &job.hooks {
-                worst.add_aside(hooks::run(config, &job.name, &summary, &worst).await);
-            }
+            let is_whole = options.topic.is_none() && self.topics.is_empty();
+            let whole = is_whole.then(|| metrics::JobResult {
+                exit: worst.exit(),
+                took: started.elapsed(),
+                ended_ms: now_ms(),
+            });
+            Box::pin(self.report_result(&session, summary, whole, &mut worst)).await;
             Ok(worst)
         })
+    }
+
+    /// Writes the metrics and runs the hook. `whole` is set after a load of all datasets.
+    async fn report_result(
+        &self,
+        session: &Session,
+        mut summary: LoadSummary,
+        whole: Option<metrics::JobResult>,
+        worst: &mut Worst,
+    ) {
+        let job = &self.config;
+        let written = metrics::write(job, &summary, whole);
+        let mut message = written.as_ref().err().map(Failure::line);
+        worst.add_aside(written);
+        if let Some(config) = &job.hooks {
+            let called = hooks::run(config, &job.name, &summary, worst).await;
+            message = message.or_else(|| called.as_ref().err().map(Failure::line));
+            worst.add_aside(called);
+        }
+
+        // The failure is one problem of the job, so only one dataset gets its note.
+        let all = summary.datasets.iter_mut();
+        let first = all.min_by_key(|report| report.details.outcome == LoadOutcome::Failed);
+        let Some((message, first)) = message.zip(first) else {
+            return;
+        };
+        let note = StepFailure::new(Step::Reporting, Exit::Partial, &message);
+        if let Some(status) = &mut first.details.status {
+            status.failed_steps.push(note.clone());
+        }
+        if let Ok(place) = session.locate(&first.dataset).await {
+            note.record(&place).await;
+        }
+        // If the file itself has failed, that is already reported.
+        drop(metrics::write(job, &summary, whole));
     }
 
     /// Plans each dataset's next run. If it `stores` the plans for `load task`, each comes with its URI.
@@ -189,14 +226,14 @@ impl Job {
     async fn load_all(
         &self,
         session: &Session,
-        loads: Vec<Load>,
+        loads: &[Load],
         results: &mut Results<'_, Report<LoadReport>>,
     ) -> LoadSummary {
         let permits = Arc::new(Semaphore::new(session.datasets_at_once()));
         let count = loads.len();
         let mut running = Vec::new();
         let mut summary = LoadSummary::default();
-        for mut load in loads {
+        for mut load in loads.iter().cloned() {
             load.progress = self.progress.of_load(&load.location, count);
             let location = load.location.clone();
             let mut task = JoinSet::new();
@@ -268,15 +305,50 @@ async fn load_in_turn(
     let _permit = permits.acquire().await;
     // The wait may have been long, and the plan's time decides which event times are plausible.
     load.now_ms = now_ms();
-    let has_metrics = load.job.metrics.is_some();
-    let (mut report, outcome) = load_dataset(&session, &load, has_metrics).await;
-    if has_metrics && outcome.is_ok() {
-        report.stale_copies = load.log_ends(&session).await.map(|ends| ends.stale_copies);
+    let (report, outcome) = load_dataset(&session, &load).await;
+    if outcome.is_ok()
+        && load
+            .job
+            .health
+            .is_some_and(|limits| limits.max_age.is_some())
+    {
+        load.stop
+            .run_until_cancelled(observation::note_backlog(&session, &load))
+            .await;
     }
     (report, outcome)
 }
 
-async fn load_dataset(session: &Session, load: &Load, reads_drift: bool) -> (LoadReport, Outcome) {
+/// Adds the state of each dataset to its report.
+async fn observe_all(session: &Session, loads: &[Load], summary: &mut LoadSummary) {
+    let by_location = BTreeMap::from_iter(loads.iter().map(|load| (&load.location, load)));
+    let mut observations = Vec::new();
+    for Report {
+        dataset, details, ..
+    } in &mut summary.datasets
+    {
+        if let Some(load) = by_location
+            .get(dataset)
+            .filter(|_| details.allows_observation())
+        {
+            observations.push(Box::pin(async move {
+                let mut status = observation::observe(session, load).await;
+                // The store may refuse the load and the observation alike.
+                if details.error.is_some() {
+                    status.get_or_insert_default();
+                }
+                status.iter_mut().for_each(|status| details.update(status));
+                details.status = status.map(Box::new);
+            }) as BoxFuture<'_, ()>);
+        }
+    }
+    stream::iter(observations)
+        .buffer_unordered(session.datasets_at_once())
+        .count()
+        .await;
+}
+
+async fn load_dataset(session: &Session, load: &Load) -> (LoadReport, Outcome) {
     let loaded = match load.stop.is_cancelled() {
         true => Err(Error::Stopped),
         false => load.run_without_tables(session).await,
@@ -291,7 +363,6 @@ async fn load_dataset(session: &Session, load: &Load, reads_drift: bool) -> (Loa
         outcome = Err(error.into());
     }
 
-    let mut newest_run = report.manifest.as_ref().map(|run| run.number);
     if let Some(run) = &report.manifest
         && let Ok(place) = session.locate(&load.location).await
     {
@@ -300,26 +371,12 @@ async fn load_dataset(session: &Session, load: &Load, reads_drift: bool) -> (Loa
 
     // Without a new run, the newest one says whether an alert is still open.
     if report.outcome == LoadOutcome::Nothing
-        && (load.job.quarantine.is_some() || load.job.drift.is_some() || reads_drift)
+        && (load.job.quarantine.is_some() || load.job.drift.is_some() || load.job.metrics.is_some())
         && let Ok(place) = session.locate(&load.location).await
         && let Ok(newest) = latest_if_any(&place).await
     {
-        newest_run = newest.as_ref().map(|run| run.number);
         report.alert = newest.and_then(|run| run.alert);
         report.knows_alert = true;
-    }
-    if reads_drift
-        && let Some(newest) = newest_run
-        && let Ok(dataset) = OpenDataset::open(session, &load.location).await
-    {
-        report.drift_values = Some(
-            dataset
-                .drift(newest)
-                .await
-                .iter()
-                .map(|sum| sum.count)
-                .sum(),
-        );
     }
     (
         report,

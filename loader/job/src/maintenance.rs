@@ -20,6 +20,7 @@ use loader_pipeline::run::conversion::{awaited_datasets, require_finished};
 use loader_pipeline::run::targets::{Target, at_source};
 
 use crate::failure::{Failure, Outcome, Worst};
+use crate::health::read_status;
 use crate::load::metrics;
 use crate::operation::{Operation, Report};
 use crate::selection::ALL_TOPICS;
@@ -65,12 +66,7 @@ impl Job {
                 }
             }
             let read = |target: Target, dataset: OpenDataset| async move {
-                let client = dataset.session.client().await;
-                let mut status = dataset.status(&target.topics, client).await?;
-                if let Some(newest) = status.newest_run {
-                    status.drift = dataset.drift(newest).await;
-                }
-                Ok((status, Ok(None)))
+                Ok((read_status(&dataset, &target).await?, Ok(None)))
             };
             Ok(self.in_turn("read", datasets, results, read).await)
         })

@@ -10,15 +10,15 @@ pub fn name_job_file(file: &str) {
     JOB_FILE.get_or_init(|| shell_quoted(file));
 }
 
-fn with_job_file(text: &str) -> Option<String> {
-    let file = JOB_FILE.get().filter(|_| text.contains(" JOB"))?;
+/// Puts a file, quoted for a shell, in the place of `JOB` in the commands that `text` advises.
+pub fn with_job_file(text: &str, file: &str) -> String {
     let parts = text.split_inclusive('`').map(|part| {
         match part.split([' ', '`']).take(3).collect::<Vec<_>>()[..] {
             ["logferry", _, "JOB"] => part.replacen("JOB", file, 1),
             _ => part.to_owned(),
         }
     });
-    Some(parts.collect())
+    parts.collect()
 }
 
 /// Returns a number with its noun: "1 run", "2 runs", "2 batches", "2 copies".
@@ -58,7 +58,9 @@ pub fn shell_quoted(word: &str) -> String {
 /// Returns `text` with control and invisible characters escaped: `\n`, `\u{1b}`, `\u{200b}`.
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for c in with_job_file(text).as_deref().unwrap_or(text).chars() {
+    let file = JOB_FILE.get().filter(|_| text.contains(" JOB"));
+    let advice = file.map(|file| with_job_file(text, file));
+    for c in advice.as_deref().unwrap_or(text).chars() {
         if is_visible(c) {
             shown.push(c);
         } else {

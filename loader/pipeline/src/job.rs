@@ -7,6 +7,7 @@ mod backup;
 pub mod clients;
 mod current;
 mod drift;
+mod health;
 mod iceberg;
 mod overrides;
 pub mod placeholders;
@@ -41,6 +42,7 @@ pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::backup::BackupConfig;
 pub use self::current::CurrentConfig;
 pub use self::drift::DriftConfig;
+pub use self::health::HealthConfig;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
 pub use self::range_end::EndAt;
@@ -127,6 +129,9 @@ pub struct JobConfig {
     /// The file that receives a load's metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsConfig>,
+    /// The limits of a healthy dataset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<HealthConfig>,
     /// The settings of the audit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<AuditConfig>,
@@ -464,6 +469,7 @@ impl JobConfig {
             s3: None,
             hooks: None,
             metrics: None,
+            health: None,
             audit: None,
             backup: None,
         }

@@ -14,6 +14,7 @@ pub mod load;
 pub(crate) mod memory;
 pub(crate) mod planner;
 pub mod session;
+pub(crate) mod step_failure;
 #[doc(hidden)]
 pub mod table_names;
 pub mod targets;

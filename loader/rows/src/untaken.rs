@@ -71,7 +71,7 @@ impl fmt::Display for Kind {
             Self::MisfitValues => "values that do not fit their column, kept in the rest column",
             Self::RoundedIntegers => "integers rounded to fit a float64 column",
             Self::EmptyFields => "empty fields without a column, kept in the rest column",
-            Self::EmptyColumns => "columns never filled",
+            Self::EmptyColumns => "columns that a whole run left empty",
             Self::UnreadableTimes => "event times that cannot be read",
             Self::RowsWithoutTime => "rows without an event time",
             Self::SkippedOffsets => "offsets skipped",

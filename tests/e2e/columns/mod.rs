@@ -210,7 +210,10 @@ fn dropped_fields_and_empty_columns_are_named_and_may_be_an_error() {
             &text,
             "\nfields without a column, dropped: `Event` (2), `userId` (2); for example t-0@0\n",
         );
-        assert_has(&text, "\ncolumns never filled: `event`, `userid`\n");
+        assert_has(
+            &text,
+            "\ncolumns that a whole run left empty: `event`, `userid`\n",
+        );
     }
     broker.add(&[r#"{"userId":1,"Event":"x"}"#]);
     job.edit(

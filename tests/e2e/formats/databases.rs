@@ -178,10 +178,9 @@ impl Replication {
                 .filter(|table| *format != "flat" || table.starts_with("plain_"))
             {
                 let dataset = format!("{}/{format}.{}.{table}", job.dataset, self.database.schema);
-                let Some(advice) = verdict
-                    .lines()
-                    .find(|line| line.contains(&format!("{dataset}:")))
-                else {
+                let Some(advice) = verdict.lines().find(|line| {
+                    line.contains(&format!("{dataset}:")) && !line.starts_with("warning: ")
+                }) else {
                     let difference = self.database.client.ask(&json!([
                         "compare",
                         table,

@@ -436,7 +436,9 @@ impl Job {
     }
 
     pub(crate) fn status(&self) -> Value {
-        serde_json::from_str(&self.prints("status", &["--json"])).unwrap()
+        let status = self.run("status", &[]);
+        let is_verdict = status.code == 2 && status.json["problems"][0]["severity"] == "critical";
+        status.expect(if is_verdict { 2 } else { 0 }).json
     }
 
     /// Selects from a local dataset with `DuckDB`: a list of rows, by partition and offset.

@@ -83,6 +83,29 @@ pub(crate) fn hive(uri: &str, table: &str) -> String {
     format!("[hive]\nmetastore = '{uri}'\ntable = '{table}'\n")
 }
 
+fn status_reports_the_runs_that_the_table_lacks(metastore: &Metastore) {
+    let mut shown = Shown::new(metastore, "watched");
+    let verdict = |job: &Job| {
+        let mut status = job.command("status");
+        let output = crate::harness::at_time("+3 hours", status.arg("--max-age=2h")).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    let load_later = |job: &Job| {
+        let output = crate::harness::at_time("+3 hours", &job.load_command(&[])).output();
+        output.unwrap().status.code()
+    };
+    let (present, away) = ("metastore = ", "metastore = 'thrift://127.0.0.1:1' #");
+    shown.add().load().expect(0);
+    shown.job.edit(present, away);
+    shown.add().load().expect(76);
+
+    assert_eq!(load_later(&shown.job), Some(76));
+    assert_has(&verdict(&shown.job), "[hive-behind]");
+    shown.job.edit(away, present);
+    assert_eq!(load_later(&shown.job), Some(0));
+    assert_has(&verdict(&shown.job), "OK: 1 dataset");
+}
+
 fn a_reshaped_dataset_takes_the_old_path_and_name(metastore: &Metastore) {
     let mut shown = Shown::new(metastore, "reshaped");
     for _ in 0..2 {
@@ -366,6 +389,7 @@ fn days_leave_the_table_before_their_data_goes(metastore: &Metastore) {
 fn all_scenarios(metastore: &Metastore) {
     killed_loads_show_whole_runs_and_the_next_catches_up(metastore);
     a_reshaped_dataset_takes_the_old_path_and_name(metastore);
+    status_reports_the_runs_that_the_table_lacks(metastore);
     runs_leave_the_table_before_their_data_goes(metastore);
     days_leave_the_table_before_their_data_goes(metastore);
     columns_are_added_and_other_shapes_refused(metastore);

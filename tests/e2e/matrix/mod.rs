@@ -57,13 +57,14 @@ const TABLE: [(&str, [Cell; Kind::ALL.len()]); 18] = [
 const WITHOUT_JOB: [&str; 2] = ["demo", "init"];
 
 /// The tables of a job file that make no kind of their own, because the commands treat such a job like any other.
-const WITHOUT_KIND: [&str; 15] = [
+const WITHOUT_KIND: [&str; 16] = [
     "audit",
     "completeness",
     "drift",
     "engine",
     "grouping",
     "hadoop",
+    "health",
     "hive",
     "hooks",
     "limits",

@@ -168,6 +168,60 @@ tests:
           - {labels: '{alertname="LogferryBadRecords"}', value: 1}
           - {labels: '{alertname="LogferryStaleCopies"}', value: 1}
 
+  - name: one table of a database has a finding, and later the hourly load no longer starts
+    interval: 1m
+    input_series:
+      - {series: 'logferry_load_exit_code{load="a"}', values: 65x400}
+      - {series: 'logferry_load_last_success_timestamp_seconds{load="a"}', values: 0x400}
+      - {series: 'logferry_load_timestamp_seconds{load="a"}', values: 0+60x200 12000x200}
+      - {series: 'logferry_dataset_exit_code{load="a", dataset="d"}', values: 65x400}
+      - {series: 'logferry_dataset_alert_records{load="a", dataset="d"}', values: 7x400}
+      - {series: 'logferry_dataset_problem{load="a", dataset="d", name="current-differs", severity="critical"}', values: 1x400}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 200m
+        exp_samples:
+          - {labels: '{alertname="LogferryProblem"}', value: 1}
+      - expr: *firing
+        eval_time: 350m
+        exp_samples:
+          - {labels: '{alertname="LogferryProblem"}', value: 1}
+          - {labels: '{alertname="LogferryLoadOverdue"}', value: 1}
+
+  - name: an old problem does not hide an outage
+    interval: 1m
+    input_series:
+      - {series: 'logferry_load_exit_code{load="a"}', values: 69x200}
+      - {series: 'logferry_load_last_success_timestamp_seconds{load="a"}', values: 0x200}
+      - {series: 'logferry_load_timestamp_seconds{load="a"}', values: 0+60x200}
+      - {series: 'logferry_dataset_problem{load="a", dataset="d", name="records-rejected", severity="critical"}', values: 1x200}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{alertname="LogferryProblem"}', value: 1}
+          - {labels: '{alertname="LogferryLoadOverdue"}', value: 1}
+
+  - name: one table of a continuous load has a finding, and later the process hangs
+    interval: 1m
+    input_series:
+      - {series: 'logferry_load_active{load="a"}', values: 1x60}
+      - {series: 'logferry_load_problems{load="a"}', values: 1x60}
+      - {series: 'logferry_load_interval_seconds{load="a"}', values: 10x60}
+      - {series: 'logferry_load_last_success_timestamp_seconds{load="a"}', values: 0x60}
+      - {series: 'logferry_load_timestamp_seconds{load="a"}', values: 0+60x30 1800x30}
+      - {series: 'logferry_dataset_problem{load="a", dataset="d", name="current-differs", severity="critical"}', values: 1x60}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LogferryProblem"}', value: 1}
+      - expr: *firing
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="LogferryProblem"}', value: 1}
+          - {labels: '{alertname="LogferryLoadStalled"}', value: 1}
+
   - name: a standby takes over a mirror, then disappears, beside another mirror
     interval: 1m
     input_series:

@@ -2,6 +2,7 @@
 
 mod daily_jobs;
 mod day_of_cron;
+mod health;
 mod monitoring;
 pub(crate) mod unattended;
 mod year;

@@ -48,6 +48,11 @@ fn prometheus_answers_the_dashboard_and_alerts_on_a_stopped_load_and_mirror() {
     prometheus.wait_for("logferry_load_last_success_timestamp_seconds > 0");
     // The machine's disk may really be low.
     prometheus.wait_for("absent(ALERTS{alertname!='LogferryDiskLow'})");
+
+    let valid = fs::read_to_string(&job.file).unwrap();
+    fs::write(&job.file, "[source").unwrap();
+    prometheus.wait_for_alert("LogferryProblem", "name='job-invalid', severity='critical'");
+    prometheus.wait_for("absent(ALERTS{alertname='LogferryLoadNotReady'})");
     for metric in metrics_of_the_rules() {
         // Only members of a cluster and brokers with TLS export these.
         if metric.starts_with("broker_cluster_") || metric.starts_with("broker_tls_") {
@@ -57,6 +62,9 @@ fn prometheus_answers_the_dashboard_and_alerts_on_a_stopped_load_and_mirror() {
             prometheus.wait_for(metric);
         }
     }
+    fs::write(&job.file, valid).unwrap();
+    prometheus.wait_for("absent(logferry_dataset_problem)");
+
     let queries = dashboard_queries();
     for query in queries.iter().filter(|query| !query.contains("ALERTS")) {
         prometheus.wait_for(query);

@@ -301,7 +301,10 @@ fn mixed_topics() -> (OurBroker, Job) {
 fn a_failing_topic_shows_in_status_until_its_own_settings_mend_it() {
     let (broker, job) = mixed_topics();
     job.load().expect(2);
-    assert_has(&verdict(&job), "app.log: the columns cannot be inferred");
+    assert_has(
+        &verdict(&job),
+        "failed with 2: the columns cannot be inferred",
+    );
     append(&job, "[overrides.'*.log'.records]\nformat = 'text'\n");
     broker.produce("app.b", 0, &["not JSON".to_owned()]);
     job.load().expect(65);

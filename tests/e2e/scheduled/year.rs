@@ -370,7 +370,11 @@ fn live(hdfs: &Hdfs, flights: &[String], (loads, nth): (usize, usize), is_table:
         }
     }
     year.assert_rejected(year.as_csv + year.cut_off);
-    assert_has(&year.job.prints("status", &[]), "too many bad records");
+    let status = year.job.command("status").output().unwrap();
+    assert_has(
+        &String::from_utf8_lossy(&status.stdout),
+        "too many bad records",
+    );
 
     let flight: Map<String, Value> = serde_json::from_str(&flights[0]).unwrap();
     let unedited = fs::read_to_string(&year.job.file).unwrap();

@@ -59,8 +59,7 @@ impl Service {
         self.wait_until(|| self.output().contains(text));
     }
 
-    #[track_caller]
-    fn serves(&self, page: &str, text: &str) {
+    fn page(&self, page: &str) -> String {
         let mut curl = Command::new("curl");
         curl.args([
             "-s",
@@ -68,7 +67,12 @@ impl Service {
             "*",
             &format!("http://{}/{page}", self.address),
         ]);
-        self.wait_until(|| String::from_utf8_lossy(&curl.output().unwrap().stdout).contains(text));
+        String::from_utf8(curl.output().unwrap().stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn serves(&self, page: &str, text: &str) {
+        self.wait_until(|| self.page(page).contains(text));
     }
 
     /// Adds records, and waits until the table has them.
@@ -160,6 +164,21 @@ fn a_failing_maintenance_runs_the_hook_once_while_loads_go_on() {
 }
 
 #[test]
+fn a_loop_that_cannot_keep_up_is_not_ready() {
+    let table = Fixture::new(
+        "[iceberg]\n[limits]\nmax_offsets_per_partition = 1\n[health]\nmax_age = '2s'\n",
+    );
+    table.broker.add(&crate::harness::events(0, 1_000, 1_000));
+    let service = Service::start(&table.job, &[]);
+    service.serves("readyz", "[falling-behind]");
+    service.serves(
+        "metrics",
+        "name=\"falling-behind\",severity=\"critical\"} 1",
+    );
+    service.serves("metrics", "logferry_dataset_lag_records{");
+}
+
+#[test]
 fn one_time_flags_and_frequent_plain_loads_are_refused() {
     let job = Job::new("127.0.0.1:1", "t", "");
     job.load_with(&["--every=10s"])
@@ -214,7 +233,11 @@ fn outlive(table: &mut Fixture, set_away: impl Fn(&mut Fixture, bool)) {
     service.serves("metrics", "logferry_load_exit_code{load=\"job\"} 0");
     set_away(table, true);
     service.wait_until(|| service.output().matches("\nerror: ").count() >= 3);
-    service.serves("readyz", "is older than 2s");
+    // A run may still be published before its catalog is missed.
+    service.wait_until(|| {
+        let page = service.page("readyz");
+        page.contains("is older than 2s") || page.contains("[table-unusable]")
+    });
     set_away(table, false);
     service.loads_more(table);
     service.serves("metrics", "logferry_load_exit_code{load=\"job\"} 0");

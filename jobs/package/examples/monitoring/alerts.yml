@@ -42,10 +42,23 @@ groups:
 
   - name: logferry-loads
     rules:
-      # The limit suits hourly loads. A load that has never succeeded reports the time 0.
+      # A load judges its datasets as `logferry status` does. The rules below keep quiet about what this one reports.
+      - alert: LogferryProblem
+        expr: logferry_dataset_problem
+        for: 5m
+        annotations:
+          summary: "The load {{ $labels.load }} has the problem {{ $labels.name }} in {{ or $labels.dataset \"its job\" }}."
+          description: "`logferry status` on its job file prints the remedy; see `logferry docs problems`."
+
+      # A load that no longer starts cannot report that. The limit suits hourly loads.
+      # A load that has never succeeded reports the time 0.
       - alert: LogferryLoadOverdue
         expr: |
-          time() - max by (load) (logferry_load_last_success_timestamp_seconds) > 2 * 3600
+          (
+            time() - max by (load) (logferry_load_last_success_timestamp_seconds) > 2 * 3600
+            unless on (load) (logferry_dataset_problem{severity="critical"} unless on (load) logferry_load_exit_code == 69)
+            or time() - max by (load) (logferry_load_timestamp_seconds) > 2 * 3600
+          )
           unless on (load) logferry_load_interval_seconds
         for: 15m
         labels: {severity: critical}
@@ -78,6 +91,10 @@ groups:
         expr: |
           time() - max by (load) (logferry_load_last_success_timestamp_seconds or 0 * (logferry_load_active == 1))
           > 2 * max by (load) (logferry_load_interval_seconds) + 120
+          unless on (load) logferry_dataset_problem{severity="critical"}
+          or time() - max by (load) (logferry_load_timestamp_seconds)
+          > 2 * max by (load) (logferry_load_interval_seconds) + 120
+          unless on (load) logferry_dataset_problem{name=~"load-overdue|load-failed|job-invalid"}
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -85,7 +102,7 @@ groups:
           description: "Read its /readyz and its log."
 
       - alert: LogferryLoadNotReady
-        expr: logferry_load_problems > 0
+        expr: logferry_load_problems > 0 unless on (load, instance) logferry_dataset_problem
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -95,8 +112,8 @@ groups:
       # The next load may overcome the excepted codes. If they persist, the load becomes overdue or stalled.
       - alert: LogferryLoadFailed
         expr: |
-          logferry_dataset_exit_code != 0 != 69 != 75 != 76 != 143
-          or on (load) logferry_load_exit_code != 0 != 69 != 75 != 76 != 143
+          (logferry_dataset_exit_code != 0 != 69 != 75 != 76 != 143 unless on (load, dataset) logferry_dataset_problem{severity="critical"})
+          or on (load) (logferry_load_exit_code != 0 != 69 != 75 != 76 != 143 unless on (load) logferry_dataset_problem{severity="critical"})
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -104,14 +121,14 @@ groups:
           description: "A retry does not help; see `logferry docs errors`."
 
       - alert: LogferryBadRecords
-        expr: logferry_dataset_alert_records > 0
+        expr: logferry_dataset_alert_records > 0 unless on (load, dataset) logferry_dataset_problem
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.dataset }} has {{ $value }} bad records or missed values."
           description: "See `logferry docs retry-bad-records`."
 
       - alert: LogferryStaleCopies
-        expr: logferry_dataset_stale_copies > 0
+        expr: logferry_dataset_stale_copies > 0 unless on (load, dataset) logferry_dataset_problem{name="lag-unknown"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -61,7 +61,7 @@ pub struct ContinuousLoad {
 }
 
 impl ContinuousLoad {
-    /// Reads the job. A dataset is unhealthy once its last success is older than `max_age`.
+    /// Reads the job. `max_age` overrides the job's limit.
     ///
     /// # Errors
     /// The job is invalid, or cannot be loaded at this interval.
@@ -69,7 +69,7 @@ impl ContinuousLoad {
         file: PathBuf,
         options: LoadOptions,
         every: Period,
-        max_age: Period,
+        max_age: Option<Period>,
         listener: Arc<dyn LoadListener>,
     ) -> Result<Self, Failure> {
         if every < MIN_INTERVAL {
@@ -192,6 +192,7 @@ impl ContinuousLoad {
         if job.config != context.job.config {
             context.session = self.options.session(&job.config)?;
             context.permits = Arc::new(Semaphore::new(context.session.datasets_at_once()));
+            context.health.set_job(&job.config);
             context.job = Arc::new(job);
             context.generation += 1;
             self.loads.clear();

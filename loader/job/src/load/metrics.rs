@@ -2,17 +2,20 @@
 
 #![expect(clippy::cast_precision_loss, reason = "samples are floats")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use loader_dataset::manifest::Alert;
 use loader_pipeline::error::Exit;
+use loader_pipeline::job::MetricsConfig;
+use loader_pipeline::joined;
 
 use super::report::LoadSummary;
-use crate::atomic_write;
 use crate::failure::Failure;
+use crate::health::verdict::{self, DATA_PROBLEMS};
 use crate::textfile::{Gauge, Textfile, series};
+use crate::{DatasetHealth, HealthConfig, JobConfig, atomic_write};
 
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
 
@@ -73,6 +76,15 @@ const STALE_COPIES: Gauge = (
     "The dataset's topics whose mirror had not reported for a minute at the last load.",
 );
 
+const LAG: Gauge = (
+    "logferry_dataset_lag_records",
+    "The offsets that the dataset or its table lacked after the last load.",
+);
+const PROBLEM: Gauge = (
+    "logferry_dataset_problem",
+    "1 for each problem of the dataset; see `logferry docs problems`.",
+);
+
 /// The end of a load of all of a job's datasets.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct JobResult {
@@ -82,22 +94,82 @@ pub(super) struct JobResult {
     pub(super) ended_ms: i64,
 }
 
-/// Replaces the file atomically. The times of earlier successes are taken over from it. Without the result
-/// of a load of the `whole` job, only the samples of the summary's datasets change.
+/// Replaces the job's file atomically, if it has one. The times of earlier successes are taken over from it. Without the
+/// result of a load of the `whole` job, only the samples of the summary's datasets change.
 pub(super) fn write(
-    file: &Path,
-    job: &str,
+    job: &JobConfig,
     summary: &LoadSummary,
     whole: Option<JobResult>,
 ) -> Result<(), Failure> {
-    let before = std::fs::read_to_string(file).unwrap_or_default();
-    let text = render(&before, job, summary, whole);
-    let text = if whole.is_some() {
-        text
-    } else {
-        with_samples(&before, &text)
+    let Some(MetricsConfig { file, .. }) = &job.metrics else {
+        return Ok(());
     };
+    let before = std::fs::read_to_string(file).unwrap_or_default();
+    let mut text = render(&before, &job.name, summary, whole);
+    if whole.is_none() {
+        text = without_problems(&with_samples(&before, &text), |_| true);
+    }
+
+    let (mut judged, mut was_observed) = (Vec::new(), BTreeMap::new());
+    for report in &summary.datasets {
+        let (dataset, status) = (&report.dataset, report.details.status.as_deref());
+        let judge = |status| DatasetHealth::of(job, dataset, status, HealthConfig::default());
+        judged.extend(status.map(judge));
+        was_observed.insert(problem_prefix(&job.name, dataset), status.is_some());
+    }
+
+    // A dataset that was not observed keeps its problems, so that an outage does not end their alerts.
+    let lists_all = whole.is_some() && !summary.datasets.is_empty();
+    let kept = before.lines().filter(|line| {
+        let prefix = line.rsplit_once(",name=").map(|(prefix, _)| prefix);
+        let is_outdated = |prefix| was_observed.get(prefix).copied().unwrap_or(lists_all);
+        line.starts_with(PROBLEM.0) && !prefix.is_some_and(is_outdated)
+    });
+    text += &problem_gauges(&job.name, &judged, kept);
     atomic_write::file(file, &text).map_err(|error| unwritable(file, error))
+}
+
+/// Returns the gauge of each problem, followed by the samples that are `kept`.
+pub(super) fn problem_gauges<'a>(
+    job: &str,
+    datasets: &[DatasetHealth],
+    kept: impl Iterator<Item = &'a str>,
+) -> String {
+    // A set, because Prometheus refuses a file with two equal series.
+    let mut samples = BTreeSet::from_iter(kept.map(str::to_owned));
+    for health in datasets {
+        for problem in &health.problems {
+            let labels = [
+                ("load", job),
+                ("dataset", &health.dataset),
+                ("name", problem.name),
+                ("severity", problem.severity.name()),
+            ];
+            samples.insert(series(PROBLEM, &labels) + " 1");
+        }
+    }
+    let (name, help) = PROBLEM;
+    match samples.is_empty() {
+        true => String::new(),
+        false => format!(
+            "# HELP {name} {help}\n# TYPE {name} gauge\n{}\n",
+            joined(samples, "\n")
+        ),
+    }
+}
+
+/// Returns the text with which the samples of a dataset's problems begin.
+fn problem_prefix(job: &str, dataset: &str) -> String {
+    let own = series(PROBLEM, &[("load", job), ("dataset", dataset)]);
+    own.trim_end_matches('}').to_owned()
+}
+
+/// Removes those lines of the problems' gauge that `is_gone` selects.
+fn without_problems(text: &str, is_gone: impl Fn(&str) -> bool) -> String {
+    let lines = text.split_inclusive('\n');
+    lines
+        .filter(|line| !(line.contains(PROBLEM.0) && is_gone(line)))
+        .collect()
 }
 
 /// Updates a dataset's alert. A failure is only logged, because the next load does the same.
@@ -107,8 +179,16 @@ pub(crate) fn update_alert(file: &Path, job: &str, dataset: &str, alert: Option<
         series(ALERT, &[("load", job), ("dataset", dataset)]),
         alert.map_or(0, |alert| alert.records())
     );
+    let prefix = problem_prefix(job, dataset);
+    let has_ended = |line: &str| {
+        let is_named = |name| line.contains(&format!(r#"name="{name}""#));
+        alert.is_none() && line.starts_with(&prefix) && DATA_PROBLEMS.into_iter().any(is_named)
+    };
     if let Ok(before) = std::fs::read_to_string(file)
-        && let Err(error) = atomic_write::file(file, &with_samples(&before, &sample))
+        && let Err(error) = atomic_write::file(
+            file,
+            &without_problems(&with_samples(&before, &sample), has_ended),
+        )
     {
         tracing::warn!(%error, file = %file.display(), "cannot update the metrics; the next load does");
     }
@@ -190,7 +270,17 @@ pub(super) fn render(
             &values,
             (one.exit == 0).then_some(one.ended_ms),
         );
-        for (gauge, count) in [(DRIFT, one.drift_values), (STALE_COPIES, one.stale_copies)] {
+        let status = one.status.as_deref();
+        for (gauge, count) in [
+            (
+                DRIFT,
+                status.map(|status| status.drift.iter().map(|sum| sum.count).sum()),
+            ),
+            (
+                STALE_COPIES,
+                status.map(|status| status.stale_copies.len() as u64),
+            ),
+        ] {
             add(
                 &[gauge],
                 &labels,
@@ -206,6 +296,9 @@ pub(super) fn render(
             None,
         );
     }
+
+    add_lags(&mut file, job, summary);
+
     let mut text = file.into_text();
     if summary.datasets.is_empty() {
         // The load failed before it knew its datasets, so all of them keep their times and alerts.
@@ -213,4 +306,17 @@ pub(super) fn render(
         text.extend(lines.filter(|line| line.contains(DATASET_SUCCESS) || line.contains(ALERT.0)));
     }
     text
+}
+
+/// An unknown lag has no sample, because 0 or an old value would look like a dataset that has caught up.
+fn add_lags(file: &mut Textfile, job: &str, summary: &LoadSummary) {
+    for report in &summary.datasets {
+        if let Some(lag) = report.details.status.as_deref().and_then(verdict::lag) {
+            file.add(
+                LAG,
+                &[("load", job), ("dataset", &report.dataset)],
+                lag as f64,
+            );
+        }
+    }
 }

@@ -7,6 +7,7 @@ use loader_pipeline::now_ms;
 use loader_pipeline::run::load::Outcome as Loaded;
 use serde::Serialize;
 
+use crate::Status;
 use crate::failure::Outcome;
 use crate::operation::Report;
 use crate::text::counted;
@@ -49,12 +50,9 @@ pub struct LoadReport {
     pub alert: Option<Alert>,
     #[serde(skip)]
     pub(super) knows_alert: bool,
-    /// The records and values beyond the limits of the alert, even if the job has none. Only for metrics.
+    /// The state of the dataset afterwards. Only for metrics.
     #[serde(skip)]
-    pub(super) drift_values: Option<u64>,
-    /// The topics whose mirror is silent. Only for metrics.
-    #[serde(skip)]
-    pub(super) stale_copies: Option<u64>,
+    pub(super) status: Option<Box<Status>>,
     #[serde(skip)]
     pub(super) ended_ms: i64,
     /// The days that had their `_SUCCESS` before this run added rows to them.

@@ -145,7 +145,7 @@ pub fn prune<'a>(
     })
 }
 
-/// `.logferry/hive`: the result of the last comparison. It is advisory, and only saves reading every manifest.
+/// `.logferry/hive`: the result of the last comparison. It is advisory: it saves reading every manifest, and informs `status`.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct LastComparison {
     /// The newest run that was compared.
@@ -159,6 +159,23 @@ struct LastComparison {
 
 /// The count of a run that could not be registered. No table has this many, so the next load tries again.
 const FAILED: usize = usize::MAX;
+
+impl LastComparison {
+    async fn read(place: &DatasetLocation) -> Option<Self> {
+        serde_json::from_slice(&place.store.read(&place.layout.hive()).await.ok()?).ok()
+    }
+}
+
+/// Returns the first run that the last comparison has not registered, without asking the Metastore. That run need not exist
+/// yet. Returns `None` if no comparison is on record.
+pub(crate) async fn first_unregistered(place: &DatasetLocation) -> Option<RunNumber> {
+    let last = LastComparison::read(place).await?;
+    let failed = last.partitions.iter().find(|(_, count)| **count == FAILED);
+    Some(failed.map_or_else(
+        || RunNumber(last.through).next(),
+        |(run, _)| RunNumber(*run),
+    ))
+}
 
 /// A table and the names of its partitions.
 struct RegisteredRuns {
@@ -228,10 +245,7 @@ impl RegisteredRuns {
 
     /// Compares all runs up to `newest`, whose columns the table has.
     async fn catch_up(&mut self, place: &DatasetLocation, newest: RunNumber) -> Result<(), Error> {
-        let stored = place.store.read(&place.layout.hive()).await.ok();
-        let before: LastComparison = stored
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-            .unwrap_or_default();
+        let before = LastComparison::read(place).await.unwrap_or_default();
         let removals = Removals::read(place).await?;
         let (due, removed) = self.differences(place, &before, &removals).await?;
         for run in removed {

@@ -38,6 +38,7 @@ use crate::followers::iceberg::current::CurrentRequest;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::run::conversion::require_finished;
 use crate::run::load::{LoadFailure, lease_timeout};
+use crate::run::step_failure::StepFailure;
 
 /// Marks the staging directory of an erasure.
 const MARKER: &str = "erasing";
@@ -179,6 +180,7 @@ impl Erasure {
             staging.exclude_loads().await?;
             staging.remove_dead_runs().await?;
             LoadFailure::withhold_message(place).await?;
+            Box::pin(StepFailure::withhold_messages(place)).await?;
         }
         let unfinished_loads = count_unfinished_loads(place).await?;
         let Some(newest) = latest_manifest(place).await? else {

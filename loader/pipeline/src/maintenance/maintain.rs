@@ -32,6 +32,7 @@ use crate::followers::iceberg::follower::TableFollower;
 use crate::now_ms;
 use crate::quantity::Period;
 use crate::run::job_checks::missing_layout_columns;
+use crate::run::step_failure::{Step, StepFailure};
 
 /// The maintenance of a job's tables.
 #[derive(Debug, Clone, Copy, Default)]
@@ -151,7 +152,37 @@ impl Maintenance {
     /// Maintains the table of one dataset.
     #[doc(hidden)]
     pub fn run(self, dataset: &OpenDataset) -> BoxFuture<'_, Result<MaintenanceReport, Error>> {
-        Box::pin(self.steps(dataset))
+        Box::pin(async move {
+            let report = Box::pin(self.steps(dataset)).await;
+            if !self.dry_run && dataset.session.job().table().is_some() {
+                self.note_outcome(dataset, report.as_ref().err()).await;
+            }
+            report
+        })
+    }
+
+    /// Keeps a failure for `status`, until a maintenance that covers the same steps succeeds.
+    async fn note_outcome(self, dataset: &OpenDataset, error: Option<&Error>) {
+        let place = &dataset.place;
+        let step = match self.is_small_merge() {
+            true => Step::SmallMerge,
+            false => Step::Maintenance,
+        };
+        match error {
+            // The user reads the answer to a decision, and no schedule repeats it.
+            Some(_) if self.decides_on_current() => {}
+            Some(error) => StepFailure::record_error(place, step, error).await,
+            None => {
+                StepFailure::clear(place, step).await;
+                if step == Step::Maintenance && dataset.session.job().current.is_some() {
+                    StepFailure::clear(place, Step::SmallMerge).await;
+                }
+            }
+        }
+    }
+
+    const fn decides_on_current(self) -> bool {
+        self.rebuilds_current || self.drops_stale_rows || self.accepts_current
     }
 
     async fn steps(self, dataset: &OpenDataset) -> Result<MaintenanceReport, Error> {
@@ -255,7 +286,7 @@ impl Maintenance {
         dataset: &OpenDataset,
         log: &TableFollower,
     ) -> Result<Option<Box<MaintenanceReport>>, Error> {
-        let needs_table = self.rebuilds_current || self.drops_stale_rows || self.accepts_current;
+        let needs_table = self.decides_on_current();
         match dataset.session.iceberg().current(log)? {
             Some(table) => Ok(Some(Box::new(current::maintain(&table, self).await?))),
             None if needs_table && dataset.session.job().current.is_none() => Err(refused(

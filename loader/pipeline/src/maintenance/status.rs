@@ -1,7 +1,9 @@
 //! `logferry status`: the state of a dataset, from its newest manifest and a snapshot of the source.
 
+mod backlog;
 mod drift;
 mod files;
+mod loads;
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, OffsetSpec};
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
-use loader_dataset::commit::latest::read_manifest;
+use loader_dataset::commit::latest::{latest_if_any, read_manifest};
 use loader_dataset::commit::markers::read_last_checked;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
@@ -18,7 +20,9 @@ use loader_dataset::manifest::{
 use loader_dataset::topic_states::TopicStates;
 use serde::Serialize;
 
+use self::backlog::Backlog;
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
+pub use self::loads::RecentLoad;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, chain};
 pub use crate::followers::iceberg::CurrentStatus;
@@ -27,6 +31,7 @@ use crate::run::completeness;
 use crate::run::conversion::OpenConversion;
 use crate::run::load::LoadFailure;
 use crate::run::session::Session;
+pub use crate::run::step_failure::{Step, StepFailure};
 use crate::source::snapshot::{self, SourceSnapshot, StaleCopy};
 use crate::untaken::Untaken;
 
@@ -100,6 +105,24 @@ pub struct Status {
     /// Describes a conversion into the dataset that is at work, or was interrupted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfinished_conversion: Option<String>,
+    /// Those of [`Self::unavailable`] whose logs no longer continue the dataset.
+    #[serde(skip)]
+    pub gaps: Vec<LeftOut>,
+    /// The time since which some records are known to wait for a load, in milliseconds since the epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_since_ms: Option<i64>,
+    /// The plan time of the oldest run that the Hive table lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hive_pending_since_ms: Option<i64>,
+    /// The steps after publishing whose last attempt has failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_steps: Vec<StepFailure>,
+    /// The newest loads, the oldest of them first. Only a check of the health reads them.
+    #[serde(skip)]
+    pub recent_loads: Vec<RecentLoad>,
+    /// A time after which no load has found a record. Only a check of `max_silence` looks for it.
+    #[serde(skip)]
+    pub no_records_since_ms: Option<i64>,
 }
 
 /// Position of one partition.
@@ -193,6 +216,28 @@ impl OpenDataset {
             .map(|error| format!("{error}; {}", error.remedy().unwrap_or_default())))
     }
 
+    /// Notes the ends of the logs that a load has left records in, so that [`Status::waiting_since_ms`] is known. A failure
+    /// is only logged, because the next load does the same.
+    #[doc(hidden)]
+    pub fn note_backlog<'a>(&'a self, topics: &'a [TopicName]) -> BoxFuture<'a, ()> {
+        let noted = async move {
+            let job = self.session.job();
+            let Some(newest) = latest_if_any(&self.place).await? else {
+                return Ok(());
+            };
+            let client = self.session.client().await?;
+            let source = up_to_high_watermarks(&client, job, topics, Some(&newest)).await?;
+            let continued = job.source.continues_cluster.as_deref();
+            let logs = partitions(&newest.partitions, Some(&source), continued);
+            Ok::<_, Error>(Backlog::update(&self.place, &logs, crate::now_ms()).await?)
+        };
+        Box::pin(async move {
+            if let Err(error) = noted.await {
+                tracing::info!(%error, "cannot note the records that wait");
+            }
+        })
+    }
+
     /// See [`status`].
     #[doc(hidden)]
     pub fn status<'a>(
@@ -210,7 +255,14 @@ impl OpenDataset {
             };
             let continued = job.source.continues_cluster.as_deref();
             let states = held.newest.as_ref().map_or(&[][..], |run| &run.partitions);
-            let stuck = |source| unavailable(states, source, continued);
+            let gaps = Vec::from_iter(
+                source
+                    .iter()
+                    .flat_map(|source| gaps(states, source, continued)),
+            );
+            let leaderless = source.iter().flat_map(SourceSnapshot::unavailable);
+            let unavailable = leaderless.chain(gaps.iter().cloned()).collect();
+            let logs = partitions(states, source.as_ref().ok(), continued);
             let (last_load_ms, failure) = self.last_loads(held.newest.as_ref()).await;
             let status = Status {
                 location: place.uri(),
@@ -218,8 +270,10 @@ impl OpenDataset {
                 pruned_runs: held.runs.pruned(),
                 last_load_ms,
                 failure,
-                partitions: partitions(states, source.as_ref().ok(), continued),
-                unavailable: source.iter().flat_map(stuck).collect(),
+                waiting_since_ms: Backlog::waiting_since(place, &logs).await,
+                partitions: logs,
+                unavailable,
+                gaps,
                 stale_copies: source
                     .iter()
                     .flat_map(|source| source.stale_copies(crate::now_ms()))
@@ -239,7 +293,7 @@ impl OpenDataset {
                 return Ok(status);
             };
             let (live_rows, run) = (held.live_rows(&newest).await?, newest.manifest);
-            Ok(Status {
+            let mut status = Status {
                 newest_run: Some(run.number),
                 planned_at_ms: Some(run.planned_at_ms),
                 alert: run.alert,
@@ -252,7 +306,9 @@ impl OpenDataset {
                 rewind: run.rewind,
                 left_out: run.left_out,
                 ..status
-            })
+            };
+            Box::pin(self.add_steps(&mut status)).await;
+            Ok(status)
         })
     }
 }
@@ -290,13 +346,14 @@ async fn up_to_high_watermarks(
     Ok(source)
 }
 
-fn unavailable(
+/// Returns the partitions whose logs no longer continue the dataset.
+fn gaps(
     states: &[PartitionState],
     source: &SourceSnapshot,
     continued: Option<&str>,
 ) -> Vec<LeftOut> {
     let known = source.positions(states, continued);
-    let mut all: Vec<LeftOut> = source.unavailable().collect();
+    let mut all = Vec::new();
     let mut add = |topic: &TopicName, partition, reason: &str| {
         all.push(LeftOut {
             topic: topic.clone(),

@@ -42,6 +42,7 @@ use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead, TableUpdates};
 use crate::job::{EngineConfig, JobConfig, StartAt};
 use crate::run::session::Session;
+use crate::run::step_failure::{Step, StepFailure};
 use crate::run::table_names::TableClash;
 use crate::run::targets::Target;
 use crate::scan::progress::{Progress, Quiet};
@@ -198,6 +199,9 @@ impl Load {
                 session.catch_up(DatasetHead { newest, ..at }).await
             };
             let updated = self.stop.run_until_cancelled(update).await;
+            if let Some(Err(error)) = updated.as_ref().filter(|_| self.job.hive.is_some()) {
+                StepFailure::record_error(&place, Step::Hive, error).await;
+            }
             let updated = updated
                 .unwrap_or_else(|| Err(refused("a signal stopped the update", "load again")));
 

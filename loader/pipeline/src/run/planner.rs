@@ -124,6 +124,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         iceberg: job.table().map(IcebergConfig::identity),
         hooks: None,
         metrics: None,
+        health: None,
         audit: None,
         backup: None,
         ..job.clone()

@@ -1,18 +1,25 @@
-//! The health and the metrics of a continuous load, from the results of its turns. They cost no request.
+//! The health and the metrics of a continuous load, from its turns' results and observations. Asking for them costs no request.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use broker_common::sync::Mutex;
-use loader_pipeline::now_ms;
+use loader_pipeline::maintenance::status::{Step, StepFailure};
 use tokio::sync::Notify;
 
 use crate::failure::{Failure, Worst};
+use crate::health::verdict;
 use crate::load::metrics::{self, JobResult};
-use crate::load::{LoadOutcome, LoadReport, LoadSummary};
-use crate::text::time;
+use crate::load::{LoadReport, LoadSummary};
+use crate::text::printable;
 use crate::textfile::{Gauge, Textfile};
-use crate::{Alert, Exit, JobConfig, Period, Report, atomic_write};
+use crate::{
+    DatasetHealth, Exit, HealthConfig, HealthProblem, JobConfig, Period, Report, Status,
+    atomic_write,
+};
+
+const DEFAULT_MAX_AGE: Period = Period::from_ms(300_000);
 
 const INTERVAL: Gauge = (
     "logferry_load_interval_seconds",
@@ -32,16 +39,18 @@ const PROBLEMS: Gauge = (
 pub struct LoadHealth {
     name: String,
     every: Period,
-    max_age: Period,
+    /// The value of `--max-age`.
+    max_age: Option<Period>,
     activation: Notify,
     state: Mutex<HealthState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct HealthState {
+    job: JobConfig,
     is_standing_by: bool,
-    job_failure: Option<(Exit, String)>,
-    datasets: BTreeMap<String, DatasetHealth>,
+    job_failure: Option<(Exit, HealthProblem)>,
+    datasets: BTreeMap<String, DatasetState>,
     /// The last gauges, from which those with unknown values are taken over.
     gauges: String,
     /// The text of `metrics.file`.
@@ -51,66 +60,32 @@ struct HealthState {
 }
 
 #[derive(Debug, Default)]
-struct DatasetHealth {
+struct DatasetState {
     last_turn: Option<(Report<LoadReport>, JobResult)>,
-    success_ms: Option<i64>,
-    alert: Option<Alert>,
+    /// The last observation, with the results of the turns since then.
+    status: Status,
+    /// True if something has happened that the last observation lacks.
+    is_outdated: bool,
     maintenance_failure: Option<Exit>,
     /// The merge of a current-state table's small files follows each turn, and its success mends no other failure.
     small_merge_failure: Option<Exit>,
 }
 
-impl DatasetHealth {
-    /// Judges like `status --max-age`, so an outage counts only through the age.
-    fn problems(&self, max_age: Period) -> Vec<String> {
-        let age = match self.success_ms {
-            None => Some("no load of this process has succeeded".to_owned()),
-            Some(ms) => (now_ms().saturating_sub(ms) > max_age.as_ms()).then(|| {
-                format!(
-                    "the last successful load, at {}, is older than {max_age}",
-                    time(Some(ms))
-                )
-            }),
-        };
-        let mut problems = Vec::from_iter(age);
-        if let Some((Report { details, .. }, result)) = &self.last_turn {
-            // The message may quote a record, and the server asks for no password.
-            let may_pass = matches!(
-                result.exit,
-                None | Some(Exit::Unavailable | Exit::Partial | Exit::Fenced)
-            );
-            if !may_pass {
-                let exit = details.exit;
-                problems.push(format!(
-                    "the last load failed with {exit}; the log says why"
-                ));
-            }
-            if details.tables.current.iter().any(|table| table.alert) {
-                let findings =
-                    "its current-state table has findings, which `logferry status` shows";
-                problems.push(findings.to_owned());
-            }
-        }
-        problems.extend(self.alert.map(|alert| alert.to_string()));
-        if let Some(exit) = self.maintenance_failure.or(self.small_merge_failure) {
-            let exit = exit.code();
-            problems.push(format!(
-                "the last maintenance failed with {exit}; the log says why"
-            ));
-        }
-        problems
-    }
-}
-
 impl LoadHealth {
-    pub(super) fn new(job: &JobConfig, every: Period, max_age: Period) -> Self {
+    pub(super) fn new(job: &JobConfig, every: Period, max_age: Option<Period>) -> Self {
         let stored = job
             .metrics
             .as_ref()
             .and_then(|config| std::fs::read_to_string(&config.file).ok());
         let state = HealthState {
+            job: job.clone(),
+            is_standing_by: false,
+            job_failure: None,
+            datasets: BTreeMap::new(),
             gauges: stored.unwrap_or_default(),
-            ..HealthState::default()
+            written: String::new(),
+            write_failure: None,
+            hook_failure: None,
         };
         Self {
             name: job.name.clone(),
@@ -119,6 +94,23 @@ impl LoadHealth {
             activation: Notify::new(),
             state: Mutex::new(state),
         }
+    }
+
+    pub(super) fn set_job(&self, job: &JobConfig) {
+        let mut state = self.state.lock();
+        state.job.clone_from(job);
+        state
+            .datasets
+            .values_mut()
+            .for_each(|dataset| dataset.is_outdated = true);
+    }
+
+    /// Returns the flag's limit. Otherwise the limit is that of a dataset's settings, but at least three intervals.
+    pub(super) fn max_age(&self, job: &JobConfig) -> Period {
+        let own = job.health.and_then(|limits| limits.max_age);
+        let least = Period::from_ms(self.every.as_ms().saturating_mul(3));
+        self.max_age
+            .unwrap_or_else(|| own.unwrap_or(DEFAULT_MAX_AGE).max(least))
     }
 
     /// Lets the load take turns, or makes it stand by.
@@ -139,7 +131,7 @@ impl LoadHealth {
 
     /// Returns the exit status of the previous failure.
     pub(super) fn set_job_failure(&self, failure: Option<&Failure>) -> Option<Exit> {
-        let failure = failure.map(|failure| (failure.exit(), failure.line()));
+        let failure = failure.map(|failure| (failure.exit(), verdict::of_job_failure(failure)));
         std::mem::replace(&mut self.state.lock().job_failure, failure).map(|(exit, _)| exit)
     }
 
@@ -159,18 +151,8 @@ impl LoadHealth {
 
     pub(super) fn add_turn(&self, report: Report<LoadReport>, exit: Option<Exit>, took: Duration) {
         if let Some(dataset) = self.state.lock().datasets.get_mut(&report.dataset) {
-            let LoadReport {
-                ended_ms,
-                alert,
-                knows_alert,
-                ..
-            } = report.details;
-            if report.details.error.is_none() && report.details.outcome != LoadOutcome::OutOfTime {
-                dataset.success_ms = Some(ended_ms);
-            }
-            if knows_alert {
-                dataset.alert = alert;
-            }
+            let ended_ms = report.details.ended_ms;
+            report.details.update(&mut dataset.status);
             dataset.last_turn = Some((
                 report,
                 JobResult {
@@ -179,6 +161,38 @@ impl LoadHealth {
                     ended_ms,
                 },
             ));
+        }
+    }
+
+    /// Returns true if the last observation of a dataset must be repeated at once.
+    pub(super) fn take_outdated(&self, location: &str) -> bool {
+        let mut state = self.state.lock();
+        let dataset = state.datasets.get_mut(location);
+        dataset.is_some_and(|dataset| std::mem::take(&mut dataset.is_outdated))
+    }
+
+    /// Returns true if a dataset has nothing left to load, and no critical problem.
+    pub(super) fn is_settled(&self, location: &str) -> bool {
+        let state = self.state.lock();
+        state.datasets.get(location).is_some_and(|dataset| {
+            let health = self.judge(&state.job, location, dataset);
+            health.lag == Some(0) && !health.problems.iter().any(HealthProblem::is_critical)
+        })
+    }
+
+    pub(super) fn add_observation(&self, location: &str, mut status: Status) {
+        if let Some(dataset) = self.state.lock().datasets.get_mut(location) {
+            // The process is ready only after a success of its own, and knows the last result of its hook.
+            status.last_load_ms = dataset.status.last_load_ms.and(status.last_load_ms);
+            status
+                .failed_steps
+                .retain(|note| note.step != Step::Reporting);
+            if let Some((report, _)) = &dataset.last_turn {
+                let alert = status.alert;
+                report.details.update(&mut status);
+                status.alert = alert;
+            }
+            dataset.status = status;
         }
     }
 
@@ -199,47 +213,71 @@ impl LoadHealth {
             true => &mut dataset.small_merge_failure,
             false => &mut dataset.maintenance_failure,
         };
+        dataset.is_outdated |= *known != failure;
         std::mem::replace(known, failure)
     }
 
-    /// Returns one sentence for each reason that the load is unhealthy.
+    fn judge(&self, job: &JobConfig, location: &str, dataset: &DatasetState) -> DatasetHealth {
+        let mut limits = HealthConfig::default();
+        limits.max_age = Some(self.max_age(&job.of_dataset(location)));
+
+        // A store that has refused the maintenance may have refused its note too.
+        let mut status = Cow::Borrowed(&dataset.status);
+        if let Some(exit) = dataset.maintenance_failure.or(dataset.small_merge_failure)
+            && status
+                .failed_steps
+                .iter()
+                .all(|note| note.step == Step::Hive)
+        {
+            status
+                .to_mut()
+                .failed_steps
+                .push(StepFailure::new(Step::Maintenance, exit, ""));
+        }
+        DatasetHealth::of(job, location, &status, limits)
+    }
+
+    /// Returns the verdict on each dataset, after the problems of the whole job under an empty location.
+    fn verdicts(&self) -> Vec<DatasetHealth> {
+        let state = self.state.lock();
+        let failure = state.job_failure.clone();
+        let failure = failure.filter(|(exit, _)| *exit != Exit::Unavailable);
+        let reporting = state.write_failure.iter().chain(&state.hook_failure);
+        let mut of_job = DatasetHealth::default();
+        of_job.problems.extend(failure.map(|(_, problem)| problem));
+        of_job
+            .problems
+            .extend(reporting.map(|line| verdict::failed_reporting(line)));
+        if state.is_standing_by {
+            return vec![of_job];
+        }
+
+        if state.datasets.is_empty() && of_job.problems.is_empty() {
+            of_job.problems.push(verdict::no_datasets());
+        }
+        let datasets = state.datasets.iter();
+        let judged = datasets.map(|(location, dataset)| self.judge(&state.job, location, dataset));
+        std::iter::once(of_job).chain(judged).collect()
+    }
+
+    /// Returns one sentence for each critical problem.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let state = self.state.lock();
-        let job_failure = state
-            .job_failure
-            .as_ref()
-            .filter(|(exit, _)| *exit != Exit::Unavailable);
-        let mut problems = Vec::from_iter(job_failure.map(|(_, line)| line.clone()));
-        problems.extend(state.write_failure.clone());
-        problems.extend(state.hook_failure.clone());
-        if !state.is_standing_by {
-            if state.datasets.is_empty() {
-                problems.push("no dataset has been found".to_owned());
-            }
-            for (location, dataset) in &state.datasets {
-                problems.extend(
-                    dataset
-                        .problems(self.max_age)
-                        .iter()
-                        .map(|problem| format!("{location}: {problem}")),
-                );
-            }
-        }
-        problems
+        sentences(&self.verdicts())
     }
 
     /// Returns the gauges in Prometheus' text format.
     #[must_use]
     pub fn metrics(&self) -> String {
         let labels = [("load", self.name.as_str())];
+        let verdicts = self.verdicts();
         let mut own = Textfile::default();
         own.add(INTERVAL, &labels, self.every.as_duration().as_secs_f64());
         own.add(ACTIVE, &labels, self.is_active().into());
         own.add(
             PROBLEMS,
             &labels,
-            u32::try_from(self.problems().len())
+            u32::try_from(sentences(&verdicts).len())
                 .unwrap_or(u32::MAX)
                 .into(),
         );
@@ -247,20 +285,21 @@ impl LoadHealth {
         if state.is_standing_by {
             return own.into_text();
         }
-        let turns = state
-            .datasets
-            .values()
-            .filter_map(|dataset| dataset.last_turn.as_ref());
-        let summary = LoadSummary {
-            datasets: turns.map(|(report, _)| report.clone()).collect(),
-        };
+        let mut summary = LoadSummary::default();
+        for dataset in state.datasets.values() {
+            if let Some((mut report, _)) = dataset.last_turn.clone() {
+                report.details.status = Some(Box::new(dataset.status.clone()));
+                summary.add(report);
+            }
+        }
         state.gauges = metrics::render(
             &state.gauges,
             &self.name,
             &summary,
             Some(state.job_result()),
         );
-        own.into_text() + &state.gauges
+        let problems = metrics::problem_gauges(&self.name, &verdicts, std::iter::empty());
+        own.into_text() + &state.gauges + &problems
     }
 
     /// Brings the gauges up to date, and `metrics.file` if the job has one.
@@ -283,6 +322,25 @@ impl LoadHealth {
         state.write_failure = failure;
         state.written = text;
     }
+}
+
+/// The causes are left out, because they may quote a record and the server asks for no password.
+fn sentences(verdicts: &[DatasetHealth]) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for DatasetHealth {
+        dataset, problems, ..
+    } in verdicts
+    {
+        for HealthProblem { name, summary, .. } in
+            problems.iter().filter(|problem| problem.is_critical())
+        {
+            let separator = if dataset.is_empty() { "" } else { ": " };
+            sentences.push(printable(&format!(
+                "{dataset}{separator}{summary} [{name}]"
+            )));
+        }
+    }
+    sentences
 }
 
 impl HealthState {

@@ -1,4 +1,6 @@
-//! The turns of one dataset: its load, its hook, and its pause after a failure.
+//! The turns of one dataset: its load, its hook, its observation, and its pause after a failure.
+
+use std::time::Duration;
 
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, LogEnds};
@@ -11,7 +13,10 @@ use super::context::TurnContext;
 use super::maintenance::TableMaintenance;
 use crate::Exit;
 use crate::failure::{Outcome, Worst};
+use crate::load::observation::{note_backlog, observe};
 use crate::load::{LoadOutcome, LoadReport, LoadSummary, load_dataset};
+
+const MAX_IDLE_OBSERVATION_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The state that a dataset keeps between its turns.
 #[derive(Debug, Default)]
@@ -22,7 +27,8 @@ pub(super) struct DatasetTurns {
     ends: Option<LogEnds>,
     /// The time of the last turn, if that had nothing to do.
     idle_since: Option<Instant>,
-    drift_read: Option<Instant>,
+    /// The time of the last observation, unless a turn has changed the verdict since then.
+    observed: Option<Instant>,
     backoff: Backoff,
     maintenance: TableMaintenance,
 }
@@ -37,6 +43,38 @@ impl DatasetTurns {
     }
 
     pub(super) async fn take_turn(&mut self, context: &TurnContext, load: &mut Load) {
+        Box::pin(self.load_and_maintain(context, load)).await;
+        let observation = Box::pin(self.observe_if_due(context, load));
+        load.stop.run_until_cancelled(observation).await;
+    }
+
+    /// Reads the dataset's whole state. That costs many requests, so it happens only as often as the limit on the age needs.
+    async fn observe_if_due(&mut self, context: &TurnContext, load: &Load) {
+        let (health, location) = (&context.health, &load.location);
+        let Some(last) = self.last.as_ref().filter(|last| last.allows_observation()) else {
+            return;
+        };
+        let max_age = health.max_age(&load.job).as_duration();
+        let interval = match self.idle_since.is_some() && health.is_settled(location) {
+            true => max_age.min(MAX_IDLE_OBSERVATION_INTERVAL),
+            false => (max_age / 3).min(RECHECK_INTERVAL),
+        };
+        let is_due = self.observed.is_none_or(|time| time.elapsed() >= interval);
+        if !health.take_outdated(location) && !is_due {
+            return;
+        }
+
+        let _permit = context.permits.acquire().await;
+        if last.outcome != LoadOutcome::Failed {
+            note_backlog(&context.session, load).await;
+        }
+        if let Some(status) = observe(&context.session, load).await {
+            health.add_observation(location, status);
+        }
+        self.observed = Some(Instant::now());
+    }
+
+    async fn load_and_maintain(&mut self, context: &TurnContext, load: &mut Load) {
         if std::mem::replace(&mut self.generation, context.generation) != context.generation {
             self.ends = None;
             self.maintenance.end_pause();
@@ -55,8 +93,9 @@ impl DatasetTurns {
             .err()
             .filter(|failure| failure.exit() != Exit::Fenced);
         self.backoff.record(failure.is_some(), context.every);
-        let is_news =
-            details.run.is_some() || self.last.as_ref().map_or(0, |last| last.exit) != details.exit;
+        let has_other_exit = self.last.as_ref().map_or(0, |last| last.exit) != details.exit;
+        let is_news = details.run.is_some() || has_other_exit;
+        self.observed = self.observed.filter(|_| !has_other_exit);
         let mut report =
             context
                 .job
@@ -115,27 +154,15 @@ impl DatasetTurns {
         }
         let _permit = context.permits.acquire().await;
         load.now_ms = now_ms();
-        let (mut report, outcome) =
+        let (report, outcome) =
             if is_unchanged && let Some(idle) = self.confirm_idle(session, load).await {
                 (idle, Ok(None))
             } else {
-                Box::pin(load_dataset(session, load, self.is_drift_due())).await
+                Box::pin(load_dataset(session, load)).await
             };
-        report.stale_copies = ends.as_ref().map(|ends| ends.stale_copies);
         self.ends = ends.filter(|_| outcome.is_ok());
         self.idle_since = (report.outcome == LoadOutcome::Nothing).then(Instant::now);
         Some((report, outcome))
-    }
-
-    /// The metric of drift may cost many manifests, so it is computed once a minute.
-    fn is_drift_due(&mut self) -> bool {
-        let is_due = self
-            .drift_read
-            .is_none_or(|time| time.elapsed() >= RECHECK_INTERVAL);
-        if is_due {
-            self.drift_read = Some(Instant::now());
-        }
-        is_due
     }
 
     /// Returns a report if there is nothing to load, and the table is known to have the newest run.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::{RunListing, latest_number, read_manifest};
+use loader_dataset::commit::markers::read_followed;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest};
@@ -12,7 +13,7 @@ use loader_iceberg::snapshot::MANIFEST_FILES;
 use serde::Serialize;
 
 use crate::dataset::{OpenDataset, Snapshot};
-use crate::error::Error;
+use crate::error::{Error, Exit};
 use crate::followers::iceberg::follower::TableFollower;
 use crate::quantity::Period;
 
@@ -141,6 +142,9 @@ pub struct TableStatus {
     pub needs_maintenance: bool,
     /// The error from reading it. If set, the counts are unknown.
     pub error: Option<String>,
+    /// True if that error is an outage. [`Self::pending_since_ms`] then comes from the dataset's own note.
+    #[serde(skip)]
+    pub is_unreachable: bool,
 }
 
 pub(super) async fn small_files(snapshot: &Snapshot<'_>) -> Option<SmallFiles> {
@@ -175,6 +179,15 @@ impl TableStatus {
         };
         let mut table = Self::default();
         let read = table.read(&follower, snapshot).await;
+        if read
+            .as_ref()
+            .is_err_and(|error| error.exit() == Exit::Unavailable)
+        {
+            let first = read_followed(&follower.place).await.next();
+            let pending = read_manifest(&follower.place, first).await.ok();
+            table.pending_since_ms = pending.map(|run| run.planned_at_ms);
+            table.is_unreachable = true;
+        }
         table.error = read.err().map(|error| error.as_finding());
         (table.name, table.maintained_ms) = (follower.name(), snapshot.maintained_ms);
         Ok(Some(table))

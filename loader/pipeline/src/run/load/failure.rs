@@ -21,6 +21,12 @@ pub struct LoadFailure {
 }
 
 impl LoadFailure {
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new(at_ms: i64, exit: u8, error: String) -> Self {
+        Self { at_ms, exit, error }
+    }
+
     /// Notes an error, unless it says nothing about the job's health or the store is the cause.
     pub(crate) async fn record(place: &DatasetLocation, at_ms: i64, error: &Error) {
         if matches!(error.exit(), Exit::Fenced | Exit::Stopped)

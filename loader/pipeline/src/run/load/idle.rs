@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use broker_client::OffsetSpec;
-use broker_client::protocol::copies::Freshness;
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::markers::write_last_checked;
@@ -20,8 +19,6 @@ use crate::run::session::Session;
 #[non_exhaustive]
 pub struct LogEnds {
     offsets: BTreeMap<(String, i32), i64>,
-    /// The topics whose mirror has not reported for a minute.
-    pub stale_copies: u64,
 }
 
 #[doc(hidden)]
@@ -39,19 +36,15 @@ impl Load {
                     .iter()
                     .map(|one| one.leader.is_some().then_some(one.partition))
                     .collect::<Option<Vec<_>>>()?;
-                let mut is_stale = false;
                 for (partition, end) in client
                     .list_offsets(&topic.name, &partitions, OffsetSpec::Latest, isolation)
                     .await
                     .ok()?
                 {
                     let end = end.ok()?;
-                    is_stale |= Freshness::from_timestamp(end.timestamp)
-                        .is_some_and(|copy| copy.is_stale(crate::now_ms()));
                     ends.offsets
                         .insert((topic.name.to_string(), partition), end.offset);
                 }
-                ends.stale_copies += u64::from(is_stale);
             }
             Some(ends)
         })

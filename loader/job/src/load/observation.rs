@@ -1,0 +1,95 @@
+//! The state of a dataset as the process sees it that has just loaded it.
+
+use loader_pipeline::dataset::OpenDataset;
+use loader_pipeline::run::load::{Load, LoadFailure};
+use loader_pipeline::run::session::Session;
+use loader_pipeline::run::targets::Target;
+
+use super::{LoadOutcome, LoadReport};
+use crate::health::{add_recent_loads, read_status};
+use crate::{Exit, HealthConfig, Status};
+
+/// Reads the state that `logferry status` would judge. Returns `None` if the dataset cannot be read.
+pub(super) async fn observe(session: &Session, load: &Load) -> Option<Status> {
+    let dataset = OpenDataset::open(session, &load.location).await.ok()?;
+    let target = Target {
+        location: load.location.clone(),
+        topics: load.topics.clone(),
+    };
+    let mut status = read_status(&dataset, &target).await.ok()?;
+    add_recent_loads(&dataset, &mut status, 0, HealthConfig::default()).await;
+    Some(status)
+}
+
+/// Notes the records that a load has left waiting.
+pub(super) async fn note_backlog(session: &Session, load: &Load) {
+    if let Ok(dataset) = OpenDataset::open(session, &load.location).await {
+        dataset.note_backlog(&load.topics).await;
+    }
+}
+
+impl LoadReport {
+    /// Returns true if the dataset's age counts from this load.
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.outcome == LoadOutcome::Published
+            || (self.outcome == LoadOutcome::Nothing && self.left_out.is_empty())
+    }
+
+    /// Returns true if the dataset is worth asking for its state. After an outage that would only take long.
+    pub(super) fn allows_observation(&self) -> bool {
+        ![Exit::Unavailable, Exit::Stopped]
+            .map(Exit::code)
+            .contains(&self.exit)
+    }
+
+    /// Adds what this load knows to a state that may be older. A failure of the store, for one, cannot be noted there.
+    pub(super) fn update(&self, status: &mut Status) {
+        if self.has_succeeded() {
+            status.last_load_ms = status.last_load_ms.max(Some(self.ended_ms));
+            status.failure = None;
+        }
+        if self.outcome == LoadOutcome::Published {
+            status.planned_at_ms = status.last_load_ms;
+            status.left_out.clone_from(&self.left_out);
+        }
+        if self.rows > 0 {
+            status.no_records_since_ms = Some(self.ended_ms);
+        }
+
+        let says_nothing = [Exit::Fenced, Exit::Stopped, Exit::Partial]
+            .map(Exit::code)
+            .contains(&self.exit);
+        if let Some(error) = self.error.clone().filter(|_| !says_nothing) {
+            status.failure = Some(LoadFailure::new(self.ended_ms, self.exit, error));
+        }
+        if self.knows_alert {
+            status.alert = self.alert;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use loader_pipeline::job::{OutputConfig, SourceConfig};
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::{DatasetHealth, JobConfig};
+
+    #[test]
+    fn a_partition_that_a_load_has_left_out_is_a_problem_of_that_process_too() {
+        let source = SourceConfig::new(Vec::new(), Vec::new());
+        let job = JobConfig::new(String::new(), source, OutputConfig::new(String::new()));
+        let report = LoadReport {
+            outcome: LoadOutcome::Published,
+            left_out: from_value(json!([{"topic": "t", "partition": 1, "reason": ""}])).unwrap(),
+            ..LoadReport::default()
+        };
+        let mut status = Status::default();
+        status.unavailable.clone_from(&report.left_out);
+
+        report.update(&mut status);
+        let health = DatasetHealth::of(&job, "", &status, HealthConfig::default());
+        assert_eq!(health.problems[0].name, "partition-unavailable");
+    }
+}

@@ -1,0 +1,136 @@
+//! The notes that failed steps after a load's commit leave in the dataset. They are advisory.
+//!
+//! A step's success is known from other files, so a load that goes well writes nothing more for it.
+
+use loader_dataset::DatasetLocation;
+use loader_store::{StorePath, ops};
+use serde::{Deserialize, Serialize};
+
+use crate::error::{Error, Exit};
+use crate::now_ms;
+
+const MAX_CHARACTERS: usize = 1_000;
+
+/// A step that follows the publication of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Step {
+    /// The update of the Hive table.
+    Hive,
+    /// The maintenance of the tables.
+    Maintenance,
+    /// The merge of a current-state table's small files.
+    SmallMerge,
+    /// The hook, or the writing of the metrics file.
+    Reporting,
+}
+
+impl Step {
+    const ALL: [Self; 4] = [
+        Self::Hive,
+        Self::Maintenance,
+        Self::SmallMerge,
+        Self::Reporting,
+    ];
+
+    fn note(self, place: &DatasetLocation) -> StorePath {
+        place.layout.hidden().join(match self {
+            Self::Hive => "failed-hive",
+            Self::Maintenance => "failed-maintenance",
+            Self::SmallMerge => "failed-merge",
+            Self::Reporting => "failed-reporting",
+        })
+    }
+}
+
+/// The last failure of a step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StepFailure {
+    /// The step.
+    pub step: Step,
+    /// The time of the failure, in milliseconds since the epoch.
+    pub at_ms: i64,
+    /// The time of the first failure since the note was last removed.
+    pub since_ms: i64,
+    /// Its exit code.
+    pub exit: u8,
+    /// Its message.
+    pub error: String,
+}
+
+impl StepFailure {
+    /// Returns a failure that has just happened.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(step: Step, exit: Exit, error: &str) -> Self {
+        let at_ms = now_ms();
+        Self {
+            step,
+            at_ms,
+            since_ms: at_ms,
+            exit: exit.code(),
+            error: error.chars().take(MAX_CHARACTERS).collect(),
+        }
+    }
+
+    /// Notes an error, unless it says nothing about the step's health.
+    pub(crate) async fn record_error(place: &DatasetLocation, step: Step, error: &Error) {
+        let exit = error.exit();
+        if !matches!(exit, Exit::Fenced | Exit::Stopped)
+            && !matches!(error, Error::NotAdmitted { .. })
+        {
+            Self::new(step, exit, &error.as_finding())
+                .record(place)
+                .await;
+        }
+    }
+
+    /// Notes the failure in a dataset that exists.
+    #[doc(hidden)]
+    pub async fn record(mut self, place: &DatasetLocation) {
+        if !matches!(place.store.stat(&place.layout.dataset()).await, Ok(Some(_))) {
+            return;
+        }
+        if let Some(earlier) = Self::read(place, self.step).await {
+            self.since_ms = earlier.since_ms;
+        }
+        let note = self.step.note(place);
+        if let Err(error) = place.store.replace(&note, self.json().into()).await {
+            tracing::info!(%error, "cannot note the failure in the dataset");
+        }
+    }
+
+    /// Removes the note of a step that has succeeded.
+    pub(crate) async fn clear(place: &DatasetLocation, step: Step) {
+        if let Err(error) = ops::delete(&*place.store, &step.note(place)).await {
+            tracing::warn!(%error, "cannot remove the note of an earlier failure");
+        }
+    }
+
+    /// Returns `None` also for a damaged note, which the next failure replaces.
+    pub(crate) async fn read(place: &DatasetLocation, step: Step) -> Option<Self> {
+        serde_json::from_slice(&place.store.read(&step.note(place)).await.ok()?).ok()
+    }
+
+    /// Removes the messages, which may quote a record.
+    pub(crate) async fn withhold_messages(place: &DatasetLocation) -> Result<(), Error> {
+        for step in Step::ALL {
+            let (store, path) = (&*place.store, step.note(place));
+            match Self::read(place, step).await {
+                Some(note) => {
+                    let error = "an erasure has removed the message".to_owned();
+                    ops::overwrite(store, &path, Self { error, ..note }.json().into()).await?;
+                }
+                None if store.stat(&path).await?.is_some() => ops::delete(store, &path).await?,
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+}
