@@ -34,7 +34,8 @@ pub(super) struct Check {
 
 impl Check {
     pub(super) async fn run(self) -> Outcome {
-        let (job, mut options) = (self.topics.open(&self.job)?, CheckOptions::default());
+        let job = self.topics.open(&self.job)?;
+        let mut options = CheckOptions::default();
         options.every = Some(self.every);
         options.on_yarn = self.on.map(|on| on == EngineChoice::Yarn);
         let print = |found: Finding| {

@@ -34,7 +34,8 @@ impl Retry {
     pub(super) async fn run(self) -> Outcome {
         let job = self.topics.open_with_bar(&self.job, self.json)?;
         let mut options = RetryOptions::default();
-        (options.acknowledge, options.dry_run) = (self.acknowledge, self.change.dry_run);
+        options.acknowledge = self.acknowledge;
+        options.dry_run = self.change.dry_run;
         let text = if self.acknowledge {
             print_acknowledged
         } else {

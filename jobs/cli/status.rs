@@ -80,8 +80,9 @@ impl StatusCommand {
 
     fn limits(&self) -> HealthConfig {
         let mut limits = HealthConfig::default();
-        (limits.max_age, limits.max_silence, limits.max_lag) =
-            (self.max_age, self.max_silence, self.max_lag);
+        limits.max_age = self.max_age;
+        limits.max_silence = self.max_silence;
+        limits.max_lag = self.max_lag;
         limits
     }
 
@@ -98,7 +99,8 @@ impl StatusCommand {
 
     /// Prints the verdict on a job, and all that is known of its datasets.
     async fn show_details(&self, file: &Path) -> Outcome {
-        let (job, mut reports) = (self.topics.open(file)?, Vec::new());
+        let job = self.topics.open(file)?;
+        let mut reports = Vec::new();
         let collect = |report| {
             reports.push(report);
             Ok(())
@@ -121,7 +123,8 @@ impl StatusCommand {
             overview.print_verdict(has_limits)?;
         }
         for report in &reports {
-            let (dataset, status) = (&report.dataset, &report.details);
+            let dataset = &report.dataset;
+            let status = &report.details;
             if self.json {
                 let problems = overview.problems_of(dataset).collect();
                 out::json_of(

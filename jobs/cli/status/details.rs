@@ -18,7 +18,33 @@ pub(super) fn print(
     status: &Status,
     is_judged: bool,
 ) -> std::io::Result<()> {
-    let (location, planned) = (&status.location, time(status.planned_at_ms));
+    print_newest_run(status)?;
+
+    if !is_judged {
+        out::lines(status.failure.iter().map(ToString::to_string))?;
+        out::lines(status.alert.iter().map(ToString::to_string))?;
+    }
+    out::lines(drift::lines(
+        job,
+        dataset,
+        &status.drift,
+        status.alert.is_some(),
+    ))?;
+
+    print_history(status)?;
+
+    status.table.iter().try_for_each(print_table)?;
+    if let Some(mut table) = status.current.clone() {
+        // The verdict has already shown the findings.
+        table.findings.retain(|_| !is_judged);
+        print_current(&table)?;
+    }
+    print_partitions(status)
+}
+
+fn print_newest_run(status: &Status) -> std::io::Result<()> {
+    let location = &status.location;
+    let planned = time(status.planned_at_ms);
     out::line(
         &match (status.newest_run.map(RunNumber::directory), &status.rewind) {
             (None, _) => format!("{location}: no run yet"),
@@ -34,20 +60,14 @@ pub(super) fn print(
             ),
         },
     )?;
+
     if let Some(left) = status.live_rows.filter(|rows| *rows < status.counts.rows) {
         out::line(&format!("readers see {left} of these rows"))?;
     }
-    columns::print_untaken(&status.untaken)?;
-    if !is_judged {
-        out::lines(status.failure.iter().map(ToString::to_string))?;
-        out::lines(status.alert.iter().map(ToString::to_string))?;
-    }
-    out::lines(drift::lines(
-        job,
-        dataset,
-        &status.drift,
-        status.alert.is_some(),
-    ))?;
+    columns::print_untaken(&status.untaken)
+}
+
+fn print_history(status: &Status) -> std::io::Result<()> {
     if status.last_load_ms > status.planned_at_ms {
         out::line(&format!(
             "the last successful load, at {}, found nothing to do",
@@ -67,12 +87,7 @@ pub(super) fn print(
     if let Some(hour) = &status.complete {
         out::line(&format!("complete up to and including {}", hour.directory))?;
     }
-    status.table.iter().try_for_each(print_table)?;
-    if let Some(mut table) = status.current.clone() {
-        table.findings.retain(|_| !is_judged);
-        print_current(&table)?;
-    }
-    print_partitions(status)
+    Ok(())
 }
 
 pub(in crate::cli) fn print_current(table: &CurrentStatus) -> std::io::Result<()> {
@@ -113,6 +128,7 @@ fn print_table(table: &TableStatus) -> std::io::Result<()> {
 }
 
 fn print_partitions(status: &Status) -> std::io::Result<()> {
+    // A dataset that has moved keeps its positions in the old cluster.
     let clusters = status
         .partitions
         .iter()
@@ -126,6 +142,7 @@ fn print_partitions(status: &Status) -> std::io::Result<()> {
         };
         let log = match (partition.log_start, partition.log_end, partition.lag) {
             (Some(start), Some(end), Some(lag @ 0..)) => format!("log {start} to {end}, lag {lag}"),
+            // A recreated topic may end before the loaded position.
             (Some(start), Some(end), _) => format!("log {start} to {end}"),
             _ => "log unknown".to_owned(),
         };
@@ -138,6 +155,7 @@ fn print_partitions(status: &Status) -> std::io::Result<()> {
             partition.topic, partition.partition
         ))?;
     }
+
     out::lines(status.stale_copies.iter().map(|copy| format!("  {copy}")))?;
     for left in &status.left_out {
         out::line(&format!(
@@ -151,6 +169,7 @@ fn print_partitions(status: &Status) -> std::io::Result<()> {
             stuck.topic, stuck.partition, stuck.reason
         ))?;
     }
+
     for staging in &status.staging {
         out::line(&format!(
             "  running or waiting to be taken over: {}, lease renewed {}",

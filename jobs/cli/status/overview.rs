@@ -126,7 +126,7 @@ impl Overview {
         self.rows.iter().any(|row| row.health.dataset == dataset)
     }
 
-    /// Returns the problems of a dataset, after those of its job.
+    /// Returns the problems of the whole job, and then the dataset's own.
     pub(super) fn problems_of(&self, dataset: &str) -> impl Iterator<Item = &HealthProblem> {
         let rows = self
             .rows

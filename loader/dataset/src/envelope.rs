@@ -325,7 +325,8 @@ pub(crate) async fn replace<T: Document + Sync>(
     path: &StorePath,
     document: &T,
 ) -> Result<(), Error> {
-    let (hidden, suffix) = (location.layout.hidden(), format!("-{}", T::FORMAT));
+    let hidden = location.layout.hidden();
+    let suffix = format!("-{}", T::FORMAT);
     let bytes = encode(document)?;
     let pending = PendingFile::write(&*location.store, &hidden, &suffix, &bytes).await?;
     let replaced = pending.put_atomic(path).await;

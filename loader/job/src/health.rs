@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use loader_pipeline::dataset::OpenDataset;
@@ -34,7 +35,7 @@ const HOUR_MS: u64 = 3_600_000;
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct HealthOptions {
-    /// These limits override those of the job.
+    /// These limits override the job's `[health]`.
     pub limits: HealthConfig,
     /// The number of each dataset's newest loads that are read.
     pub loads: usize,
@@ -80,36 +81,19 @@ impl JobHealth {
             datasets: Vec::new(),
         }
     }
-
-    /// Returns the severity of the worst problem; `None` if there is none.
-    #[must_use]
-    pub fn severity(&self) -> Option<Severity> {
-        let of_datasets = self.datasets.iter().flat_map(|dataset| &dataset.problems);
-        self.problems
-            .iter()
-            .chain(of_datasets)
-            .map(|problem| problem.severity)
-            .max()
-    }
 }
 
 impl DatasetHealth {
-    /// Judges a state by `limits`, and by those of the job where one is not set.
+    /// Judges a state by `limits`. The job's `[health]` supplies any limit that is not set.
     pub(crate) fn of(
         job: &JobConfig,
         location: &str,
         status: &Status,
         limits: HealthConfig,
     ) -> Self {
-        let (job, now_ms) = (job.of_dataset(location), now_ms());
-        let current_ms = status
-            .current
-            .as_ref()
-            .and_then(|table| table.pending_since_ms);
-        let table_ms = status
-            .table
-            .as_ref()
-            .and_then(|table| table.pending_since_ms);
+        let job = job.of_dataset(location);
+        let now_ms = now_ms();
+        let (table_ms, current_ms) = verdict::pending_since_ms(status);
         let last_ms = current_ms.or(table_ms).or(status.last_load_ms);
         Self {
             dataset: location.to_owned(),
@@ -155,8 +139,8 @@ impl Job {
             let mut job = self.without_patience();
             if let Some(timeout) = options.timeout {
                 // The brokers must give up in time, so that the store's state can still be shown.
-                let (source, share) =
-                    (&mut job.config.source, Period::from_ms(timeout.as_ms() / 6));
+                let share = Period::from_ms(timeout.as_ms() / 6);
+                let source = &mut job.config.source;
                 source.retry_deadline = source.retry_deadline.min(share);
                 source.request_timeout = source.request_timeout.min(share);
             }
@@ -214,7 +198,7 @@ impl Survey<'_> {
             .collect()
             .await;
 
-        // Among the stored datasets are those of deleted topics, which no load visits.
+        // The store also has the datasets of deleted topics. No load visits them, so they only seem overdue.
         let is_overdue = |problem: &HealthProblem| problem.name == "load-overdue";
         if are_stored
             && !datasets
@@ -260,7 +244,8 @@ impl Survey<'_> {
             Err(error) if error.exit() == Exit::Unavailable => error,
             found => return Ok((found?, false)),
         };
-        let (found, unmatched) = (in_store(&self.session).await?, Vec::new());
+        let found = in_store(&self.session).await?;
+        let unmatched = Vec::new();
         match found.is_empty() {
             true => Err(outage),
             false => Ok((Targets { found, unmatched }, true)),
@@ -268,11 +253,12 @@ impl Survey<'_> {
     }
 
     async fn judge(&self, target: &Target) -> Result<DatasetHealth, Error> {
-        let (job, limits) = (self.session.job(), self.options.limits);
+        let job = self.session.job();
+        let limits = self.options.limits;
         let dataset = OpenDataset::open(&self.session, &target.location).await?;
         let read = match self.known.get(&target.location) {
             Some(status) => Ok(status.clone()),
-            None => read_status(&dataset, target).await,
+            None => read_status(&dataset, &target.topics).await,
         };
         let mut status = match read {
             Err(Error::NoDataset { .. })
@@ -288,7 +274,10 @@ impl Survey<'_> {
 
     /// Judges a topic that a pattern has newly found. It has no age before its first load, but that load must be possible.
     async fn judge_new(&self, target: &Target) -> Result<DatasetHealth, Error> {
-        let (session, job, now_ms) = (&self.session, self.session.job(), now_ms());
+        let session = &self.session;
+        let job = session.job();
+        let now_ms = now_ms();
+
         let lag = first_lag(&session.client().await?, job, &target.topics).await?;
         let mut status = Status::default();
         status.last_load_ms = Some(now_ms);
@@ -310,9 +299,12 @@ impl Survey<'_> {
 }
 
 /// Reads the state of a dataset and of its source, with the drift of its data.
-pub(crate) async fn read_status(dataset: &OpenDataset, target: &Target) -> Result<Status, Error> {
+pub(crate) async fn read_status(
+    dataset: &OpenDataset,
+    topics: &[TopicName],
+) -> Result<Status, Error> {
     let client = dataset.session.client().await;
-    let mut status = dataset.status(&target.topics, client).await?;
+    let mut status = dataset.status(topics, client).await?;
     if let Some(newest) = status.newest_run {
         status.drift = dataset.drift(newest).await;
     }

@@ -93,7 +93,8 @@ impl Job {
         targets: &mut Vec<Target>,
         topic: Option<&str>,
     ) -> Result<(), Failure> {
-        let (job, wanted) = (&self.config, self.wanted_topics(topic));
+        let job = &self.config;
+        let wanted = self.wanted_topics(topic);
 
         // The store does not know which topics the patterns have brought into a shared dataset.
         let has_unknown_topics = placeholder(job).is_none() && job.source.has_patterns();

@@ -6,13 +6,10 @@ pub(crate) mod metrics;
 mod observation;
 mod report;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
-use futures::future::BoxFuture;
-use futures::{StreamExt as _, stream};
 use loader_dataset::commit::flags::changed_days;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::plan::Plan;
@@ -140,7 +137,8 @@ impl Job {
             options.stop.run_until_cancelled(maintenance).await;
 
             if job.metrics.is_some() {
-                let observation = Box::pin(observe_all(&session, &loads, &mut summary));
+                let observation =
+                    Box::pin(observation::observe_all(&session, &loads, &mut summary));
                 options.stop.run_until_cancelled(observation).await;
             }
             let is_whole = options.topic.is_none() && self.topics.is_empty();
@@ -180,7 +178,7 @@ impl Job {
         };
         let note = StepFailure::new(Step::Reporting, Exit::Partial, &message);
         if let Some(status) = &mut first.details.status {
-            status.failed_steps.push(note.clone());
+            Arc::make_mut(status).failed_steps.push(note.clone());
         }
         if let Ok(place) = session.locate(&first.dataset).await {
             note.record(&place).await;
@@ -317,35 +315,6 @@ async fn load_in_turn(
             .await;
     }
     (report, outcome)
-}
-
-/// Adds the state of each dataset to its report.
-async fn observe_all(session: &Session, loads: &[Load], summary: &mut LoadSummary) {
-    let by_location = BTreeMap::from_iter(loads.iter().map(|load| (&load.location, load)));
-    let mut observations = Vec::new();
-    for Report {
-        dataset, details, ..
-    } in &mut summary.datasets
-    {
-        if let Some(load) = by_location
-            .get(dataset)
-            .filter(|_| details.allows_observation())
-        {
-            observations.push(Box::pin(async move {
-                let mut status = observation::observe(session, load).await;
-                // The store may refuse the load and the observation alike.
-                if details.error.is_some() {
-                    status.get_or_insert_default();
-                }
-                status.iter_mut().for_each(|status| details.update(status));
-                details.status = status.map(Box::new);
-            }) as BoxFuture<'_, ()>);
-        }
-    }
-    stream::iter(observations)
-        .buffer_unordered(session.datasets_at_once())
-        .count()
-        .await;
 }
 
 async fn load_dataset(session: &Session, load: &Load) -> (LoadReport, Outcome) {

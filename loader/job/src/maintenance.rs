@@ -66,7 +66,7 @@ impl Job {
                 }
             }
             let read = |target: Target, dataset: OpenDataset| async move {
-                Ok((read_status(&dataset, &target).await?, Ok(None)))
+                Ok((read_status(&dataset, &target.topics).await?, Ok(None)))
             };
             Ok(self.in_turn("read", datasets, results, read).await)
         })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use broker_client::selection::fits;
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::joined;
+use loader_pipeline::joined_up_to;
 use loader_pipeline::run::targets::{Target, Targets};
 
 use crate::failure::Failure;
@@ -72,15 +72,11 @@ fn names_of<'a>(job: &JobConfig, target: &'a Target) -> impl Iterator<Item = &'a
 /// The failure of a `--topic` that matches none of these names.
 #[must_use]
 pub fn unknown_topic(pattern: &str, names: BTreeSet<&str>) -> Failure {
-    let more = match names.len().saturating_sub(MAX_LISTED) {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
     let remedy = match names.is_empty() {
         true => "check `source.topics` and `source.exclude`".to_owned(),
         false => format!(
-            "choose among {}{more}",
-            joined(names.into_iter().take(MAX_LISTED), ", ")
+            "choose among {}",
+            joined_up_to(names.into_iter(), MAX_LISTED)
         ),
     };
     Failure::usage(format!(
@@ -99,6 +95,7 @@ pub(crate) fn shared_dataset(location: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use loader_pipeline::job::{OutputConfig, SourceConfig};
+    use loader_pipeline::joined;
 
     use super::*;
 

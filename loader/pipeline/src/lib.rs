@@ -28,6 +28,7 @@
     reason = "the errors of other crates are non-exhaustive, so unlisted variants need a default"
 )]
 
+mod advisory;
 #[doc(hidden)]
 pub mod dataset;
 pub mod error;
@@ -65,6 +66,17 @@ pub fn now_ms() -> i64 {
 #[doc(hidden)]
 pub fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(separator)
+}
+
+/// Lists the first `max` items between commas, and counts the others.
+#[doc(hidden)]
+pub fn joined_up_to(items: impl ExactSizeIterator<Item: ToString>, max: usize) -> String {
+    let more = items.len().saturating_sub(max);
+    let shown = joined(items.take(max), ", ");
+    match more {
+        0 => shown,
+        _ => format!("{shown} and {more} more"),
+    }
 }
 
 /// Spawns a background task that is aborted when its handle is dropped. The crate's only `tokio::task::spawn`.

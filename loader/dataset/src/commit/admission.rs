@@ -1,5 +1,5 @@
-//! Refuses a command whose writes would harm a dataset: those of another user than its owner, and those through a router
-//! that spreads them over several file systems.
+//! Refuses a command whose writes would harm a dataset. The owner may be unable to remove what another user writes, and a
+//! router may spread the files over several file systems.
 //!
 //! Only a directory that the command has just created shows who it is to the store, and where its files go.
 
@@ -43,10 +43,8 @@ async fn refusal(
     new: &StorePath,
 ) -> loader_store::Result<Option<Error>> {
     let DatasetLocation { store, layout } = location;
-    let (parent, hidden) = (
-        new.parent().unwrap_or_else(StorePath::root),
-        layout.hidden(),
-    );
+    let parent = new.parent().unwrap_or_else(StorePath::root);
+    let hidden = layout.hidden();
     let (is_spread, in_parent, in_hidden) = futures::try_join!(
         store.is_spread(new),
         store.owners(&parent),
@@ -62,7 +60,7 @@ async fn refusal(
         return Ok(None);
     };
 
-    // One user may have created the dataset, and opened it to another, who has loaded it since.
+    // A user who owns a run has loaded the dataset before, so its creator has opened it to that user.
     let entries = store.owners(layout.root()).await?;
     let has_loaded = entries
         .iter()

@@ -78,7 +78,8 @@ pub async fn probe(location: &DatasetLocation, directory: &StorePath) -> Result<
 }
 
 async fn probe_once(location: &DatasetLocation, directory: &StorePath) -> Result<(), crate::Error> {
-    let (store, id) = (&*location.store, Uuid::new_v4());
+    let store = &*location.store;
+    let id = Uuid::new_v4();
     let [first, second] =
         ["a", "b"].map(|end| directory.join(&format!(".logferry-check-{id}-{end}")));
     let probed = async {

@@ -44,7 +44,7 @@ pub struct HealthProblem {
     pub name: &'static str,
     /// Its urgency.
     pub severity: Severity,
-    /// What has happened. It never quotes a record.
+    /// A description of the condition, which never quotes a record.
     pub summary: String,
     /// The error or the findings behind it, which may quote a record.
     pub cause: Option<String>,
@@ -75,8 +75,12 @@ impl HealthProblem {
         self
     }
 
-    pub(crate) const fn warning(self) -> Self {
-        self.critical_if(false)
+    pub(crate) fn warning(
+        name: &'static str,
+        summary: impl Into<String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        Self::critical(name, summary, remedy).critical_if(false)
     }
 
     pub(crate) fn because(self, cause: impl Into<Option<String>>) -> Self {

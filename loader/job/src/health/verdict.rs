@@ -71,6 +71,16 @@ pub(crate) fn lag(status: &Status) -> Option<u64> {
     Some(at_source.chain(pending).fold(0, u64::saturating_add))
 }
 
+/// Returns the plan times of the oldest runs that the table and the current-state table lack.
+pub(crate) fn pending_since_ms(status: &Status) -> (Option<i64>, Option<i64>) {
+    let table = status.table.as_ref();
+    let current = status.current.as_ref();
+    (
+        table.and_then(|table| table.pending_since_ms),
+        current.and_then(|table| table.pending_since_ms),
+    )
+}
+
 /// Returns the reason for which the source does not show the whole lag.
 fn unknown_lag(status: &Status) -> Option<String> {
     let leaderless = status
@@ -201,7 +211,8 @@ impl Judge<'_> {
     }
 
     fn overdue_load(&self) -> Option<HealthProblem> {
-        let (limit, last_ms) = (self.limits.max_age?, self.status.last_load_ms);
+        let limit = self.limits.max_age?;
+        let last_ms = self.status.last_load_ms;
         let summary = match last_ms {
             None => "no load has succeeded".to_owned(),
             Some(ms) if self.is_late(ms) => {
@@ -240,14 +251,7 @@ impl Judge<'_> {
         let hive = hive.filter(|problem| problem.is_critical() || problem.cause.is_some());
 
         // The current-state table follows the other one, so it is late whenever that is.
-        let log = status
-            .table
-            .as_ref()
-            .and_then(|table| table.pending_since_ms);
-        let current = status
-            .current
-            .as_ref()
-            .and_then(|table| table.pending_since_ms);
+        let (log, current) = pending_since_ms(status);
         let iceberg = [
             log.map(|since_ms| behind("table-behind", "table", since_ms)),
             current.map(|since_ms| behind("current-behind", "current-state table", since_ms)),
@@ -460,48 +464,42 @@ impl Judge<'_> {
         [findings, omissions, reporting].into_iter().flatten()
     }
 
-    fn housekeeping(&self) -> impl Iterator<Item = HealthProblem> {
+    /// Returns the warnings about work that can wait.
+    fn housekeeping(&self) -> Vec<HealthProblem> {
         let status = self.status;
-        let conversion = status.unfinished_conversion.clone().map(|text| {
-            HealthProblem::critical(
+        let mut found = Vec::new();
+
+        if let Some(text) = &status.unfinished_conversion {
+            let problem = HealthProblem::warning(
                 "work-unfinished",
                 "a conversion is unfinished",
                 "loads wait for it",
-            )
-            .because(text)
-        });
-        let plain = status.small_files.map(|small| {
+            );
+            found.push(problem.because(text.clone()));
+        }
+
+        // A plain dataset cannot merge its files, so its remedy differs from that of a table.
+        if let Some(small) = status.small_files {
             let size = bytesize::ByteSize(small.average_bytes);
             let summary = format!(
                 "about {} files of {size} on average make queries slow",
                 small.files
             );
-            HealthProblem::critical(
-                "small-files",
-                summary,
-                "`logferry convert` copies them into a table that merges them",
-            )
-        });
-        let table = status
-            .table
-            .as_ref()
-            .filter(|table| table.needs_maintenance)
-            .map(|_| {
-                let remedy = "run `logferry maintain` daily, or set `iceberg.maintain_every`";
-                HealthProblem::critical(
-                    "small-files",
-                    "its small files make queries and loads slow",
-                    remedy,
-                )
-            });
-        let runs = status.run_limit.map(|limit| {
+            let remedy = "`logferry convert` copies them into a table that merges them";
+            found.push(HealthProblem::warning("small-files", summary, remedy));
+        }
+        if status.table.iter().any(|table| table.needs_maintenance) {
+            let summary = "its small files make queries and loads slow";
+            let remedy = "run `logferry maintain` daily, or set `iceberg.maintain_every`";
+            found.push(HealthProblem::warning("small-files", summary, remedy));
+        }
+
+        // `check` prints the same sentence, in which the remedy follows a semicolon.
+        if let Some(limit) = status.run_limit {
             let text = limit.to_string();
             let (summary, remedy) = text.split_once("; ").unwrap_or((&text, ""));
-            HealthProblem::critical("run-limit", summary, remedy)
-        });
-        [conversion, plain, table, runs]
-            .into_iter()
-            .flatten()
-            .map(HealthProblem::warning)
+            found.push(HealthProblem::warning("run-limit", summary, remedy));
+        }
+        found
     }
 }

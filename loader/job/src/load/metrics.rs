@@ -110,9 +110,11 @@ pub(super) fn write(
         text = without_problems(&with_samples(&before, &text), |_| true);
     }
 
-    let (mut judged, mut was_observed) = (Vec::new(), BTreeMap::new());
+    let mut judged = Vec::new();
+    let mut was_observed = BTreeMap::new();
     for report in &summary.datasets {
-        let (dataset, status) = (&report.dataset, report.details.status.as_deref());
+        let dataset = &report.dataset;
+        let status = report.details.status.as_deref();
         let judge = |status| DatasetHealth::of(job, dataset, status, HealthConfig::default());
         judged.extend(status.map(judge));
         was_observed.insert(problem_prefix(&job.name, dataset), status.is_some());

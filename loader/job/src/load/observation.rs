@@ -1,24 +1,40 @@
-//! The state of a dataset as the process sees it that has just loaded it.
+//! Reads the state of a dataset after a load, for the metrics and for `/readyz`.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
 use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::run::load::{Load, LoadFailure};
 use loader_pipeline::run::session::Session;
-use loader_pipeline::run::targets::Target;
 
-use super::{LoadOutcome, LoadReport};
+use super::{LoadOutcome, LoadReport, LoadSummary};
 use crate::health::{add_recent_loads, read_status};
 use crate::{Exit, HealthConfig, Status};
 
 /// Reads the state that `logferry status` would judge. Returns `None` if the dataset cannot be read.
 pub(super) async fn observe(session: &Session, load: &Load) -> Option<Status> {
     let dataset = OpenDataset::open(session, &load.location).await.ok()?;
-    let target = Target {
-        location: load.location.clone(),
-        topics: load.topics.clone(),
-    };
-    let mut status = read_status(&dataset, &target).await.ok()?;
+    let mut status = read_status(&dataset, &load.topics).await.ok()?;
     add_recent_loads(&dataset, &mut status, 0, HealthConfig::default()).await;
     Some(status)
+}
+
+/// Adds the state of each dataset to its report.
+pub(super) async fn observe_all(session: &Session, loads: &[Load], summary: &mut LoadSummary) {
+    let by_location = BTreeMap::from_iter(loads.iter().map(|load| (&load.location, load)));
+    let mut observations: Vec<BoxFuture<'_, ()>> = Vec::new();
+    for report in &mut summary.datasets {
+        if let Some(load) = by_location.get(&report.dataset)
+            && report.details.allows_observation()
+        {
+            observations.push(Box::pin(report.details.add_status(session, load)));
+        }
+    }
+
+    let running = stream::iter(observations).buffer_unordered(session.datasets_at_once());
+    running.count().await;
 }
 
 /// Notes the records that a load has left waiting.
@@ -29,8 +45,19 @@ pub(super) async fn note_backlog(session: &Session, load: &Load) {
 }
 
 impl LoadReport {
+    async fn add_status(&mut self, session: &Session, load: &Load) {
+        let mut status = match observe(session, load).await {
+            Some(status) => status,
+            // The store may refuse the load and the observation alike.
+            None if self.error.is_some() => Status::default(),
+            None => return,
+        };
+        self.update(&mut status);
+        self.status = Some(Arc::new(status));
+    }
+
     /// Returns true if the dataset's age counts from this load.
-    pub(super) fn has_succeeded(&self) -> bool {
+    fn has_succeeded(&self) -> bool {
         self.outcome == LoadOutcome::Published
             || (self.outcome == LoadOutcome::Nothing && self.left_out.is_empty())
     }

@@ -1,5 +1,7 @@
 //! The result of each dataset's load, and the summary of all of them.
 
+use std::sync::Arc;
+
 use loader_dataset::manifest::{Alert, LeftOut, Manifest, bytes_in};
 use loader_pipeline::error::{Error, Exit, chain};
 use loader_pipeline::followers::TableUpdates;
@@ -52,7 +54,7 @@ pub struct LoadReport {
     pub(super) knows_alert: bool,
     /// The state of the dataset afterwards. Only for metrics.
     #[serde(skip)]
-    pub(super) status: Option<Box<Status>>,
+    pub(super) status: Option<Arc<Status>>,
     #[serde(skip)]
     pub(super) ended_ms: i64,
     /// The days that had their `_SUCCESS` before this run added rows to them.

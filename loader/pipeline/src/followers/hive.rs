@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};
+use crate::advisory;
 use crate::error::{Error, chain, refused};
 use crate::job::JobConfig;
 
@@ -162,7 +163,7 @@ const FAILED: usize = usize::MAX;
 
 impl LastComparison {
     async fn read(place: &DatasetLocation) -> Option<Self> {
-        serde_json::from_slice(&place.store.read(&place.layout.hive()).await.ok()?).ok()
+        advisory::read(place, &place.layout.hive()).await
     }
 }
 
@@ -272,7 +273,7 @@ impl RegisteredRuns {
             partitions,
             prunes: removals.prunes(),
         };
-        let text = serde_json::to_vec(&after).unwrap_or_default();
+        let text = advisory::encode(&after);
         if after != before
             && let Err(error) = place.store.replace(&place.layout.hive(), text.into()).await
         {

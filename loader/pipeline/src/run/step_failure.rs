@@ -6,10 +6,9 @@ use loader_dataset::DatasetLocation;
 use loader_store::{StorePath, ops};
 use serde::{Deserialize, Serialize};
 
+use crate::advisory;
 use crate::error::{Error, Exit};
 use crate::now_ms;
-
-const MAX_CHARACTERS: usize = 1_000;
 
 /// A step that follows the publication of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,7 +70,7 @@ impl StepFailure {
             at_ms,
             since_ms: at_ms,
             exit: exit.code(),
-            error: error.chars().take(MAX_CHARACTERS).collect(),
+            error: advisory::excerpt(error),
         }
     }
 
@@ -97,7 +96,11 @@ impl StepFailure {
             self.since_ms = earlier.since_ms;
         }
         let note = self.step.note(place);
-        if let Err(error) = place.store.replace(&note, self.json().into()).await {
+        if let Err(error) = place
+            .store
+            .replace(&note, advisory::encode(&self).into())
+            .await
+        {
             tracing::info!(%error, "cannot note the failure in the dataset");
         }
     }
@@ -111,26 +114,28 @@ impl StepFailure {
 
     /// Returns `None` also for a damaged note, which the next failure replaces.
     pub(crate) async fn read(place: &DatasetLocation, step: Step) -> Option<Self> {
-        serde_json::from_slice(&place.store.read(&step.note(place)).await.ok()?).ok()
+        advisory::read(place, &step.note(place)).await
     }
 
     /// Removes the messages, which may quote a record.
     pub(crate) async fn withhold_messages(place: &DatasetLocation) -> Result<(), Error> {
         for step in Step::ALL {
-            let (store, path) = (&*place.store, step.note(place));
+            let store = &*place.store;
+            let path = step.note(place);
             match Self::read(place, step).await {
                 Some(note) => {
-                    let error = "an erasure has removed the message".to_owned();
-                    ops::overwrite(store, &path, Self { error, ..note }.json().into()).await?;
+                    let error = advisory::WITHHELD_MESSAGE.to_owned();
+                    ops::overwrite(
+                        store,
+                        &path,
+                        advisory::encode(&Self { error, ..note }).into(),
+                    )
+                    .await?;
                 }
                 None if store.stat(&path).await?.is_some() => ops::delete(store, &path).await?,
                 None => {}
             }
         }
         Ok(())
-    }
-
-    fn json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
     }
 }

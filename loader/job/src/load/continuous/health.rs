@@ -1,7 +1,7 @@
 //! The health and the metrics of a continuous load, from its turns' results and observations. Asking for them costs no request.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::sync::Mutex;
@@ -63,7 +63,7 @@ struct HealthState {
 struct DatasetState {
     last_turn: Option<(Report<LoadReport>, JobResult)>,
     /// The last observation, with the results of the turns since then.
-    status: Status,
+    status: Arc<Status>,
     /// True if something has happened that the last observation lacks.
     is_outdated: bool,
     maintenance_failure: Option<Exit>,
@@ -152,7 +152,7 @@ impl LoadHealth {
     pub(super) fn add_turn(&self, report: Report<LoadReport>, exit: Option<Exit>, took: Duration) {
         if let Some(dataset) = self.state.lock().datasets.get_mut(&report.dataset) {
             let ended_ms = report.details.ended_ms;
-            report.details.update(&mut dataset.status);
+            report.details.update(Arc::make_mut(&mut dataset.status));
             dataset.last_turn = Some((
                 report,
                 JobResult {
@@ -192,7 +192,7 @@ impl LoadHealth {
                 report.details.update(&mut status);
                 status.alert = alert;
             }
-            dataset.status = status;
+            dataset.status = Arc::new(status);
         }
     }
 
@@ -222,15 +222,14 @@ impl LoadHealth {
         limits.max_age = Some(self.max_age(&job.of_dataset(location)));
 
         // A store that has refused the maintenance may have refused its note too.
-        let mut status = Cow::Borrowed(&dataset.status);
+        let mut status = Arc::clone(&dataset.status);
         if let Some(exit) = dataset.maintenance_failure.or(dataset.small_merge_failure)
             && status
                 .failed_steps
                 .iter()
                 .all(|note| note.step == Step::Hive)
         {
-            status
-                .to_mut()
+            Arc::make_mut(&mut status)
                 .failed_steps
                 .push(StepFailure::new(Step::Maintenance, exit, ""));
         }
@@ -288,7 +287,7 @@ impl LoadHealth {
         let mut summary = LoadSummary::default();
         for dataset in state.datasets.values() {
             if let Some((mut report, _)) = dataset.last_turn.clone() {
-                report.details.status = Some(Box::new(dataset.status.clone()));
+                report.details.status = Some(Arc::clone(&dataset.status));
                 summary.add(report);
             }
         }

@@ -50,7 +50,8 @@ impl DatasetTurns {
 
     /// Reads the dataset's whole state. That costs many requests, so it happens only as often as the limit on the age needs.
     async fn observe_if_due(&mut self, context: &TurnContext, load: &Load) {
-        let (health, location) = (&context.health, &load.location);
+        let health = &context.health;
+        let location = &load.location;
         let Some(last) = self.last.as_ref().filter(|last| last.allows_observation()) else {
             return;
         };

@@ -75,7 +75,8 @@ pub(super) async fn find(
     wanted: &Schema,
     (newest, earlier): (Option<&Manifest>, &[Field]),
 ) -> Result<Vec<i32>, Error> {
-    let (table, pinned) = (state.metadata(), Schema::new(earlier.to_vec()));
+    let table = state.metadata();
+    let pinned = Schema::new(earlier.to_vec());
     let mut abandoned = Vec::new();
     for field in retyped(&wanted.fields, &table.schema()?.fields) {
         if !state.has_position || pinned.field(field.id).is_some() {

@@ -9,6 +9,7 @@ use loader_store::StorePath;
 use serde::{Deserialize, Serialize};
 
 use super::PartitionStatus;
+use crate::advisory;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Backlog {
@@ -49,7 +50,7 @@ impl Backlog {
     }
 
     async fn read(place: &DatasetLocation) -> Option<Self> {
-        serde_json::from_slice(&place.store.read(&path(place)).await.ok()?).ok()
+        advisory::read(place, &path(place)).await
     }
 
     /// Returns the time since which some of these logs' records have waited, if a load has noted it.
@@ -74,7 +75,7 @@ impl Backlog {
         }
         match Self::of(logs, now_ms) {
             Some(new) => {
-                let text = serde_json::to_vec(&new).unwrap_or_default();
+                let text = advisory::encode(&new);
                 place.store.replace(&path(place), text.into()).await
             }
             // After a rewind, an old note would count again.

@@ -23,7 +23,8 @@ impl OpenDataset {
     /// Fills in up to `count` of the newest loads. It reads further back until one has records, but not beyond `since_ms`.
     #[doc(hidden)]
     pub async fn add_recent_loads(&self, status: &mut Status, count: usize, since_ms: Option<i64>) {
-        let (mut next, mut seeks_records) = (status.newest_run, since_ms.is_some());
+        let mut next = status.newest_run;
+        let mut seeks_records = since_ms.is_some();
         while let Some(number) = next
             && (seeks_records || status.recent_loads.len() < count)
             && let Ok(run) = read_manifest(&self.place, number).await
@@ -33,7 +34,8 @@ impl OpenDataset {
                 continue;
             }
 
-            let (planned_at_ms, counts) = (run.planned_at_ms, run.counts());
+            let planned_at_ms = run.planned_at_ms;
+            let counts = run.counts();
             if status.recent_loads.len() < count {
                 let rows = counts.rows;
                 status.recent_loads.insert(
@@ -55,7 +57,7 @@ impl OpenDataset {
 
     /// Fills in the state of the steps that the job has.
     pub(super) async fn add_steps(&self, status: &mut Status) {
-        let (job, place) = (self.session.job(), &self.place);
+        let job = self.session.job();
         let steps = [
             (Step::Maintenance, job.table().is_some()),
             (Step::SmallMerge, job.current.is_some()),
@@ -69,7 +71,7 @@ impl OpenDataset {
             let is_open = |note: &StepFailure| {
                 step != Step::Reporting || Some(note.at_ms) >= status.last_load_ms
             };
-            let note = StepFailure::read(place, step).await.filter(is_open);
+            let note = StepFailure::read(&self.place, step).await.filter(is_open);
             status.failed_steps.extend(note);
         }
 

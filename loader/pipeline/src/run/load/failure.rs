@@ -4,9 +4,8 @@ use loader_dataset::DatasetLocation;
 use loader_store::ops;
 use serde::{Deserialize, Serialize};
 
+use crate::advisory;
 use crate::error::{Error, Exit, chain};
-
-const MAX_CHARACTERS: usize = 1_000;
 
 /// The failure of a dataset's last load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,24 +41,20 @@ impl LoadFailure {
         let note = Self {
             at_ms,
             exit: error.exit().code(),
-            error: chain(error).chars().take(MAX_CHARACTERS).collect(),
+            error: advisory::excerpt(&chain(error)),
         };
         // The dataset may not exist.
         if let Err(error) = place
             .store
-            .replace(&place.layout.failed(), note.json().into())
+            .replace(&place.layout.failed(), advisory::encode(&note).into())
             .await
         {
             tracing::info!(%error, "cannot note the failure in the dataset");
         }
     }
 
-    fn json(&self) -> Vec<u8> {
-        serde_json::to_vec(self).unwrap_or_default()
-    }
-
     pub(crate) async fn read(place: &DatasetLocation) -> Option<Self> {
-        serde_json::from_slice(&place.store.read(&place.layout.failed()).await.ok()?).ok()
+        advisory::read(place, &place.layout.failed()).await
     }
 
     /// Removes the message, which may quote a record.
@@ -68,8 +63,13 @@ impl LoadFailure {
         let path = place.layout.failed();
         match Self::read(place).await {
             Some(note) => {
-                let error = "an erasure has removed the message".to_owned();
-                ops::overwrite(store, &path, Self { error, ..note }.json().into()).await?;
+                let error = advisory::WITHHELD_MESSAGE.to_owned();
+                ops::overwrite(
+                    store,
+                    &path,
+                    advisory::encode(&Self { error, ..note }).into(),
+                )
+                .await?;
             }
             None => {
                 ops::delete(store, &path).await?;

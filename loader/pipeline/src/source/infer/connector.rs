@@ -25,7 +25,8 @@ pub fn connector_warnings<'a>(
 ) -> BoxFuture<'a, Vec<String>> {
     Box::pin(async move {
         let mut warnings = Vec::new();
-        let (mut tables, mut snapshots) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut snapshots = Vec::new();
         for topic in topics {
             let own = job.override_for(topic.as_str()).unwrap_or(job);
             if !own.has_change_events() || own.source.exclude.contains(&topic.to_string()) {
@@ -92,11 +93,7 @@ fn is_affected(job: &JobConfig, sign: ColumnSign, field: &str) -> bool {
 }
 
 fn listed(names: &[&str]) -> String {
-    let shown = Vec::from_iter(names.iter().take(MAX_NAMES).map(|name| format!("`{name}`")));
-    match names.len() - shown.len() {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
+    crate::joined_up_to(names.iter().map(|name| format!("`{name}`")), MAX_NAMES)
 }
 
 fn describe(sign: ColumnSign, fields: &str) -> String {
