@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{OffsetCounts, bytes_in};
+use loader_dataset::manifest::{FileKind, OffsetCounts, bytes_in, rows_in};
 use loader_pipeline::dataset::{LiveRun, OpenDataset};
 use loader_pipeline::error::chain;
 use serde::Serialize;
@@ -73,13 +73,20 @@ impl History {
         if let Err(cause) = read.and_then(|read| read.map_err(|error| chain(&error))) {
             super::warn(&format!("expired and erased rows are unknown: {cause}"));
         }
+
         let total = snapshot.runs.unread().len();
+        let (mut rows, mut bytes) = (0, 0);
         while self.last.is_none_or(|last| listed.len() < last)
             && let Some(run) = snapshot.next_after(RunNumber(0)).await?
         {
             let live_rows = snapshot.live_rows(&run).await?;
+            if run.state == RunState::Published {
+                rows += live_rows.unwrap_or_else(|| rows_in(&run.files, FileKind::Data));
+                bytes += bytes_in(&run.files);
+            }
             listed.push(RunRow::new(location, run, live_rows));
         }
+
         if !self.json {
             out::line(&format!("{location}: {}", counted(total, "run")))?;
         }
@@ -89,6 +96,17 @@ impl History {
             } else {
                 out::line(&run.line())
             }?;
+        }
+
+        if !self.json {
+            let scope = match listed.len() < total {
+                true => format!(" of the last {}", counted(listed.len(), "run")),
+                false => String::new(),
+            };
+            out::line(&format!(
+                "  total{scope}: {} in {bytes} bytes",
+                counted(rows, "row")
+            ))?;
         }
         Ok(None)
     }

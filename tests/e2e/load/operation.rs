@@ -64,8 +64,9 @@ fn history_and_files_follow_prunes_and_rewinds() {
     ]);
     assert_eq!(Value::from(runs), expected);
     let text = job.prints("history", &["--last", "3"]);
-    assert_eq!(text.lines().count(), 4, "{text}");
+    assert_eq!(text.lines().count(), 5, "{text}");
     assert_has(&text, "0 rejected; rewound");
+    assert_has(&text, "\n  total of the last 3 runs: 3 rows in ");
 
     let mut present: Vec<_> = files_below(Path::new(&job.dataset))
         .iter()
@@ -73,6 +74,17 @@ fn history_and_files_follow_prunes_and_rewinds() {
         .collect();
     present.retain(|file| file.ends_with(".parquet"));
     present.sort();
+    let size = |file: &String| {
+        Path::new(file.trim_start_matches("file://"))
+            .metadata()
+            .unwrap()
+            .len()
+    };
+    let bytes: u64 = present.iter().map(size).sum();
+    assert_eq!(
+        job.prints("history", &[]).lines().last().unwrap(),
+        format!("  total: 6 rows in {bytes} bytes")
+    );
     assert_eq!(
         job.prints("files", &[]).lines().collect::<Vec<_>>(),
         present
