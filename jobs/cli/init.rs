@@ -4,6 +4,7 @@ mod backup;
 mod pattern;
 mod policies;
 mod topic;
+mod traffic;
 
 use std::fs::File;
 use std::io::Write as _;
@@ -61,6 +62,12 @@ const CURRENT: &str = r#"[current]
 const FOLLOW_SCHEMA: &str = "
 # The table has the columns that the database has now, and loads exit with 76 while it may differ.
 follow_schema = true";
+
+const SILENCE: &str = r#"# The topic has had records in every six hours of the last week, so a day without one is a problem.
+max_silence = "1d""#;
+
+const NO_SILENCE: &str = r#"# If records arrive every day, this limit reports a dead producer.
+# max_silence = "1d""#;
 
 /// Write a commented job file for a topic, with columns inferred from its records.
 #[derive(Debug, Args)]
@@ -221,7 +228,10 @@ impl Init {
             .parse()
             .map_err(|error| Failure::usage(format!("invalid topic: {error}")))?;
         let client = Client::connect(config.clone()).await?;
-        let own = TopicSettings::find(&client, job, &topic, self.records.format()).await?;
+        let mut own = TopicSettings::find(&client, job, &topic, self.records.format()).await?;
+        let now_ms = jiff::Timestamp::now().as_millisecond();
+        own.policies.has_steady_traffic = traffic::is_steady(&client, &topic, now_ms).await;
+
         own.policies
             .warnings
             .iter()
@@ -332,6 +342,11 @@ fn job_text(
                 "\nexclude = [{}]",
                 joined(topics.iter().map(|topic| quoted(topic)), ", ")
             ),
+        },
+        silence = if policies.has_steady_traffic {
+            SILENCE
+        } else {
+            NO_SILENCE
         },
         limits = policies.limits,
     )

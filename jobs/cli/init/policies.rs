@@ -33,6 +33,8 @@ pub(super) struct Policies {
     pub(super) records: String,
     /// The table `[limits]`, if the records need it.
     pub(super) limits: String,
+    /// True if the topic's history justifies a limit on silence.
+    pub(super) has_steady_traffic: bool,
     pub(super) warnings: Vec<String>,
     /// Comments with the lines for other event times.
     pub(super) other_times: String,

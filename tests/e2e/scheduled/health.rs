@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::{
-    Job, OurBroker, assert_has, assert_success, at_time, events, files_below, logferry,
+    Job, OurBroker, assert_has, assert_success, at_time, events, files_below, logferry, now_ms,
+    produce,
 };
 
 const MARKUP: &str = "<img src=x>\u{1b}[31m";
@@ -181,6 +182,53 @@ fn an_acknowledged_alert_leaves_the_metrics_at_once() {
             .unwrap()
             .contains("records-rejected")
     );
+}
+
+#[test]
+fn verify_does_not_call_a_column_unfilled_that_only_one_run_left_empty() {
+    let broker = OurBroker::holding(&events(0, 3, 10));
+    let job = Job::new(&broker.address, "t", "");
+    job.load().expect(0);
+    broker.add(&[json!({"n": 3, "ts": now_ms()})]);
+    job.load().expect(0);
+
+    let text = job.prints("verify", &[]);
+    assert_has(&text, "\ncolumns that a whole run left empty: `name`\n");
+    assert!(!text.contains("never"), "{text}");
+}
+
+#[test]
+fn init_limits_the_silence_only_of_a_topic_with_a_week_of_steady_traffic() {
+    let broker = OurBroker::start();
+    for (topic, hours, pause, is_steady) in [
+        ("steady", 200, 0..0, true),
+        ("young", 72, 0..0, false),
+        ("weekend", 200, 60..108, false),
+        ("stopped", 200, 0..12, false),
+    ] {
+        // The two partitions take turns, and neither is steady by itself.
+        broker.create_topic(topic, 2, &["retention.ms=-1"]);
+        for partition in 0..2 {
+            let ages = (0..hours).rev().filter(|age| !pause.contains(age));
+            let own = ages.filter(|age| age / 12 % 2 == partition);
+            let lines = own.map(|age| json!({"ts": now_ms() - age * 3_600_000}).to_string());
+            let flags = [
+                "--format=json",
+                "--timestamp=ts",
+                &format!("--partition={partition}"),
+            ];
+            assert_success(&produce(
+                &broker.address,
+                topic,
+                &flags,
+                &Vec::from_iter(lines),
+            ));
+        }
+
+        let job = Job::from_init(&broker.address, topic, &[]);
+        let limits = loader_job::Job::open(&job.file).unwrap().config.health;
+        assert_eq!(limits.unwrap().max_silence.is_some(), is_steady, "{topic}");
+    }
 }
 
 /// Returns the page's elements as Chromium has parsed them.
