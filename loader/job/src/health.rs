@@ -198,16 +198,8 @@ impl Survey<'_> {
             .collect()
             .await;
 
-        // The store also has the datasets of deleted topics. No load visits them, so they only seem overdue.
-        let is_overdue = |problem: &HealthProblem| problem.name == "load-overdue";
-        if are_stored
-            && !datasets
-                .iter()
-                .all(|one| one.problems.iter().any(is_overdue))
-        {
-            for dataset in &mut datasets {
-                dataset.problems.retain(|problem| !is_overdue(problem));
-            }
+        if are_stored {
+            verdict::excuse_unvisited(&mut datasets);
         }
 
         let problems = targets

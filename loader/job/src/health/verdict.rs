@@ -6,11 +6,13 @@
 mod tests;
 
 use loader_pipeline::job::HealthConfig;
-use loader_pipeline::maintenance::status::{Step, StepFailure};
+use loader_pipeline::maintenance::status::{RunLimit, Step, StepFailure};
 
-use super::HealthProblem;
+use super::{DatasetHealth, HealthProblem};
 use crate::text::{counted, time};
 use crate::{DriftKind, DriftSum, Exit, Failure, JobConfig, Status};
+
+const OVERDUE: &str = "load-overdue";
 
 /// The problems that an alert on the data raises, and that its end takes away.
 pub(crate) const DATA_PROBLEMS: [&str; 6] = [
@@ -56,6 +58,22 @@ pub(crate) fn problems(
 
     found.sort_by_key(|problem| std::cmp::Reverse(problem.severity));
     found
+}
+
+/// Corrects the verdicts on a job's datasets, if they were found in the store because the source is down. The store also has
+/// the datasets of deleted topics, which no load visits. So a dataset is overdue only if all of them are.
+pub(super) fn excuse_unvisited(datasets: &mut [DatasetHealth]) {
+    let is_overdue = |problem: &HealthProblem| problem.name == OVERDUE;
+    if datasets
+        .iter()
+        .all(|one| one.problems.iter().any(is_overdue))
+    {
+        return;
+    }
+
+    for dataset in datasets {
+        dataset.problems.retain(|problem| !is_overdue(problem));
+    }
 }
 
 /// Returns the offsets that a dataset or its table lacks, if they are known.
@@ -121,7 +139,7 @@ pub(crate) fn failed_reporting(message: &str) -> HealthProblem {
 
 /// Returns the problem of a continuous load that does not know its datasets yet.
 pub(crate) fn no_datasets() -> HealthProblem {
-    HealthProblem::critical("load-overdue", "no dataset has been found", "read the log")
+    HealthProblem::critical(OVERDUE, "no dataset has been found", "read the log")
 }
 
 struct Judge<'a> {
@@ -229,7 +247,7 @@ impl Judge<'_> {
             .failure
             .as_ref()
             .map(|failure| failure.error.clone());
-        Some(HealthProblem::critical("load-overdue", summary, remedy).because(outage))
+        Some(HealthProblem::critical(OVERDUE, summary, remedy).because(outage))
     }
 
     fn late_tables(&self) -> impl Iterator<Item = HealthProblem> {
@@ -494,11 +512,12 @@ impl Judge<'_> {
             found.push(HealthProblem::warning("small-files", summary, remedy));
         }
 
-        // `check` prints the same sentence, in which the remedy follows a semicolon.
         if let Some(limit) = status.run_limit {
-            let text = limit.to_string();
-            let (summary, remedy) = text.split_once("; ").unwrap_or((&text, ""));
-            found.push(HealthProblem::warning("run-limit", summary, remedy));
+            found.push(HealthProblem::warning(
+                "run-limit",
+                limit.summary(),
+                RunLimit::REMEDY,
+            ));
         }
         found
     }

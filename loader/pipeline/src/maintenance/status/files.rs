@@ -47,6 +47,21 @@ pub struct RunLimit {
 }
 
 impl RunLimit {
+    /// What to do about it.
+    #[doc(hidden)]
+    pub const REMEDY: &str = "load less often, or raise dfs.namenode.fs-limits.max-directory-items in the hdfs-site.xml of the \
+                              NameNodes and of this machine";
+
+    /// Describes the condition without its remedy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn summary(&self) -> String {
+        format!(
+            "the dataset has {} runs, and loads will fail at HDFS's limit of {} names in a directory",
+            self.runs, self.limit
+        )
+    }
+
     /// Returns it from half of the limit on.
     #[doc(hidden)]
     pub fn if_near<'a>(
@@ -107,12 +122,7 @@ async fn directory_limit(dataset: &OpenDataset) -> Option<u64> {
 
 impl fmt::Display for RunLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the dataset has {} runs, and loads will fail at HDFS's limit of {} names in a directory; load less often, or raise \
-             dfs.namenode.fs-limits.max-directory-items in the hdfs-site.xml of the NameNodes and of this machine",
-            self.runs, self.limit
-        )
+        write!(f, "{}; {}", self.summary(), Self::REMEDY)
     }
 }
 
