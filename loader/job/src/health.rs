@@ -171,6 +171,11 @@ struct Survey<'a> {
 impl Survey<'_> {
     async fn run(&self) -> Result<JobHealth, Failure> {
         let search = async {
+            // A broker that never answers must leave the time to read the store.
+            if let Some(timeout) = self.options.timeout {
+                self.session.connect_within(timeout.as_duration() / 3).await;
+            }
+
             let (targets, are_stored) = self.targets().await?;
             let clashes = clashing_tables(&self.session, &targets.found).await;
             Ok((clashes, targets, are_stored))

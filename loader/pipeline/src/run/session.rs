@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_client::Client;
 use loader_dataset::DatasetLocation;
@@ -160,6 +161,18 @@ impl Session {
     pub async fn client(&self) -> Result<Client, broker_client::Error> {
         let connect = || Client::connect(client_config(self.job()));
         self.shared.client.get_or_init(connect).await.clone()
+    }
+
+    /// Makes the session's only attempt to connect to the source now, and gives up after `limit` at the latest.
+    /// [`Self::client`] returns its result.
+    #[doc(hidden)]
+    pub async fn connect_within(&self, limit: Duration) {
+        let mut config = client_config(self.job());
+        config.connect_timeout = config.connect_timeout.min(limit);
+        self.shared
+            .client
+            .get_or_init(|| Client::connect(config))
+            .await;
     }
 
     /// Returns the offsets of the groups that the job backs up. They may be a minute old.
