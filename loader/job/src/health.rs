@@ -105,7 +105,7 @@ impl DatasetHealth {
         }
     }
 
-    fn with_problem(location: &str, problem: HealthProblem) -> Self {
+    pub(crate) fn with_problem(location: &str, problem: HealthProblem) -> Self {
         Self {
             dataset: location.to_owned(),
             problems: vec![problem],

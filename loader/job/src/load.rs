@@ -29,9 +29,10 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::report::{LoadOutcome, LoadReport, LoadSummary};
 use crate::failure::{Failure, Outcome, Worst};
+use crate::health::verdict;
 use crate::operation::{Operation, Report, Results};
 use crate::selection::select_at_source;
-use crate::{Job, Maintenance, unmatched};
+use crate::{HealthProblem, Job, Maintenance, unmatched};
 
 /// The options of `logferry load`.
 #[derive(Debug, Clone, Default)]
@@ -129,6 +130,7 @@ impl Job {
             let loads = options.loads(self, &session, &mut results.worst).await;
             let loads = loads.map_err(|failure| results.worst.add(Err(failure)));
             let loads = loads.unwrap_or_default();
+            let problem = results.worst.failure().and_then(verdict::of_failed_search);
             let mut summary = self.load_all(&session, &loads, &mut results).await;
             self.progress.end_steps();
 
@@ -147,21 +149,23 @@ impl Job {
                 took: started.elapsed(),
                 ended_ms: now_ms(),
             });
-            Box::pin(self.report_result(&session, summary, whole, &mut worst)).await;
+            Box::pin(self.report_result(&session, summary, whole, problem.as_ref(), &mut worst))
+                .await;
             Ok(worst)
         })
     }
 
-    /// Writes the metrics and runs the hook. `whole` is set after a load of all datasets.
+    /// Writes the metrics and runs the hook. `whole` is set after a load of all datasets, and `problem` concerns no single one.
     async fn report_result(
         &self,
         session: &Session,
         mut summary: LoadSummary,
         whole: Option<metrics::JobResult>,
+        problem: Option<&HealthProblem>,
         worst: &mut Worst,
     ) {
         let job = &self.config;
-        let written = metrics::write(job, &summary, whole);
+        let written = metrics::write(job, &summary, whole, problem);
         let mut message = written.as_ref().err().map(Failure::line);
         worst.add_aside(written);
         if let Some(config) = &job.hooks {
@@ -184,7 +188,7 @@ impl Job {
             note.record(&place).await;
         }
         // If the file itself has failed, that is already reported.
-        drop(metrics::write(job, &summary, whole));
+        drop(metrics::write(job, &summary, whole, problem));
     }
 
     /// Plans each dataset's next run. If it `stores` the plans for `load task`, each comes with its URI.
@@ -304,12 +308,9 @@ async fn load_in_turn(
     // The wait may have been long, and the plan's time decides which event times are plausible.
     load.now_ms = now_ms();
     let (report, outcome) = load_dataset(&session, &load).await;
-    if outcome.is_ok()
-        && load
-            .job
-            .health
-            .is_some_and(|limits| limits.max_age.is_some())
-    {
+
+    // The observation for the metrics notes the backlog too, which saves asking the source twice.
+    if outcome.is_ok() && observation::has_age_limit(&load) && session.job().metrics.is_none() {
         load.stop
             .run_until_cancelled(observation::note_backlog(&session, &load))
             .await;

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::process::Signal;
+use serde_json::Value;
 use tempfile::NamedTempFile;
 use test_support::{HttpProxy, S3Kind, S3Server, process, wait_until};
 
@@ -134,6 +135,24 @@ fn a_loop_with_a_backlog_still_maintains_its_table_and_reports_a_failing_hook() 
         "merged 4 files into 1",
     );
     service.serves("readyz", "`hooks.on_success` failed");
+}
+
+#[test]
+fn status_shows_a_loops_failed_hook_through_idle_turns_until_it_succeeds() {
+    let mut table = Fixture::new("[iceberg]\n[hooks]\non_success = 'false'\n");
+    let service = Service::start(table.add(), &[]);
+    let has_failed = |status: &Value| status["problems"][0]["name"] == "reporting-failed";
+    service.serves("readyz", "[reporting-failed]");
+
+    // The turn that finds nothing to do runs no hook.
+    let is_idle =
+        |status: Value| status["last_load_ms"].as_i64() > status["planned_at_ms"].as_i64();
+    service.wait_until(|| is_idle(table.job.status()));
+    assert!(has_failed(&table.job.status()));
+
+    table.job.edit("'false'", "'true'");
+    service.loads_more(&mut table);
+    service.wait_until(|| !has_failed(&table.job.status()));
 }
 
 #[test]

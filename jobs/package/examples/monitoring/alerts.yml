@@ -94,7 +94,7 @@ groups:
           unless on (load) logferry_dataset_problem{severity="critical"}
           or time() - max by (load) (logferry_load_timestamp_seconds)
           > 2 * max by (load) (logferry_load_interval_seconds) + 120
-          unless on (load) logferry_dataset_problem{name=~"load-overdue|load-failed|job-invalid"}
+          unless on (load) logferry_dataset_problem{name=~"load-overdue|load-failed|job-invalid|dataset-unreadable"}
         for: 5m
         labels: {severity: critical}
         annotations:

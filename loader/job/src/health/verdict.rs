@@ -125,6 +125,12 @@ pub(crate) fn of_job_failure(failure: &Failure) -> HealthProblem {
     }
 }
 
+/// Returns the problem of a load that has not found all its datasets. An outage passes by itself, so it is none.
+pub(crate) fn of_failed_search(failure: &Failure) -> Option<HealthProblem> {
+    let may_pass = [Exit::Unavailable, Exit::Stopped].contains(&failure.exit());
+    (!may_pass).then(|| of_job_failure(failure))
+}
+
 /// Returns the problem of a dataset whose state cannot be read.
 pub(crate) fn unreadable(failure: &Failure) -> HealthProblem {
     let remedy = failure.remedy().unwrap_or("run `logferry check JOB`");

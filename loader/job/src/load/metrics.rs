@@ -15,7 +15,7 @@ use super::report::LoadSummary;
 use crate::failure::Failure;
 use crate::health::verdict::{self, DATA_PROBLEMS};
 use crate::textfile::{Gauge, Textfile, series};
-use crate::{DatasetHealth, HealthConfig, JobConfig, atomic_write};
+use crate::{DatasetHealth, HealthConfig, HealthProblem, JobConfig, atomic_write};
 
 const DATASET_SUCCESS: &str = "logferry_dataset_last_success_timestamp_seconds";
 
@@ -95,11 +95,13 @@ pub(super) struct JobResult {
 }
 
 /// Replaces the job's file atomically, if it has one. The times of earlier successes are taken over from it. Without the
-/// result of a load of the `whole` job, only the samples of the summary's datasets change.
+/// result of a load of the `whole` job, only the samples of the summary's datasets change. With it, `job_problem` gets a sample
+/// without a dataset.
 pub(super) fn write(
     job: &JobConfig,
     summary: &LoadSummary,
     whole: Option<JobResult>,
+    job_problem: Option<&HealthProblem>,
 ) -> Result<(), Failure> {
     let Some(MetricsConfig { file, .. }) = &job.metrics else {
         return Ok(());
@@ -110,14 +112,18 @@ pub(super) fn write(
         text = without_problems(&with_samples(&before, &text), |_| true);
     }
 
-    let mut judged = Vec::new();
+    let of_job = job_problem.filter(|_| whole.is_some()).cloned();
+    let mut judged = Vec::from_iter(of_job.map(|problem| DatasetHealth::with_problem("", problem)));
     let mut was_observed = BTreeMap::new();
     for report in &summary.datasets {
         let dataset = &report.dataset;
         let status = report.details.status.as_deref();
         let judge = |status| DatasetHealth::of(job, dataset, status, HealthConfig::default());
-        judged.extend(status.map(judge));
-        was_observed.insert(problem_prefix(&job.name, dataset), status.is_some());
+        let obstacle = report.details.obstacle.as_deref().cloned();
+        let obstacle = obstacle.map(|problem| DatasetHealth::with_problem(dataset, problem));
+        let health = status.map(judge).or(obstacle);
+        was_observed.insert(problem_prefix(&job.name, dataset), health.is_some());
+        judged.extend(health);
     }
 
     // A dataset that was not observed keeps its problems, so that an outage does not end their alerts.

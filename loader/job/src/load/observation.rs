@@ -6,19 +6,37 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use loader_pipeline::dataset::OpenDataset;
+use loader_pipeline::error::Error;
 use loader_pipeline::run::load::{Load, LoadFailure};
 use loader_pipeline::run::session::Session;
 
 use super::{LoadOutcome, LoadReport, LoadSummary};
-use crate::health::{add_recent_loads, read_status};
-use crate::{Exit, HealthConfig, Status};
+use crate::health::{add_recent_loads, read_status, verdict};
+use crate::{Exit, HealthConfig, HealthProblem, Status};
 
-/// Reads the state that `logferry status` would judge. Returns `None` if the dataset cannot be read.
-pub(super) async fn observe(session: &Session, load: &Load) -> Option<Status> {
-    let dataset = OpenDataset::open(session, &load.location).await.ok()?;
-    let mut status = read_status(&dataset, &load.topics).await.ok()?;
+/// What can be learnt about a dataset after its load.
+pub(super) enum Observation {
+    /// The state that `logferry status` would judge.
+    State(Box<Status>),
+    /// The problem that `logferry status` would show instead, because there is no state to judge.
+    Obstacle(HealthProblem),
+}
+
+/// Returns true if a scheduled load must note the records that it leaves waiting.
+pub(super) fn has_age_limit(load: &Load) -> bool {
+    let limits = load.job.health;
+    limits.is_some_and(|limits| limits.max_age.is_some())
+}
+
+async fn read_state(session: &Session, load: &Load, notes_backlog: bool) -> Result<Status, Error> {
+    let dataset = OpenDataset::open(session, &load.location).await?;
+    let mut status = read_status(&dataset, &load.topics).await?;
     add_recent_loads(&dataset, &mut status, 0, HealthConfig::default()).await;
-    Some(status)
+
+    if notes_backlog {
+        Box::pin(dataset.note_backlog_of(&status)).await;
+    }
+    Ok(status)
 }
 
 /// Adds the state of each dataset to its report.
@@ -37,7 +55,7 @@ pub(super) async fn observe_all(session: &Session, loads: &[Load], summary: &mut
     running.count().await;
 }
 
-/// Notes the records that a load has left waiting.
+/// Notes the records that a load has left waiting, for a dataset that is not observed.
 pub(super) async fn note_backlog(session: &Session, load: &Load) {
     if let Ok(dataset) = OpenDataset::open(session, &load.location).await {
         dataset.note_backlog(&load.topics).await;
@@ -45,15 +63,37 @@ pub(super) async fn note_backlog(session: &Session, load: &Load) {
 }
 
 impl LoadReport {
+    /// Looks at the dataset after this load. Returns `None` if its earlier verdict must stand.
+    pub(super) async fn observe(
+        &self,
+        session: &Session,
+        load: &Load,
+        notes_backlog: bool,
+    ) -> Option<Observation> {
+        if let Some(clash) = &load.clash {
+            let failure = Error::from(clash.clone()).into();
+            return Some(Observation::Obstacle(verdict::invalid_job(&failure)));
+        }
+
+        let has_failed = self.outcome == LoadOutcome::Failed;
+        match read_state(session, load, notes_backlog && !has_failed).await {
+            Ok(status) => Some(Observation::State(Box::new(status))),
+            Err(_) if !has_failed => None,
+            // The load was to create the dataset, so its own failure is the problem.
+            Err(Error::NoDataset { .. }) if load.create => Some(Observation::State(Box::default())),
+            Err(error) => Some(Observation::Obstacle(verdict::unreadable(&error.into()))),
+        }
+    }
+
     async fn add_status(&mut self, session: &Session, load: &Load) {
-        let mut status = match observe(session, load).await {
-            Some(status) => status,
-            // The store may refuse the load and the observation alike.
-            None if self.error.is_some() => Status::default(),
-            None => return,
-        };
-        self.update(&mut status);
-        self.status = Some(Arc::new(status));
+        match self.observe(session, load, has_age_limit(load)).await {
+            Some(Observation::State(mut status)) => {
+                self.update(&mut status);
+                self.status = Some(status.into());
+            }
+            Some(Observation::Obstacle(problem)) => self.obstacle = Some(Arc::new(problem)),
+            None => {}
+        }
     }
 
     /// Returns true if the dataset's age counts from this load.

@@ -9,10 +9,10 @@ use loader_pipeline::now_ms;
 use loader_pipeline::run::load::Outcome as Loaded;
 use serde::Serialize;
 
-use crate::Status;
 use crate::failure::Outcome;
 use crate::operation::Report;
 use crate::text::counted;
+use crate::{HealthProblem, Status};
 
 /// The end of a dataset's load.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -55,6 +55,9 @@ pub struct LoadReport {
     /// The state of the dataset afterwards. Only for metrics.
     #[serde(skip)]
     pub(super) status: Option<Arc<Status>>,
+    /// The problem that has kept that state from being read.
+    #[serde(skip)]
+    pub(super) obstacle: Option<Arc<HealthProblem>>,
     #[serde(skip)]
     pub(super) ended_ms: i64,
     /// The days that had their `_SUCCESS` before this run added rows to them.

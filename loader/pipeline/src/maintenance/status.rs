@@ -238,6 +238,19 @@ impl OpenDataset {
         })
     }
 
+    /// Like [`Self::note_backlog`], but takes the logs from a state that has just been read.
+    #[doc(hidden)]
+    pub async fn note_backlog_of(&self, status: &Status) {
+        if status.newest_run.is_none() || status.source_error.is_some() {
+            return;
+        }
+
+        let noted = Backlog::update(&self.place, &status.partitions, crate::now_ms()).await;
+        if let Err(error) = noted {
+            tracing::info!(%error, "cannot note the records that wait");
+        }
+    }
+
     /// See [`status`].
     #[doc(hidden)]
     pub fn status<'a>(

@@ -106,7 +106,8 @@ impl StepFailure {
     }
 
     /// Removes the note of a step that has succeeded.
-    pub(crate) async fn clear(place: &DatasetLocation, step: Step) {
+    #[doc(hidden)]
+    pub async fn clear(place: &DatasetLocation, step: Step) {
         if let Err(error) = ops::delete(&*place.store, &step.note(place)).await {
             tracing::warn!(%error, "cannot remove the note of an earlier failure");
         }

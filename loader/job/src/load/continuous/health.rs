@@ -11,7 +11,8 @@ use tokio::sync::Notify;
 use crate::failure::{Failure, Worst};
 use crate::health::verdict;
 use crate::load::metrics::{self, JobResult};
-use crate::load::{LoadReport, LoadSummary};
+use crate::load::observation::Observation;
+use crate::load::{LoadOutcome, LoadReport, LoadSummary};
 use crate::text::printable;
 use crate::textfile::{Gauge, Textfile};
 use crate::{
@@ -49,7 +50,8 @@ pub struct LoadHealth {
 struct HealthState {
     job: JobConfig,
     is_standing_by: bool,
-    job_failure: Option<(Exit, HealthProblem)>,
+    /// The exit status of a failure that concerns no single dataset, and the problem that it is.
+    job_failure: Option<(Exit, Option<HealthProblem>)>,
     datasets: BTreeMap<String, DatasetState>,
     /// The last gauges, from which those with unknown values are taken over.
     gauges: String,
@@ -64,6 +66,8 @@ struct DatasetState {
     last_turn: Option<(Report<LoadReport>, JobResult)>,
     /// The last observation, with the results of the turns since then.
     status: Arc<Status>,
+    /// The problem that has kept the last observation from reading the state.
+    obstacle: Option<HealthProblem>,
     /// True if something has happened that the last observation lacks.
     is_outdated: bool,
     maintenance_failure: Option<Exit>,
@@ -131,7 +135,7 @@ impl LoadHealth {
 
     /// Returns the exit status of the previous failure.
     pub(super) fn set_job_failure(&self, failure: Option<&Failure>) -> Option<Exit> {
-        let failure = failure.map(|failure| (failure.exit(), verdict::of_job_failure(failure)));
+        let failure = failure.map(|failure| (failure.exit(), verdict::of_failed_search(failure)));
         std::mem::replace(&mut self.state.lock().job_failure, failure).map(|(exit, _)| exit)
     }
 
@@ -153,6 +157,9 @@ impl LoadHealth {
         if let Some(dataset) = self.state.lock().datasets.get_mut(&report.dataset) {
             let ended_ms = report.details.ended_ms;
             report.details.update(Arc::make_mut(&mut dataset.status));
+            if report.details.outcome != LoadOutcome::Failed {
+                dataset.obstacle = None;
+            }
             dataset.last_turn = Some((
                 report,
                 JobResult {
@@ -180,8 +187,17 @@ impl LoadHealth {
         })
     }
 
-    pub(super) fn add_observation(&self, location: &str, mut status: Status) {
+    pub(super) fn add_observation(&self, location: &str, observation: Observation) {
         if let Some(dataset) = self.state.lock().datasets.get_mut(location) {
+            let mut status = match observation {
+                Observation::State(status) => *status,
+                Observation::Obstacle(problem) => {
+                    dataset.obstacle = Some(problem);
+                    return;
+                }
+            };
+            dataset.obstacle = None;
+
             // The process is ready only after a success of its own, and knows the last result of its hook.
             status.last_load_ms = dataset.status.last_load_ms.and(status.last_load_ms);
             status
@@ -198,6 +214,21 @@ impl LoadHealth {
 
     pub(super) fn set_hook_failure(&self, failure: Option<String>) {
         self.state.lock().hook_failure = failure;
+    }
+
+    /// Returns the failure of the hook or the metrics file, if this is the one dataset that keeps its note.
+    pub(super) fn reporting_failure_for(&self, location: &str) -> Option<String> {
+        let state = self.state.lock();
+        let failure = state
+            .write_failure
+            .as_ref()
+            .or(state.hook_failure.as_ref())?;
+
+        // Only a dataset that exists can keep a note.
+        let datasets = state.datasets.iter();
+        let (keeper, _) =
+            datasets.min_by_key(|(_, dataset)| dataset.status.newest_run.is_none())?;
+        (keeper == location).then(|| failure.clone())
     }
 
     /// Returns the previous failure of that kind of maintenance.
@@ -218,6 +249,10 @@ impl LoadHealth {
     }
 
     fn judge(&self, job: &JobConfig, location: &str, dataset: &DatasetState) -> DatasetHealth {
+        if let Some(problem) = &dataset.obstacle {
+            return DatasetHealth::with_problem(location, problem.clone());
+        }
+
         let mut limits = HealthConfig::default();
         limits.max_age = Some(self.max_age(&job.of_dataset(location)));
 
@@ -240,10 +275,11 @@ impl LoadHealth {
     fn verdicts(&self) -> Vec<DatasetHealth> {
         let state = self.state.lock();
         let failure = state.job_failure.clone();
-        let failure = failure.filter(|(exit, _)| *exit != Exit::Unavailable);
         let reporting = state.write_failure.iter().chain(&state.hook_failure);
         let mut of_job = DatasetHealth::default();
-        of_job.problems.extend(failure.map(|(_, problem)| problem));
+        of_job
+            .problems
+            .extend(failure.and_then(|(_, problem)| problem));
         of_job
             .problems
             .extend(reporting.map(|line| verdict::failed_reporting(line)));

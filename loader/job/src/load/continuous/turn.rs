@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use loader_pipeline::maintenance::status::{Step, StepFailure};
 use loader_pipeline::now_ms;
 use loader_pipeline::run::load::{Load, LogEnds};
 use loader_pipeline::run::session::Session;
@@ -13,7 +14,6 @@ use super::context::TurnContext;
 use super::maintenance::TableMaintenance;
 use crate::Exit;
 use crate::failure::{Outcome, Worst};
-use crate::load::observation::{note_backlog, observe};
 use crate::load::{LoadOutcome, LoadReport, LoadSummary, load_dataset};
 
 const MAX_IDLE_OBSERVATION_INTERVAL: Duration = Duration::from_secs(300);
@@ -29,6 +29,8 @@ pub(super) struct DatasetTurns {
     idle_since: Option<Instant>,
     /// The time of the last observation, unless a turn has changed the verdict since then.
     observed: Option<Instant>,
+    /// The failure of the hook or the metrics file that this process has noted in the dataset.
+    noted_failure: Option<String>,
     backoff: Backoff,
     maintenance: TableMaintenance,
 }
@@ -46,6 +48,31 @@ impl DatasetTurns {
         Box::pin(self.load_and_maintain(context, load)).await;
         let observation = Box::pin(self.observe_if_due(context, load));
         load.stop.run_until_cancelled(observation).await;
+
+        if context.health.reporting_failure_for(&load.location) != self.noted_failure {
+            self.note_reporting(context, load).await;
+        }
+    }
+
+    /// Writes or removes the note from which `status` learns that the hook or the metrics file has failed.
+    async fn note_reporting(&mut self, context: &TurnContext, load: &Load) {
+        let failure = context.health.reporting_failure_for(&load.location);
+        let note = async {
+            let place = context.session.locate(&load.location).await.ok()?;
+            match &failure {
+                Some(message) => {
+                    let note = StepFailure::new(Step::Reporting, Exit::Partial, message);
+                    note.record(&place).await;
+                }
+                None => StepFailure::clear(&place, Step::Reporting).await,
+            }
+            Some(())
+        };
+
+        let noted = load.stop.run_until_cancelled(Box::pin(note)).await;
+        if noted.flatten().is_some() {
+            self.noted_failure = failure;
+        }
     }
 
     /// Reads the dataset's whole state. That costs many requests, so it happens only as often as the limit on the age needs.
@@ -66,11 +93,8 @@ impl DatasetTurns {
         }
 
         let _permit = context.permits.acquire().await;
-        if last.outcome != LoadOutcome::Failed {
-            note_backlog(&context.session, load).await;
-        }
-        if let Some(status) = observe(&context.session, load).await {
-            health.add_observation(location, status);
+        if let Some(observation) = last.observe(&context.session, load, true).await {
+            health.add_observation(location, observation);
         }
         self.observed = Some(Instant::now());
     }
@@ -155,6 +179,12 @@ impl DatasetTurns {
         }
         let _permit = context.permits.acquire().await;
         load.now_ms = now_ms();
+
+        // A successful load outdates a note from before its start, although it need not run the hook.
+        if self.noted_failure.is_some() {
+            self.note_reporting(context, load).await;
+        }
+
         let (report, outcome) =
             if is_unchanged && let Some(idle) = self.confirm_idle(session, load).await {
                 (idle, Ok(None))
