@@ -140,6 +140,10 @@ impl StatusCommand {
                 details::print(&job.config.of_dataset(dataset), dataset, status, is_judged)?;
             }
         }
+        if self.json && has_limits {
+            let shown = reports.iter().map(|report| report.dataset.as_str());
+            overview.print_json_beyond(&shown.collect())?;
+        }
 
         let exit = self.finish(&overview)?;
         match worst.outcome() {

@@ -1,12 +1,13 @@
 //! The verdicts on the datasets of one job or many, the worst first.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
 use loader_job::text::with_job_file;
 use loader_job::{DatasetHealth, HealthProblem, JobConfig, JobHealth, Severity};
-use loader_pipeline::joined;
+use loader_pipeline::{joined, joined_up_to};
 use serde::Serialize;
 
 use crate::cli::out;
@@ -21,6 +22,12 @@ pub(super) const TITLES: [&str; 7] = [
     "ROWS/HOUR",
     "PROBLEMS",
 ];
+
+const DIGEST_TITLES: [&str; 4] = ["VERDICT", "JOB", "PROBLEM", "DATASETS"];
+/// The datasets that a line of the digest names.
+const DIGEST_DATASETS: usize = 3;
+/// The rows that a terminal of 24 lines shows below the headline and the titles.
+const SCREEN_ROWS: usize = 22;
 
 /// The verdict on a dataset. With an empty location, it has the problems of the job as a whole.
 #[derive(Debug, Serialize)]
@@ -201,9 +208,45 @@ impl Overview {
         out::lines(critical.chain(self.warnings().map(without_bar)))
     }
 
+    /// Returns one line for each kind of problem of each job, the worst first.
+    fn digest(&self) -> Vec<[String; DIGEST_TITLES.len()]> {
+        let mut datasets = BTreeMap::<_, Vec<&str>>::new();
+        for row in &self.rows {
+            for problem in &row.health.problems {
+                let key = (Reverse(problem.severity), &row.job, &row.file, problem.name);
+                datasets.entry(key).or_default().push(&row.label);
+            }
+        }
+
+        let lines = datasets
+            .into_iter()
+            .map(|((Reverse(severity), job, _, name), labels)| {
+                [
+                    Severity::verdict(Some(severity)).to_owned(),
+                    job.clone(),
+                    name.to_owned(),
+                    joined_up_to(labels.into_iter(), DIGEST_DATASETS),
+                ]
+            });
+        lines.collect()
+    }
+
     /// Prints one line for each dataset, and then each problem with its remedy.
     pub(super) fn print_table(&self) -> io::Result<()> {
         out::line(&self.headline())?;
+
+        // One cause, such as a stopped schedule, may affect so many datasets that they would push the others off the screen.
+        let affected = self
+            .rows
+            .iter()
+            .filter(|row| row.severity.is_some())
+            .count();
+        let digest = self.digest();
+        if affected > SCREEN_ROWS && digest.len() < affected {
+            out::table(DIGEST_TITLES, digest)?;
+            out::line("")?;
+        }
+
         out::table(TITLES, self.rows().into_iter().map(Row::cells))?;
         if self.rows.iter().any(|row| row.severity.is_some()) {
             out::line("")?;
@@ -213,6 +256,19 @@ impl Overview {
                 .into_iter()
                 .chain(self.warnings()),
         )
+    }
+
+    /// Prints the rows whose problems the details of these datasets lack, such as that of a dataset that cannot be read.
+    pub(super) fn print_json_beyond(&self, shown: &BTreeSet<&str>) -> io::Result<()> {
+        // Each dataset's details repeat the problems of the whole job.
+        let is_missing = |row: &&Row| match row.is_dataset() {
+            true => row.severity.is_some() && !shown.contains(row.health.dataset.as_str()),
+            false => shown.is_empty(),
+        };
+        self.rows
+            .iter()
+            .filter(is_missing)
+            .try_for_each(|row| out::json_line(&row))
     }
 
     pub(super) fn print_json(&self) -> io::Result<()> {
