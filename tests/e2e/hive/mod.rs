@@ -85,25 +85,17 @@ pub(crate) fn hive(uri: &str, table: &str) -> String {
 
 fn status_reports_the_runs_that_the_table_lacks(metastore: &Metastore) {
     let mut shown = Shown::new(metastore, "watched");
-    let verdict = |job: &Job| {
-        let mut status = job.command("status");
-        let output = crate::harness::at_time("+3 hours", status.arg("--max-age=2h")).output();
-        String::from_utf8(output.unwrap().stdout).unwrap()
-    };
-    let load_later = |job: &Job| {
-        let output = crate::harness::at_time("+3 hours", &job.load_command(&[])).output();
-        output.unwrap().status.code()
-    };
-    let (present, away) = ("metastore = ", "metastore = 'thrift://127.0.0.1:1' #");
+    let closed_port = test_support::free_ports(1).unwrap()[0];
+    let away = format!("metastore = 'thrift://127.0.0.1:{closed_port}' #");
     shown.add().load().expect(0);
-    shown.job.edit(present, away);
-    shown.add().load().expect(76);
+    shown.job.edit("metastore = ", &away);
+    shown.add().watch().shows(76, &["warning: hive-behind"]);
+    let later = shown.job.watch().at_hour(3);
+    later.shows(76, &["hive-behind"]);
 
-    assert_eq!(load_later(&shown.job), Some(76));
-    assert_has(&verdict(&shown.job), "[hive-behind]");
-    shown.job.edit(away, present);
-    assert_eq!(load_later(&shown.job), Some(0));
-    assert_has(&verdict(&shown.job), "OK: 1 dataset");
+    shown.job.edit(&away, "metastore = ");
+    later.follow("load").expect(0);
+    later.shows(0, &[]);
 }
 
 fn a_reshaped_dataset_takes_the_old_path_and_name(metastore: &Metastore) {

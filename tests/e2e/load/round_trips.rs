@@ -269,5 +269,7 @@ fn status_and_check_warn_at_half_of_the_names_that_a_directory_may_have() {
         for command in ["status", "check"] {
             assert_eq!(job.prints(command, &[]).contains(KEY), warns, "{command}");
         }
+        job.watch()
+            .shows(0, if warns { &["warning: run-limit"] } else { &[] });
     }
 }

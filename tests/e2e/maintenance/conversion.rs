@@ -83,6 +83,21 @@ fn a_load_waits_for_a_conversion_at_each_of_its_steps() {
 }
 
 #[test]
+fn a_killed_conversion_is_unfinished_work_in_every_presentation() {
+    let broker = OurBroker::start();
+    let old = old_job(&broker);
+    let new = old.copy();
+    let mut conversion = convert(&new, &old);
+    let killed = conversion.env("FAILPOINTS", "convert.published=return(kill)");
+    assert_eq!(killed.output().unwrap().status.code(), None);
+    new.watch().shows(75, &["warning: work-unfinished"]);
+
+    new.watch().advises("let `logferry convert` finish");
+    new.reshape(&old).expect(0);
+    new.watch().shows(0, &[]);
+}
+
+#[test]
 fn runs_that_the_old_job_adds_later_hold_a_load_back_only_if_the_topic_has_lost_them() {
     let broker = OurBroker::start();
     let old = old_job(&broker);

@@ -206,9 +206,26 @@ fn status_counts_the_records_behind_an_open_transaction() {
         .output()
         .unwrap();
     assert_ne!(Loaded::from(status).code, 0);
+
+    // Its turns succeed and find nothing to do, but a continuous load notes the records that wait.
+    job.watch().loop_shows(&[]);
+    let later = job.watch().at_hour(3);
+    later.loop_shows(&["falling-behind"]);
+    assert!(later.metrics().lines().any(|line| {
+        line.starts_with("logferry_dataset_lag_records{") && line.ends_with(" 500")
+    }));
+    later.load_shows(0, &["falling-behind"]);
+
+    later.advises("end an open transaction");
     kafka
         .finish_transactions(&topic, TransactionEnd::Commit)
         .unwrap();
+    // The broker writes the marker after it has answered.
+    wait_until(Duration::from_secs(30), || {
+        job.load().expect(0).manifest().is_object()
+    })
+    .unwrap();
+    later.shows(0, &[]);
 }
 
 #[test]

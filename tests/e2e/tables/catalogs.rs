@@ -74,6 +74,23 @@ fn paused_and_killed_commands_commit_once(mut table: Fixture) {
 }
 
 #[test]
+fn a_table_whose_commits_are_refused_is_behind_in_every_presentation() {
+    let gateway = Gateway::start(rest_catalog().address());
+    let mut table = Fixture::in_catalog(&gateway.url(), &super::table_name(), "");
+    table.job.edit("300ms", "1m");
+    table.load_runs(1);
+    gateway.set(Misbehaviour::AnswerCommits(403, "{}", u32::MAX));
+
+    // The catalog would refuse a snapshot from the future, so the run is planned in the past.
+    table.add().watch().at_hour(-3).load_shows(76, &[]);
+    table.job.watch().shows(76, &["table-behind"]);
+
+    gateway.set(Misbehaviour::LoseAnswers(0));
+    table.job.watch().follow("load").expect(0);
+    table.job.watch().shows(0, &[]);
+}
+
+#[test]
 fn a_failing_catalog_delays_only_the_table() {
     let catalog = rest_catalog();
     let gateway = Gateway::start(catalog.address());

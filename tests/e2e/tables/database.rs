@@ -251,6 +251,7 @@ fn tables_get_readable_names_and_a_clash_is_refused_with_the_lines_that_end_it()
             "would have the same name",
         );
     }
+    database.job.watch().shows(2, &["job-invalid"]);
     follow_advice(refused);
     assert_eq!(database.texts("rates_current_2"), json!([["rates"]]));
     assert_eq!(

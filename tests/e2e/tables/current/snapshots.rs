@@ -57,7 +57,10 @@ fn a_first_load_after_the_snapshot_lacks_rows_until_the_next_whole_one() {
 fn a_topic_that_begins_with_an_update_lacks_rows_until_the_user_accepts_it() {
     let table = fixture(FOLLOWING);
     table.load_finding(&[update(1)], &json!({"missing_start": 1}));
-    table.run("maintain", &["--accept-current"]).expect(0);
+    table.job.watch().shows(76, &["current-differs"]);
+
+    table.job.watch().follow("--accept-current").expect(0);
+    table.job.watch().shows(0, &[]);
     table.run("maintain", &["--rebuild-current"]).expect(0);
     table.load_finding(&[update(2)], &json!({}));
 }
