@@ -35,11 +35,13 @@ pub(super) fn lines(
 
     if let Some(first) = sums
         .iter()
-        .filter(is_of_column)
+        .filter(|sum| is_of_column(sum) && sum.kind != DriftKind::OffsetLost)
         .map(|sum| sum.first_run.0)
         .min()
     {
-        let keeps_types = sums.iter().all(|sum| sum.kind != DriftKind::Misfits);
+        let keeps_types = !sums
+            .iter()
+            .any(|sum| matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers));
         lines.extend(repair(
             job,
             location,
@@ -83,8 +85,17 @@ fn describe(sum: &DriftSum) -> String {
     let (noun, fate) = match sum.kind {
         DriftKind::Rejected => ("record", "rejected".to_owned()),
         DriftKind::BadTimes => ("row", "without a usable event time".to_owned()),
-        DriftKind::Emptied => ("row", format!("without `{field}`, which was always filled")),
-        DriftKind::Misfits => (
+        DriftKind::Emptied => (
+            "row",
+            format!("without `{field}`, which earlier runs filled"),
+        ),
+        DriftKind::OffsetLost => (
+            "time",
+            format!(
+                "in `{field}` without the offset that earlier ones had, and read in `grouping.zone`"
+            ),
+        ),
+        DriftKind::Misfits | DriftKind::MisfitNumbers => (
             "value",
             format!("of `{field}` only in the rest column, because of their type"),
         ),
@@ -99,6 +110,13 @@ fn describe(sum: &DriftSum) -> String {
             on_one_line(column)
         ),
         (Some(column), _) => format!("; write {} in `schema.columns`", on_one_line(column)),
+        (None, DriftKind::Emptied) if let Some(new) = &sum.successor => {
+            format!("; if the new field `{new}` means the same, add it to the column's `aliases`")
+        }
+        (None, DriftKind::Unsampled) => {
+            "; a rewind and a load give it a column, and `convert` needs one in `schema.columns`"
+                .to_owned()
+        }
         (None, DriftKind::Emptied) => {
             "; if it was renamed, add its new path to the column's `aliases`".to_owned()
         }

@@ -92,6 +92,11 @@ impl Document for AttemptReport {
             ("drift", |report| {
                 report.fields.is_some() || report.untaken.total(Kind::EmptyFields) > 0
             }),
+            ("field-history", |report| {
+                report.fields.as_ref().is_some_and(|fields| {
+                    !fields.without_offset.is_empty() || !fields.sole_spellings.is_empty()
+                })
+            }),
             ("unopened-values", |report| {
                 report.untaken.total(Kind::UnopenedValues) > 0
             }),

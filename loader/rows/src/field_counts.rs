@@ -22,6 +22,12 @@ pub struct FieldCounts {
     /// The number of values other than null in each of the [`fields`].
     pub values: BTreeMap<String, u64>,
     pub misfit_kinds: MisfitKinds,
+    /// The times that lack an offset although their column holds instants, by path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub without_offset: BTreeMap<String, u64>,
+    /// For a field whose name another one spells differently, the rows that have only this spelling.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sole_spellings: BTreeMap<String, u64>,
 }
 
 /// The kinds of values. A type for one kind holds those before it too.
@@ -56,6 +62,38 @@ pub fn fields(columns: &[Column]) -> Vec<(String, &ColumnType)> {
     all
 }
 
+/// Returns the type in which a column holds the field with this path, which may lead through lists and maps.
+#[must_use]
+pub fn type_at<'a>(column: &'a Column, path: &str) -> Option<&'a ColumnType> {
+    column
+        .fields()
+        .find_map(|field| type_inside(&column.column_type, path.strip_prefix(field)?))
+}
+
+fn type_inside<'a>(column_type: &'a ColumnType, path: &str) -> Option<&'a ColumnType> {
+    match column_type {
+        _ if path.is_empty() => Some(column_type),
+        ColumnType::List(item) | ColumnType::Map(item) => {
+            type_inside(&item.column_type, path.strip_prefix("[]")?)
+        }
+        ColumnType::Struct(fields) | ColumnType::Union(fields) => fields.iter().find_map(|field| {
+            let inner = path.strip_prefix('.')?.strip_prefix(field.name.as_str())?;
+            type_inside(&field.column_type, inner)
+        }),
+        _ => None,
+    }
+}
+
+/// Returns true for the types of numbers.
+#[must_use]
+pub const fn is_numeric(column_type: &ColumnType) -> bool {
+    use ColumnType as C;
+    matches!(
+        column_type,
+        C::Int32 | C::Int64 | C::Float32 | C::Float64 | C::Decimal { .. }
+    )
+}
+
 /// Returns the arrays of the [`fields`].
 pub(crate) fn field_arrays<'a>(columns: &[Column], arrays: &'a [ArrayRef]) -> Vec<&'a ArrayRef> {
     let mut all = Vec::new();
@@ -78,8 +116,14 @@ pub fn is_within(path: &str, outer: &str) -> bool {
 impl FieldCounts {
     pub fn add(&mut self, other: &Self) {
         self.rows += other.rows;
-        for (path, count) in &other.values {
-            *self.values.entry(path.clone()).or_default() += count;
+        for (own, counts) in [
+            (&mut self.values, &other.values),
+            (&mut self.without_offset, &other.without_offset),
+            (&mut self.sole_spellings, &other.sole_spellings),
+        ] {
+            for (path, count) in counts {
+                *own.entry(path.clone()).or_default() += count;
+            }
         }
         for (path, kinds) in &other.misfit_kinds {
             let own = self.misfit_kinds.entry(path.clone()).or_default();
@@ -108,6 +152,16 @@ impl FieldCounts {
             }
         }
         wider
+    }
+
+    /// Returns the number of a path's misfits that are numbers.
+    #[must_use]
+    pub fn misfit_numbers(&self, path: &str) -> u64 {
+        let kinds = self.misfit_kinds.get(path).into_iter().flatten();
+        kinds
+            .filter(|(kind, _)| **kind <= ValueKind::Fraction)
+            .map(|(_, count)| count)
+            .sum()
     }
 
     /// Returns the widest kind that makes up at least a tenth of a path's misfits, so that a stray one does not decide.

@@ -32,6 +32,8 @@ pub mod encode;
 pub mod erasure;
 #[doc(hidden)]
 pub mod field_counts;
+#[doc(hidden)]
+pub mod field_names;
 pub mod filter;
 mod headers;
 #[doc(hidden)]

@@ -330,6 +330,7 @@ impl RecordTransform {
         counts
             .misfit_kinds
             .clone_from(self.reader.values.misfit_kinds());
+        counts.without_offset = self.reader.values.times_without_offset();
         counts
     }
 

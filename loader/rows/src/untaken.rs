@@ -43,7 +43,7 @@ pub enum Kind {
     UnopenedValues,
     /// Debezium's placeholders for values that the database did not send. Named by field.
     UnavailableValues,
-    /// Values such as `[]` and `{}` of fields without a column, kept in the rest column. Named by path.
+    /// Values such as `""` and `[]` that no column takes, kept in the rest column. Named by path.
     EmptyFields,
     /// Change events whose row had another key before the change. Named by the key's field.
     ContradictedKeys,
@@ -70,7 +70,7 @@ impl fmt::Display for Kind {
             Self::RestFields => "fields without a column, kept in the rest column",
             Self::MisfitValues => "values that do not fit their column, kept in the rest column",
             Self::RoundedIntegers => "integers rounded to fit a float64 column",
-            Self::EmptyFields => "empty fields without a column, kept in the rest column",
+            Self::EmptyFields => "empty values that no column takes, kept in the rest column",
             Self::EmptyColumns => "columns that a whole run left empty",
             Self::UnreadableTimes => "event times that cannot be read",
             Self::RowsWithoutTime => "rows without an event time",

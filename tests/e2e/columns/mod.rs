@@ -7,8 +7,10 @@ use serde_json::{Value, json};
 use crate::harness::{Job, Loaded, OurBroker, assert_has, logferry};
 
 mod drift;
+mod drift_alert;
 mod generated_drift;
 mod guesses;
+mod late_fields;
 mod layout;
 mod old_times;
 mod readers;

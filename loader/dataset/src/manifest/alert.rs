@@ -122,7 +122,7 @@ impl fmt::Display for Alert {
         if self.missed_values > 0 {
             write!(
                 f,
-                "{} values have missed their columns (`logferry status JOB` shows the repair); ",
+                "{} values are affected (`logferry status JOB` shows the repair); ",
                 self.missed_values
             )?;
         }

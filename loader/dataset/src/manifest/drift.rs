@@ -3,18 +3,26 @@
 //! A sum begins with a run whose share of affected records exceeds the limit, and is forgotten once its own share does not.
 //! It raises the alert when its number exceeds the limit too, and then lasts until a repair or an acknowledgement.
 
+mod accepted;
 mod emptied;
+mod observed;
+mod renamed;
+mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use loader_rows::columns::{Column, ColumnType, MAX_INFERRED_COLUMNS};
-use loader_rows::field_counts::{FieldCounts, is_within};
+use loader_rows::columns::{Column, MAX_INFERRED_COLUMNS};
+use loader_rows::field_counts::{FieldCounts, is_numeric, is_within, type_at};
 use loader_rows::untaken::{Kind, OTHERS};
 use serde::{Deserialize, Serialize};
 
+use self::accepted::AcceptedShare;
 use self::emptied::FilledField;
-use super::{Alert, Manifest, QuarantineConfig};
+use self::share::FieldShare;
+use super::{Alert, BUILD, Manifest, QuarantineConfig};
 use crate::layout::RunNumber;
+
+const DAY_MS: i64 = 86_400_000;
 
 /// The settings by which a run is judged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -36,6 +44,15 @@ pub struct Drift {
     pub sums: Vec<DriftSum>,
     /// The fields that all rows have had, by path.
     filled: BTreeMap<String, FilledField>,
+    /// The fields that are optional or came late, by path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    shares: BTreeMap<String, FieldShare>,
+    /// The limits that acknowledgements have raised.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    accepted: Vec<AcceptedShare>,
+    /// The fields whose times are known to come without an offset.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    local_times: BTreeSet<String>,
 }
 
 /// The thing that a sum counts.
@@ -51,8 +68,23 @@ pub enum DriftKind {
     Misfits,
     /// Values of a top-level field that has no column, because the samples lacked it.
     Unsampled,
-    /// Nulls in a column that was always filled.
+    /// Nulls in a column that earlier runs filled.
     Emptied,
+    /// Numbers that do not fit their column of numbers. Even a small share of them makes totals wrong.
+    MisfitNumbers,
+    /// Times without an offset, in a column whose earlier times had one.
+    OffsetLost,
+}
+
+impl DriftKind {
+    /// Returns the limits that apply unless an acknowledgement has raised them.
+    fn limits(self, rules: DriftRules) -> QuarantineConfig {
+        let mut limits = rules.limits;
+        if self == Self::MisfitNumbers {
+            limits.alert_percent = 0.0;
+        }
+        limits
+    }
 }
 
 /// The affected records of consecutive runs.
@@ -74,6 +106,9 @@ pub struct DriftSum {
     pub records: u64,
     /// The column that would hold the values, if one is known.
     pub edit: Option<Column>,
+    /// The new field with a similar name that has taken the place of an emptied one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
 }
 
 /// A run as the sums take it.
@@ -91,7 +126,7 @@ impl JudgedRun<'_> {
         counts.records() - counts.filtered
     }
 
-    /// Returns the run's counts, except for emptied columns.
+    /// Returns the counts that do not depend on earlier runs.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<(DriftKind, String), u64> {
         let untaken = &self.run.untaken;
@@ -111,9 +146,13 @@ impl JudgedRun<'_> {
         }
         for (path, tally) in untaken.names(Kind::MisfitValues) {
             counts.insert((DriftKind::Misfits, path.clone()), tally.count);
+            let numbers = self.fields.misfit_numbers(path);
+            if numbers > 0 && self.holds_numbers(path) {
+                counts.insert((DriftKind::MisfitNumbers, path.clone()), numbers);
+            }
         }
         if self.rules.adds_columns && self.run.schema.columns.len() < MAX_INFERRED_COLUMNS {
-            // Structs do not grow, and neither Protobuf's unknown numbers nor the names of types are fields.
+            // Not every nested field can have a column, and neither Protobuf's unknown numbers nor the names of types are fields.
             let is_top_level =
                 |path: &str| path != OTHERS && !path.contains('.') && !path.starts_with(['#', '@']);
             for (path, tally) in untaken
@@ -126,13 +165,24 @@ impl JudgedRun<'_> {
         counts
     }
 
+    fn holds_numbers(&self, path: &str) -> bool {
+        let columns = self.run.schema.columns.iter();
+        columns
+            .filter_map(|column| type_at(column, path))
+            .any(is_numeric)
+    }
+
+    /// Returns the number of a field's values, in its column or among the misfits.
+    fn values_of(&self, path: &str) -> Option<u64> {
+        let misfits = self.run.untaken.names(Kind::MisfitValues);
+        let misfits = misfits.filter(|(misfit, _)| is_within(path, misfit));
+        Some(self.fields.values.get(path)? + misfits.map(|(_, tally)| tally.count).sum::<u64>())
+    }
+
     /// Improves the column that a sum proposes by this run's values.
     fn propose_edit(&self, sum: &mut DriftSum) {
-        if sum.kind == DriftKind::Unsampled {
-            sum.edit = Some(Column::new(&sum.field, ColumnType::Json));
-        }
-        if sum.kind != DriftKind::Misfits || sum.last_run.is_some_and(|last| last < self.run.number)
-        {
+        let is_of_misfits = matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers);
+        if !is_of_misfits || sum.last_run.is_some_and(|last| last < self.run.number) {
             return;
         }
         let reads = |column: &&Column| column.fields().any(|field| is_within(&sum.field, field));
@@ -154,6 +204,7 @@ impl DriftSum {
             count: 0,
             records: 0,
             edit: None,
+            successor: None,
         }
     }
 
@@ -161,6 +212,10 @@ impl DriftSum {
     #[must_use]
     pub const fn is_raised(&self) -> bool {
         self.last_run.is_some()
+    }
+
+    fn is_of(&self, (kind, field): &(DriftKind, String)) -> bool {
+        self.kind == *kind && self.field == *field
     }
 
     /// Adds a run. Returns true if both the run and the sum exceed the limits.
@@ -204,10 +259,42 @@ impl Drift {
 
     /// Adds a load that follows `base`.
     pub fn add_load(&mut self, judged: JudgedRun<'_>, base: Option<&Manifest>) {
-        self.add_counts(judged, &judged.counts());
-        if judged.run.schema.source_table.is_none() {
-            self.add_nulls(judged, base.filter(|run| run.pins()));
+        let base = base.filter(|run| run.pins());
+        let mut counts = judged.counts();
+        counts.extend(self.lost_offsets(judged, base));
+        self.add_counts(judged, &counts);
+        self.accepted
+            .retain_mut(|share| share.outlasts(judged, &counts));
+
+        if judged.run.schema.source_table.is_none() && judged.fields.rows > 0 {
+            self.withdraw_unlikely_aliases();
+            self.add_renames(judged, base);
+            self.add_nulls(judged, base);
+            self.drop_explained_nulls();
         }
+    }
+
+    /// Counts the times without an offset in the fields whose earlier times had one, and remembers the other fields.
+    fn lost_offsets(
+        &mut self,
+        judged: JudgedRun<'_>,
+        base: Option<&Manifest>,
+    ) -> BTreeMap<(DriftKind, String), u64> {
+        // Another build may not have looked at offsets.
+        let is_continued = base.is_some_and(|run| run.build == BUILD);
+
+        let mut counts = BTreeMap::new();
+        for (path, count) in &judged.fields.without_offset {
+            let share = self.shares.get(path);
+            let had_times =
+                self.filled.contains_key(path) || share.is_some_and(|share| share.usual.values > 0);
+            if is_continued && had_times && !self.local_times.contains(path) {
+                counts.insert((DriftKind::OffsetLost, path.clone()), *count);
+            } else {
+                self.local_times.insert(path.clone());
+            }
+        }
+        counts
     }
 
     /// Adds some of a run's [counts](JudgedRun::counts).
@@ -216,7 +303,6 @@ impl Drift {
         judged: JudgedRun<'_>,
         counts: &BTreeMap<(DriftKind, String), u64>,
     ) {
-        let limits = &judged.rules.limits;
         let known: BTreeSet<_> = self
             .sums
             .iter()
@@ -228,32 +314,52 @@ impl Drift {
         }
 
         let records = judged.records();
-        for sum in self
-            .sums
-            .iter_mut()
-            .filter(|sum| sum.kind != DriftKind::Emptied)
-        {
-            let count = counts
-                .get(&(sum.kind, sum.field.clone()))
-                .copied()
-                .unwrap_or(0);
-            if sum.add(count, records, limits) {
+        self.sums.retain_mut(|sum| {
+            if sum.kind == DriftKind::Emptied {
+                return true;
+            }
+            let key = (sum.kind, sum.field.clone());
+            let limits = accepted::limits(&self.accepted, &key, judged.rules);
+            if sum.add(counts.get(&key).copied().unwrap_or(0), records, &limits) {
                 sum.last_run = Some(judged.run.number);
             }
             judged.propose_edit(sum);
-        }
-        self.sums.retain(|sum| sum.is_kept(limits));
+            sum.is_kept(&limits)
+        });
     }
 
-    /// Forgets all sums. A column that was empty must prove again that it is always filled.
+    /// Ends the alert, and takes what it has counted for normal. The sums that have raised none yet go on.
     pub fn acknowledge(&mut self) {
-        for sum in self
-            .sums
-            .drain(..)
-            .filter(|sum| sum.kind == DriftKind::Emptied)
-        {
-            self.filled.remove(&sum.field);
+        let raised = Vec::from_iter(self.sums.extract_if(.., |sum| sum.is_raised()));
+        for sum in raised {
+            match sum.kind {
+                DriftKind::Emptied => self.accept_nulls(&sum),
+                DriftKind::OffsetLost => drop(self.local_times.insert(sum.field)),
+                _ => accepted::accept(&mut self.accepted, &sum),
+            }
         }
+    }
+
+    /// Returns the limits that acknowledgements have raised, with these sums, so that runs can be counted again.
+    #[must_use]
+    pub fn recounting(&self, sums: Vec<DriftSum>) -> Self {
+        Self {
+            sums,
+            accepted: self.accepted.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if it holds anything that release 0.10.0 cannot read.
+    pub(super) fn has_later_parts(&self) -> bool {
+        let is_later = |sum: &DriftSum| {
+            sum.successor.is_some()
+                || matches!(sum.kind, DriftKind::MisfitNumbers | DriftKind::OffsetLost)
+        };
+        self.sums.iter().any(is_later)
+            || !self.shares.is_empty()
+            || !self.accepted.is_empty()
+            || !self.local_times.is_empty()
     }
 
     /// Gives the sums the numbers of runs in a converted dataset.
@@ -262,16 +368,22 @@ impl Drift {
             sum.first_run = first_run;
             sum.last_run = sum.last_run.and(Some(last_run));
         }
+        for share in self.shares.values_mut() {
+            share.renumber(first_run);
+        }
     }
 
     /// Returns the sums that are part of the alert.
     #[must_use]
     pub fn raised(&self) -> Vec<DriftSum> {
-        self.sums
-            .iter()
-            .filter(|sum| sum.is_raised())
-            .cloned()
-            .collect()
+        let raised = || self.sums.iter().filter(|sum| sum.is_raised());
+
+        // The sum of all misfits includes the numbers among them.
+        let is_included = |sum: &DriftSum| {
+            sum.kind == DriftKind::MisfitNumbers
+                && raised().any(|all| all.kind == DriftKind::Misfits && all.field == sum.field)
+        };
+        raised().filter(|sum| !is_included(sum)).cloned().collect()
     }
 
     #[must_use]
@@ -287,13 +399,15 @@ impl Drift {
             match sum.kind {
                 DriftKind::Rejected => alert.rejected = sum.count,
                 DriftKind::BadTimes => alert.bad_times = sum.count,
-                DriftKind::Misfits | DriftKind::Unsampled | DriftKind::Emptied => {
-                    alert.missed_values = sum.count;
-                }
+                DriftKind::Misfits
+                | DriftKind::MisfitNumbers
+                | DriftKind::Unsampled
+                | DriftKind::Emptied
+                | DriftKind::OffsetLost => alert.missed_values = sum.count,
             }
             Some(alert)
         };
-        self.sums.iter().map(alert_of).fold(None, Alert::sum)
+        self.raised().iter().map(alert_of).fold(None, Alert::sum)
     }
 }
 

@@ -3,7 +3,7 @@
 use loader_rows::columns::NumberUnit;
 use loader_rows::untaken::Kind;
 
-use super::{FileFormat, Manifest};
+use super::{Drift, FileFormat, Manifest};
 use crate::envelope::{self, Document, Feature};
 
 impl Document for Manifest {
@@ -33,6 +33,9 @@ impl Document for Manifest {
                         .any(|unit| *unit == NumberUnit::Seconds)
                     || run.untaken.total(Kind::EmptyFields) > 0
                     || run.alert.is_some_and(|alert| alert.missed_values > 0)
+            }),
+            ("field-history", |run| {
+                run.drift.as_ref().is_some_and(Drift::has_later_parts)
             }),
             ("reshape", |run| {
                 run.converted.as_ref().is_some_and(|origin| origin.reshaped)

@@ -15,13 +15,14 @@ use crate::{DriftKind, DriftSum, Exit, Failure, JobConfig, Status};
 const OVERDUE: &str = "load-overdue";
 
 /// The problems that an alert on the data raises, and that its end takes away.
-pub(crate) const DATA_PROBLEMS: [&str; 6] = [
+pub(crate) const DATA_PROBLEMS: [&str; 7] = [
     "records-rejected",
     "times-wrong",
     "type-changed",
     "field-renamed",
     "column-missing",
     "column-empty",
+    "offset-lost",
 ];
 
 /// Returns the problems of the job's dataset at `location`, the critical ones first.
@@ -382,12 +383,13 @@ impl Judge<'_> {
 
     /// Returns the problems of the records. They are warnings for a job that has no alert.
     fn data(&self) -> Vec<HealthProblem> {
-        let [rejected, times, types, renamed, missing, empty] = DATA_PROBLEMS;
+        let [rejected, times, types, renamed, missing, empty, offset] = DATA_PROBLEMS;
         let name_of = |sum: &DriftSum| match sum.kind {
             DriftKind::Rejected => rejected,
             DriftKind::BadTimes => times,
-            DriftKind::Misfits => types,
-            DriftKind::Emptied if sum.edit.is_some() => renamed,
+            DriftKind::Misfits | DriftKind::MisfitNumbers => types,
+            DriftKind::OffsetLost => offset,
+            DriftKind::Emptied if sum.successor.is_some() || sum.edit.is_some() => renamed,
             DriftKind::Emptied => empty,
             _ => missing,
         };
@@ -439,6 +441,11 @@ impl Judge<'_> {
                     "too many bad records since {first_run}: {count} with an event time outside the window"
                 ),
                 "if the times are right, raise `grouping.max_past` or `max_future`, and rewind"
+                    .to_owned(),
+            ),
+            "offset-lost" => (
+                format!("the data has changed since {first_run}: {count} times have no offset"),
+                "they were read in `grouping.zone`; if that is wrong, have the producer write the offset again"
                     .to_owned(),
             ),
             _ => (

@@ -329,7 +329,7 @@ impl Retry<'_> {
         else {
             return Ok(());
         };
-        let mut again = Drift::default();
+        let mut again = drift.recounting(Vec::new());
         for (number, rejected) in by_run.range(old.first_run..) {
             let run = read_manifest(&self.dataset.place, *number).await?;
             let judged = JudgedRun {

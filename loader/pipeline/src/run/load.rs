@@ -9,6 +9,7 @@ mod backup;
 mod change_log;
 mod failure;
 mod idle;
+mod missed_fields;
 mod new_cluster;
 mod planning;
 mod same_topics;
@@ -31,6 +32,7 @@ use loader_dataset::manifest::{LeftOut, Manifest};
 use loader_dataset::plan::Plan;
 use loader_dataset::skip::Skip;
 use loader_store::Patience;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use self::failure::LoadFailure;
@@ -38,6 +40,7 @@ pub use self::failure::LoadFailure;
 pub use self::idle::LogEnds;
 use self::planning::PlannedRun;
 pub use self::single_task::SingleTask;
+use self::steps::Ending;
 use crate::error::{Error, config, refused};
 use crate::followers::{Access, DatasetHead, TableUpdates};
 use crate::job::{EngineConfig, JobConfig, StartAt};
@@ -46,6 +49,7 @@ use crate::run::step_failure::{Step, StepFailure};
 use crate::run::table_names::TableClash;
 use crate::run::targets::Target;
 use crate::scan::progress::{Progress, Quiet};
+use crate::source::infer::MissedRange;
 
 /// The times that a load begins again because its files were for a number that another run has taken.
 const MAX_NEW_STARTS: usize = 5;
@@ -230,13 +234,29 @@ impl Load {
 
             let run = async {
                 let mut retries = 0..MAX_NEW_STARTS;
+                let mut missed = Vec::new();
+                let mut deadline = None;
                 loop {
-                    let (driver, staging) = self.begin_staging(session, place.clone()).await?;
-                    match Box::pin(self.run_in_staging(driver, staging)).await {
+                    let (mut driver, staging) = self.begin_staging(session, place.clone()).await?;
+                    driver.missed.clone_from(&missed);
+
+                    // The time budget includes the planning, and the tasks whose columns were too few.
+                    if missed.is_empty() {
+                        let budget = self.job.limits.time_budget;
+                        deadline = budget.map(|budget| Instant::now() + budget.as_duration());
+                    }
+                    match Box::pin(self.run_in_staging(driver, staging, deadline)).await {
+                        Ok(Ending::Done(outcome)) => return Ok(outcome),
+                        Ok(Ending::MissedFields(ranges)) => {
+                            tracing::info!(
+                                "the records have new fields; loading again with their columns"
+                            );
+                            missed = ranges;
+                        }
                         Err(error @ Error::Outdated { .. }) if retries.next().is_some() => {
                             tracing::warn!("{error}; loading again");
                         }
-                        outcome => return outcome,
+                        Err(error) => return Err(error),
                     }
                 }
             };
@@ -268,6 +288,7 @@ impl Load {
             client,
             dataset,
             session: session.clone(),
+            missed: Vec::new(),
         };
         Ok((driver, staging))
     }
@@ -320,6 +341,7 @@ impl Load {
             client,
             dataset,
             session: session.clone(),
+            missed: Vec::new(),
         };
         Box::pin(self.plan(&driver, None, newest)).await
     }
@@ -391,11 +413,14 @@ pub(crate) async fn export_offsets(
 }
 
 /// The dataset and the connections that all steps of a load share.
+#[derive(Clone)]
 struct Driver {
     place: DatasetLocation,
     client: Client,
     dataset: Dataset,
     session: Session,
+    /// The records in which an earlier start of this load has found new fields.
+    missed: Vec<MissedRange>,
 }
 
 /// Opens the store of a dataset.

@@ -36,6 +36,7 @@ pub use self::key::{SampledKeys, detect_key_format, sample_keys};
 pub(crate) use self::other_tables::FieldSearches;
 pub(crate) use self::privacy::check_privacy_of_older_runs;
 pub use self::proposal::{JobProposal, TimeOffer, propose};
+pub(crate) use self::sample::MissedRange;
 use self::sample::SampleRange;
 use self::sample_filter::SampleFilter;
 pub(crate) use self::warnings::warnings_of_run;
@@ -61,6 +62,8 @@ pub(crate) struct InferenceInput<'a> {
     pub(crate) field_searches: Option<&'a FieldSearches>,
     /// True if the caller goes on to [`check_privacy_of_older_runs`], whose advice is more exact.
     pub(crate) compares_older_runs: bool,
+    /// Records that are sampled too, because a task has found new fields in them.
+    pub(crate) missed: &'a [MissedRange],
     sample_filter: SampleFilter,
     /// Fetched once, so that all steps see the same latest version.
     reader: OnceCell<Option<SchemaBundle>>,
@@ -136,6 +139,7 @@ impl<'a> InferenceInput<'a> {
             pinned,
             field_searches: None,
             compares_older_runs: false,
+            missed: &[],
             sample_filter: SampleFilter::default(),
             reader: OnceCell::new(),
         }
@@ -440,7 +444,12 @@ impl<'a> InferenceInput<'a> {
         };
         match self.samples {
             SampleSource::Logs(client) => {
-                sample::sample(client, self.job, stretches, &mut selected).await
+                sample::sample(client, self.job, stretches, &mut selected).await?;
+                for missed in self.missed {
+                    let range = (&missed.topic, missed.partition, missed.offsets.clone());
+                    sample::sample(client, self.job, vec![range], &mut selected).await?;
+                }
+                Ok(())
             }
             SampleSource::Stored(batches) => {
                 for (topic, records) in batches {

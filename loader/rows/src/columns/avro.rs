@@ -9,11 +9,12 @@ use broker_avro::schema::{Field, Kind, Schema, Type, TypeId, short_name};
 use thiserror::Error;
 
 use super::check::{MAX_COLUMNS, widens};
-use super::grow::UsedNames;
+use super::grow::{PromotionRules, UsedNames};
 use super::text::MAX_TYPE_DEPTH;
 use super::units::visit_leaves;
 use super::{Column, ColumnType, ELEMENT, NumberUnit, TableSchema, VALUE};
 use crate::decode::is_variable_decimal;
+use crate::field_counts::fields;
 
 /// The column that holds each record's type, if there are several.
 pub const TYPE: &str = "_type";
@@ -240,6 +241,37 @@ impl AvroColumns {
         };
         let new = merger.columns(&mut widened.columns, self.with_type_column(pinned));
         widened.grown_by(new, partition_keys)
+    }
+
+    /// Like [`Self::growing`], but a new field inside a struct gets a column of its own.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn growing_with_paths<'k>(
+        self,
+        pinned: &TableSchema,
+        partition_keys: impl IntoIterator<Item = &'k str> + Clone,
+    ) -> TableSchema {
+        let rules = PromotionRules::beside(&pinned.columns);
+        let is_struct = |(_, found): &(String, &ColumnType)| matches!(found, ColumnType::Struct(_));
+        let structs = fields(&pinned.columns).into_iter().filter(is_struct);
+        let structs: HashSet<_> = structs.map(|(path, _)| path).collect();
+
+        let mut promoted = TableSchema::default();
+        for (path, column_type) in fields(&self.columns) {
+            if let Some((outer, key)) = path.rsplit_once('.')
+                && structs.contains(outer)
+                && rules.may_promote(&path, key)
+                && promoted.columns.len() < rules.room()
+            {
+                let mut column = Column::new(path.replace('.', "_"), column_type.clone());
+                column.field = Some(path.clone());
+                promoted.columns.push(column);
+                promoted.paths.insert(path);
+            }
+        }
+
+        self.growing(pinned, partition_keys.clone())
+            .grown_with_paths(promoted, partition_keys)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{COORDINATES, Column, ColumnType, PathLayout, Sampler, TableSchema};
-use crate::field_counts::is_within;
+use crate::field_counts::{fields, is_within};
 
 /// The rest column of an inferred schema.
 pub const REST: &str = "_rest";
@@ -13,6 +13,41 @@ pub const MAX_INFERRED_COLUMNS: usize = 1_000;
 
 /// A new struct that would make the schema wider than this, all fields counted, becomes `json`.
 const MAX_INFERRED_WIDTH: usize = 2_000;
+
+/// A struct whose keys turn out to be data must leave room for the columns of top-level fields.
+const MAX_COLUMNS_BEFORE_PROMOTION: usize = MAX_INFERRED_COLUMNS / 2;
+
+/// Decides which new fields inside structs get columns of their own.
+#[derive(Debug, Default)]
+pub(super) struct PromotionRules {
+    /// The paths that a column or a struct's field reads.
+    known: HashSet<String>,
+    /// The number of columns so far.
+    columns: usize,
+}
+
+impl PromotionRules {
+    pub(super) fn beside(columns: &[Column]) -> Self {
+        let own = fields(columns).into_iter().map(|(path, _)| path);
+        let aliases = columns.iter().flat_map(|column| column.aliases.clone());
+        Self {
+            known: own.chain(aliases).collect(),
+            columns: columns.len(),
+        }
+    }
+
+    /// Returns true if the field with this path and this last key is new, and is no datum such as an id or a date.
+    pub(super) fn may_promote(&self, path: &str, key: &str) -> bool {
+        !self.known.contains(path)
+            && !key.contains('.')
+            && key.starts_with(|c: char| !c.is_ascii_digit())
+    }
+
+    /// Returns the number of fields that may still be promoted.
+    pub(super) const fn room(&self) -> usize {
+        MAX_COLUMNS_BEFORE_PROMOTION.saturating_sub(self.columns)
+    }
+}
 
 impl TableSchema {
     /// Returns this schema with a rest column, and with a nullable column for each field that
@@ -27,8 +62,22 @@ impl TableSchema {
         let Some(guessed) = sampler.guesses() else {
             return self.grown_by(sampler.columns(), partition_keys);
         };
-        let mut grown = self.grown_by(guessed.columns, partition_keys);
-        grown.paths.extend(guessed.paths);
+        self.grown_with_paths(guessed, partition_keys)
+    }
+
+    /// Like [`Self::grown_by`] for the columns of `new`, some of which read paths.
+    pub(super) fn grown_with_paths<'k>(
+        &self,
+        mut new: Self,
+        partition_keys: impl IntoIterator<Item = &'k str>,
+    ) -> Self {
+        // A column that contradicts an existing one would stop every load.
+        let is_path = |column: &Column| new.paths.contains(column.json_key());
+        new.columns
+            .retain(|column| !is_path(column) || self.agrees_on_paths(column));
+
+        let mut grown = self.grown_by(new.columns, partition_keys);
+        grown.paths.extend(new.paths);
         grown
     }
 

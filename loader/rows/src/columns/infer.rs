@@ -1,13 +1,16 @@
 //! Column types from samples of JSON objects.
 
 mod guesses;
+mod struct_fields;
 
 use std::collections::{HashMap, HashSet};
 
 use foldhash::fast::RandomState;
 
 use self::guesses::TextStats;
+use self::struct_fields::NewStructFields;
 use super::{Column, ColumnType, ELEMENT};
+use crate::decode::no_value::{BLANKS, is_word_for_no_value};
 use crate::decode::time_spellings::parse_epoch;
 use crate::decode::{Fault, FaultKind, JsonCursor, parse_decimal};
 
@@ -60,6 +63,8 @@ pub struct Sampler {
     /// Keys that have a column already.
     known: HashSet<String, RandomState>,
     fields: FieldStats,
+    /// Only a sampler that guesses looks for these.
+    in_structs: NewStructFields,
     effort: Effort,
     used: u64,
 }
@@ -77,6 +82,8 @@ struct Effort {
 #[derive(Debug, Default, Clone)]
 struct ValueStats {
     count: u64,
+    /// Texts such as "N/A", which a sampler that guesses leaves out of the other counts.
+    no_values: u64,
     booleans: u64,
     numbers: NumberStats,
     texts: TextStats,
@@ -92,6 +99,7 @@ struct NumberStats {
     /// Those that could be times.
     epochs: u64,
     zeros: u64,
+    minus_ones: u64,
     fraction: bool,
     beyond_double: bool,
     beyond_decimal: bool,
@@ -114,6 +122,7 @@ impl Sampler {
             .collect();
         Self {
             known,
+            in_structs: NewStructFields::beside(columns),
             ..Self::default()
         }
     }
@@ -133,6 +142,10 @@ impl Sampler {
         };
         self.used += 1;
         members.into_iter().all(|(key, mut cursor)| {
+            if self.known.contains(&key) {
+                let added = self.in_structs.add(&key, &mut cursor, 1, &mut self.effort);
+                return added.is_ok();
+            }
             let seen = self.fields.entry(&key, &mut 0);
             seen.is_none_or(|seen| seen.add(&mut cursor, 1, &mut self.effort).is_ok())
         })
@@ -150,7 +163,7 @@ impl Sampler {
         self.fields.columns(None)
     }
 
-    /// Checks a whole record, and returns the keys without a column, each with a cursor at its value.
+    /// Checks a whole record, and returns the keys that may hold something without a column, each with a cursor at its value.
     fn new_members<'r>(&self, record: &'r [u8]) -> Result<Vec<(String, JsonCursor<'r>)>, Fault> {
         let mut cursor = JsonCursor::new(record)?;
         cursor.skip_space();
@@ -159,7 +172,9 @@ impl Sampler {
         }
         let mut members = Vec::new();
         cursor.each_member(0, |key, _, cursor| {
-            if !self.known.contains(key) && members.len() <= MAX_FIELDS {
+            let may_be_new = !self.known.contains(key)
+                || (self.effort.guesses && self.in_structs.is_struct(key));
+            if may_be_new && members.len() <= MAX_FIELDS {
                 members.push((key.to_owned(), cursor.clone()));
             }
             cursor.skip_value(1)
@@ -215,12 +230,20 @@ impl ValueStats {
         if cursor.peek() == Some(b'n') {
             return cursor.skip_value(depth);
         }
+        if effort.guesses
+            && BLANKS
+                .iter()
+                .any(|blank| cursor.accept_all(blank.as_bytes()))
+        {
+            return Ok(());
+        }
+        if cursor.peek() == Some(b'"') {
+            self.add_text(cursor.value_text(depth)?, effort.guesses);
+            return Ok(());
+        }
+
         self.count += 1;
         match cursor.peek() {
-            Some(b'"') => {
-                self.texts.add(cursor.value_text(depth)?, effort.guesses);
-                Ok(())
-            }
             Some(b't' | b'f') => {
                 self.booleans += 1;
                 cursor.skip_value(depth)
@@ -241,6 +264,15 @@ impl ValueStats {
                 cursor.each_element(depth, |cursor| element.add(cursor, depth + 1, effort))
             }
             _ => cursor.skip_value(depth),
+        }
+    }
+
+    fn add_text(&mut self, json: &str, guesses: bool) {
+        if guesses && is_word_for_no_value(json) {
+            self.no_values += 1;
+        } else {
+            self.count += 1;
+            self.texts.add(json, guesses);
         }
     }
 
@@ -270,6 +302,7 @@ impl NumberStats {
         let number = cursor.number()?;
         self.count += 1;
         self.zeros += u64::from(number.text == "0");
+        self.minus_ones += u64::from(number.text == "-1");
         self.epochs += u64::from(guesses && parse_epoch(number.text).is_some());
         if number.integer {
             self.beyond_all |= number.text.parse::<i64>().is_err();

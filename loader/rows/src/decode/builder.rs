@@ -16,6 +16,7 @@ use arrow_buffer::{BooleanBufferBuilder, Buffer, NullBuffer, OffsetBuffer, Scala
 use arrow_schema::{ArrowError, Field, Fields};
 use broker_avro::logical::Unit;
 
+use super::no_value::is_no_value;
 use super::object::{LeftoverCheckpoint, ObjectBuilder, Scratch};
 use super::validity::Validity;
 use super::{Fault, FaultKind};
@@ -39,6 +40,8 @@ pub(crate) struct ColumnBuilder {
     pub(super) is_guessed: bool,
     /// The number of the counter of such values, from the first one on.
     misfit_counter: Option<usize>,
+    /// The same for the values that only say that there is none.
+    no_value_counter: Option<usize>,
 }
 
 /// The values by type. A null occupies a slot here too.
@@ -352,6 +355,7 @@ impl ColumnBuilder {
             path: path.into(),
             is_guessed: false,
             misfit_counter: None,
+            no_value_counter: None,
         }
     }
 
@@ -371,7 +375,7 @@ impl ColumnBuilder {
         }
     }
 
-    /// Replaces the unfinished row with null, counts its value as a misfit, and appends that to the rest.
+    /// Replaces the unfinished row with null, counts its value as a misfit or as empty, and appends that to the rest.
     #[cold]
     pub(super) fn keep_misfit(
         &mut self,
@@ -383,12 +387,22 @@ impl ColumnBuilder {
         self.push_null();
         scratch.rewind_to(mark);
         scratch.unknown_fields += 1;
-        let counters = &mut scratch.counters;
-        let number = || counters.number(Kind::MisfitValues, self.path.to_string());
-        let counter = *self.misfit_counter.get_or_insert_with(number);
-        counters.hits.push(counter);
-        counters.note_misfit(&self.path, json);
         scratch.rest.push(json);
+
+        let (kind, counter) = if self.takes_as_null(json, scratch) {
+            (Kind::EmptyFields, &mut self.no_value_counter)
+        } else {
+            scratch.counters.note_misfit(&self.path, json);
+            (Kind::MisfitValues, &mut self.misfit_counter)
+        };
+        let number = || scratch.counters.number(kind, self.path.to_string());
+        let counter = *counter.get_or_insert_with(number);
+        scratch.counters.hits.push(counter);
+    }
+
+    /// Returns true if a value that does not fit stands for null, and the rest column can keep its spelling.
+    pub(super) fn takes_as_null(&self, json: &str, scratch: &Scratch) -> bool {
+        scratch.coerces && scratch.rest.is_kept && is_no_value(json, &self.values)
     }
 
     /// Rows finished; a row is finished once it is marked valid or null.

@@ -4,7 +4,7 @@
 //! or array around it then puts the key or position in front. A record without leftovers
 //! writes nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use broker_avro::to_json::quote;
 
@@ -90,6 +90,10 @@ pub(super) struct LeftoverCounters {
     pub(super) misfit_kinds: MisfitKinds,
     /// The misfits of the current record, by path.
     pub(super) misfits: Vec<(String, ValueKind)>,
+    /// The times without an offset, by path.
+    without_offset: Vec<(String, u64)>,
+    /// The positions in that list of the current record's such times.
+    pub(super) offset_hits: Vec<usize>,
     /// Counters that the current record hit; they count once the record is known to be good.
     pub(super) hits: Vec<usize>,
 }
@@ -142,9 +146,28 @@ impl LeftoverCounters {
         self.misfits.push((path.to_owned(), ValueKind::of(json)));
     }
 
+    pub(super) fn note_time_without_offset(&mut self, path: &str) {
+        let paths = &mut self.without_offset;
+        let known = paths.iter().position(|(known, _)| known == path);
+        self.offset_hits.push(known.unwrap_or_else(|| {
+            paths.push((path.to_owned(), 0));
+            paths.len() - 1
+        }));
+    }
+
+    pub(super) fn times_without_offset(&self) -> BTreeMap<String, u64> {
+        let counted = self.without_offset.iter().filter(|(_, count)| *count > 0);
+        counted.cloned().collect()
+    }
+
     /// Counts the hits of the current record.
     #[inline]
     pub(super) fn count(&mut self, sample: impl Fn() -> String) {
+        while let Some(hit) = self.offset_hits.pop() {
+            if let Some((_, count)) = self.without_offset.get_mut(hit) {
+                *count += 1;
+            }
+        }
         while let Some((path, kind)) = self.misfits.pop() {
             *self
                 .misfit_kinds

@@ -25,6 +25,7 @@ pub mod json;
 mod leftovers;
 mod leniency;
 mod lines;
+pub(crate) mod no_value;
 mod object;
 mod plain_members;
 mod protobuf;
@@ -36,7 +37,7 @@ mod validity;
 mod value;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use arrow_array::ArrayRef;
@@ -566,6 +567,11 @@ impl Decoder {
 
     pub(crate) const fn misfit_kinds(&self) -> &crate::field_counts::MisfitKinds {
         &self.rows.scratch.counters.misfit_kinds
+    }
+
+    /// Returns the number of times that lacked an offset, by the paths of their columns of instants.
+    pub(crate) fn times_without_offset(&self) -> BTreeMap<String, u64> {
+        self.rows.scratch.counters.times_without_offset()
     }
 
     /// Appends a row of nulls, for a tombstone. Every column must be nullable.

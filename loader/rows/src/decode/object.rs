@@ -160,6 +160,7 @@ impl Scratch {
         self.rest.text.clear();
         self.counters.hits.clear();
         self.counters.misfits.clear();
+        self.counters.offset_hits.clear();
     }
 }
 
@@ -494,16 +495,17 @@ fn unknown_member(
     Ok(())
 }
 
-/// Returns true for JSON that has only brackets, keys and nulls, and so shows no type.
+/// Returns true for JSON that has only brackets, keys, nulls and empty texts, and so shows no type.
 fn is_empty(json: &str) -> bool {
     fn skip(cursor: &mut JsonCursor<'_>, depth: usize) -> Result<(), Fault> {
         match cursor.peek() {
             Some(b'{') => cursor.each_member(depth, |_, _, cursor| skip(cursor, depth + 1)),
             Some(b'[') => cursor.each_element(depth, |cursor| skip(cursor, depth + 1)),
             Some(b'n') => cursor.skip_value(depth),
+            _ if cursor.accept_all(b"\"\"") => Ok(()),
             _ => Err(cursor.fault(FaultKind::Expected("null"))),
         }
     }
-    json.starts_with(['{', '['])
+    (json.starts_with(['{', '[']) || json == "\"\"")
         && JsonCursor::new(json.as_bytes()).is_ok_and(|mut cursor| skip(&mut cursor, 0).is_ok())
 }

@@ -11,7 +11,7 @@ use super::infinity::Infinity;
 use super::leniency::NON_FINITE;
 use super::object::{LeftoverCheckpoint, Scratch};
 use super::time::{Instant, parse_date, parse_time};
-use super::time_spellings::{epoch_micros, has_offset};
+use super::time_spellings::{epoch_micros, has_offset, zone_of};
 use super::{Fault, FaultKind, JsonCursor};
 use crate::untaken::Kind;
 
@@ -27,7 +27,7 @@ pub(super) fn decode_value(
 ) -> Result<(), Fault> {
     let start = (cursor.at(), scratch.mark());
     match decode_strictly(column, nullable, cursor, scratch, depth) {
-        Err(fault) => coerce_or_keep(column, fault, start, cursor, scratch, depth),
+        Err(fault) => coerce_or_keep(column, nullable, fault, start, cursor, scratch, depth),
         decoded => decoded,
     }
 }
@@ -52,6 +52,7 @@ pub(super) fn decode_json_text(
 #[cold]
 fn coerce_or_keep(
     column: &mut ColumnBuilder,
+    nullable: bool,
     fault: Fault,
     (at, mark): (usize, LeftoverCheckpoint),
     cursor: &mut JsonCursor<'_>,
@@ -70,7 +71,7 @@ fn coerce_or_keep(
     if push_coerced(column, text, scratch) {
         return Ok(());
     }
-    if !column.is_guessed {
+    if !(column.is_guessed || (nullable && column.takes_as_null(text, scratch))) {
         scratch.path = path;
         return Err(fault);
     }
@@ -175,7 +176,9 @@ fn decode_strictly(
             let text = string(cursor, scratch, at, "a string")?;
             values.push(text.as_bytes())?;
         }
-        Values::TimestampMs(values) => values.push(timestamp(cursor, scratch, at, &MILLIS)?),
+        Values::TimestampMs(values) => {
+            values.push(timestamp(cursor, scratch, &column.path, &MILLIS)?)
+        }
         Values::TimestampUs(values) if scratch.reads_any_unit && cursor.peek() != Some(b'"') => {
             values.push(epoch_in_any_unit(cursor, scratch, at)?);
         }
@@ -192,8 +195,12 @@ fn decode_strictly(
         {
             values.push(epoch_millis(cursor, at)?);
         }
-        Values::TimestampUs(values) => values.push(timestamp(cursor, scratch, at, &MICROS)?),
-        Values::TimestampNs(values) => values.push(timestamp(cursor, scratch, at, &NANOS)?),
+        Values::TimestampUs(values) => {
+            values.push(timestamp(cursor, scratch, &column.path, &MICROS)?)
+        }
+        Values::TimestampNs(values) => {
+            values.push(timestamp(cursor, scratch, &column.path, &NANOS)?)
+        }
         Values::Date(values) => {
             const DATE: &str = "a date such as \"2026-11-30\"";
             let text = string(cursor, scratch, at, DATE)?;
@@ -470,9 +477,10 @@ const NANOS: Resolution = Resolution {
 fn timestamp(
     cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
-    at: usize,
+    path: &str,
     resolution: &Resolution,
 ) -> Result<i64, Fault> {
+    let at = cursor.at();
     if cursor.peek() != Some(b'"') {
         let ticks = cursor.integer(resolution.name)?;
         return Ok(finite(ticks, resolution.unit, scratch));
@@ -493,8 +501,12 @@ fn timestamp(
     if finer || nanos % resolution.nanos_per_tick != 0 {
         return Err(FaultKind::Inexact(resolution.finer).at(at));
     }
-    if scratch.coerces && has_offset(text) {
-        scratch.rest.push(cursor.since(at));
+    if scratch.coerces && !text.ends_with('Z') {
+        if has_offset(text) {
+            scratch.rest.push(cursor.since(at));
+        } else if zone_of(text).is_none() {
+            scratch.counters.note_time_without_offset(path);
+        }
     }
     let ticks = seconds.checked_mul(resolution.per_second);
     ticks

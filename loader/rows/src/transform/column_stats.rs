@@ -1,11 +1,14 @@
 //! Finds empty columns and missing event times in decoded rows.
 
+use std::collections::BTreeMap;
+
 use arrow_array::cast::AsArray;
 use arrow_array::{ArrayRef, RecordBatch};
 
 use super::groups::RowOrigin;
 use crate::columns::Column;
 use crate::field_counts::{FieldCounts, field_arrays, fields};
+use crate::field_names::FieldName;
 use crate::partitioner::{Assignment, Partitioner, RECORD_TIMESTAMP};
 use crate::untaken::{Kind, Untaken};
 
@@ -20,6 +23,36 @@ pub(super) struct ColumnStats {
     tombstones: u64,
     /// The number of values in each of the schema's [`fields`]; empty before the first row.
     values: Vec<u64>,
+    /// The groups of those fields whose names are spellings of one name.
+    spellings: Vec<Vec<Spelling>>,
+}
+
+/// One of several fields such as `user_id` and `userId`.
+#[derive(Debug)]
+struct Spelling {
+    path: String,
+    /// Its position among the schema's [`fields`].
+    position: usize,
+    /// The rows that have this field and none of the others.
+    sole_rows: u64,
+}
+
+fn spelling_groups(columns: &[Column]) -> Vec<Vec<Spelling>> {
+    let mut groups: BTreeMap<_, Vec<Spelling>> = BTreeMap::new();
+    for (position, (path, _)) in fields(columns).into_iter().enumerate() {
+        let Some(key) = FieldName::new(&path).spelling_key().map(str::to_owned) else {
+            continue;
+        };
+        let group = groups.entry(key).or_default();
+        if group.iter().all(|known| known.path != path) {
+            group.push(Spelling {
+                path,
+                position,
+                sole_rows: 0,
+            });
+        }
+    }
+    groups.into_values().filter(|all| all.len() > 1).collect()
 }
 
 /// The rows of one drain, in input order.
@@ -58,12 +91,30 @@ impl ColumnStats {
         if rows.num_rows() == 0 {
             return;
         }
+        if self.rows == 0 {
+            self.spellings = spelling_groups(columns);
+        }
         self.rows += rows.num_rows() as u64;
         self.tombstones += tombstones;
+
         let arrays = field_arrays(columns, rows.columns());
         self.values.resize(arrays.len(), 0);
-        for (sum, array) in self.values.iter_mut().zip(arrays) {
+        for (sum, array) in self.values.iter_mut().zip(&arrays) {
             *sum += (array.len() - array.null_count()) as u64;
+        }
+
+        for group in &mut self.spellings {
+            for row in 0..rows.num_rows() {
+                let is_filled = |at| {
+                    arrays
+                        .get(at)
+                        .is_some_and(|one: &&ArrayRef| one.is_valid(row))
+                };
+                let mut filled = group.iter_mut().filter(|one| is_filled(one.position));
+                if let (Some(only), None) = (filled.next(), filled.next()) {
+                    only.sole_rows += 1;
+                }
+            }
         }
     }
 
@@ -76,6 +127,10 @@ impl ColumnStats {
             // A field of a struct may also have a column of its own, which aliases fill further.
             let most = counts.values.entry(path).or_default();
             *most = (*most).max(*values);
+        }
+        for spelling in self.spellings.iter().flatten() {
+            let path = spelling.path.clone();
+            counts.sole_spellings.insert(path, spelling.sole_rows);
         }
         counts
     }

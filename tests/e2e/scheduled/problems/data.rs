@@ -1,4 +1,4 @@
-//! The six problems of the data. The inputs are far beyond any limit, because the limits have their own tests.
+//! The problems of the data. The inputs are far beyond any limit, because the limits have their own tests.
 
 use serde_json::{Value, json};
 
@@ -15,13 +15,18 @@ fn usual(n: usize) -> Value {
     json!({"n": n, "user_id": format!("u{n}"), "ts": now_ms()})
 }
 
-/// Loads usual records with the job that `init` writes for them, and then these.
-#[track_caller]
-fn raises(problem: &str, changed: &[impl ToString]) {
+/// Loads usual records with the job that `init` writes for them, and adds these to the topic.
+fn changed_to(changed: &[impl ToString]) -> (OurBroker, Job) {
     let broker = OurBroker::holding(&records(30, usual));
     let job = Job::from_init(&broker.address, "t", &[]);
     job.load().expect(0);
     changed.chunks(SAMPLED).for_each(|part| broker.add(part));
+    (broker, job)
+}
+
+#[track_caller]
+fn raises(problem: &str, changed: &[impl ToString]) {
+    let (_broker, job) = changed_to(changed);
     job.watch().shows(76, &[problem]);
 
     job.watch().follow("--acknowledge").expect(0);
@@ -60,7 +65,19 @@ fn a_field_that_has_gone_leaves_its_column_empty() {
 }
 
 #[test]
-fn a_field_that_no_sample_has_misses_its_column() {
+fn a_time_without_its_offset_is_in_doubt() {
+    let iso = |zone: &str| {
+        let time = jiff::Timestamp::now().strftime("%FT%T");
+        records(
+            30,
+            |n| json!({"n": n, "user_id": "u", "ts": format!("{time}{zone}")}),
+        )
+    };
+    raises("offset-lost", &[iso("Z"), iso("")].concat());
+}
+
+#[test]
+fn a_field_that_no_sample_has_misses_its_column_until_a_rewind() {
     let record = |n| {
         let mut record = usual(n);
         if (SAMPLED..SAMPLED + 2_000).contains(&n) {
@@ -68,5 +85,14 @@ fn a_field_that_no_sample_has_misses_its_column() {
         }
         record
     };
-    raises("column-missing", &records(2 * SAMPLED + 2_000, record));
+    let (_broker, job) = changed_to(&records(2 * SAMPLED + 2_000, record));
+
+    // A load that takes over a stored plan does not begin again for a new field.
+    let watch = job.watch();
+    watch.run(job.command("load").arg("--plan-only")).expect(0);
+    watch.shows(76, &["column-missing"]);
+
+    job.run("rewind", &["--to", "1"]).expect(0);
+    watch.load_shows(0, &[]);
+    assert_eq!(job.select("count(batch) over ()")[0], json!([2_000]));
 }

@@ -180,7 +180,7 @@ impl Watch<'_> {
         }
     }
 
-    fn run(self, command: &Command) -> Loaded {
+    pub(super) fn run(self, command: &Command) -> Loaded {
         self.prepared(command).output().unwrap().into()
     }
 

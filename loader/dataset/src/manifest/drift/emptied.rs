@@ -1,17 +1,14 @@
-//! Notices a column that was always filled and is now empty, or whose nulls came with a new field.
+//! Notices a column that was always filled and is now empty.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 
-use loader_rows::columns::{Column, ColumnType};
 use loader_rows::field_counts::{fields, is_within};
-use loader_rows::untaken::{Kind, OTHERS};
 use serde::{Deserialize, Serialize};
 
-use super::{Drift, DriftKind, DriftSum, JudgedRun};
+use super::share::{FieldShare, Presence};
+use super::{DAY_MS, Drift, DriftKind, DriftSum, JudgedRun};
 use crate::manifest::Manifest;
 
-const DAY_MS: i64 = 86_400_000;
 /// A field that has had nulls, or came late, must be filled for this long, which includes nights and a weekend.
 const PROBATION_MS: i64 = 8 * DAY_MS;
 /// The time that a deploy may take from its first null to an empty run.
@@ -30,47 +27,37 @@ pub(super) struct FilledField {
     empty_rows: u64,
 }
 
-/// A field that a run has and the one before it lacks.
-struct NewField<'a> {
-    path: String,
-    /// `None` in the rest column.
-    column_type: Option<&'a ColumnType>,
-    values: u64,
+impl FilledField {
+    /// Returns the history of a field that has had its first nulls.
+    pub(super) const fn as_share(&self) -> FieldShare {
+        let usual = Presence {
+            rows: self.rows,
+            values: self.rows,
+        };
+        FieldShare::new(usual, self.since_ms)
+    }
 }
 
 /// One field in one run.
 struct Observation<'a> {
     judged: JudgedRun<'a>,
-    new_fields: &'a [NewField<'a>],
     path: &'a str,
-    column_type: &'a ColumnType,
     nulls: u64,
 }
 
 impl Drift {
     pub(super) fn add_nulls(&mut self, judged: JudgedRun<'_>, base: Option<&Manifest>) {
-        let JudgedRun {
-            run,
-            fields: counts,
-            ..
-        } = judged;
-        if counts.rows == 0 {
-            return;
-        }
-        let new_fields = base
-            .map(|base| new_fields(judged, base))
-            .unwrap_or_default();
-        let since_ms = base.map_or(0, |_| run.planned_at_ms);
-        let emptied = self
-            .sums
-            .extract_if(.., |sum| sum.kind == DriftKind::Emptied);
+        let since_ms = base.map_or(0, |_| judged.run.planned_at_ms);
+        let is_of_nulls =
+            |sum: &mut DriftSum| sum.kind == DriftKind::Emptied && sum.successor.is_none();
+        let emptied = self.sums.extract_if(.., is_of_nulls);
         let mut sums: BTreeMap<_, _> = emptied.map(|sum| (sum.field.clone(), sum)).collect();
         self.filled
-            .retain(|path, _| counts.values.contains_key(path));
+            .retain(|path, _| judged.fields.values.contains_key(path));
 
         let mut empty_struct: Option<String> = None;
         let mut paths = BTreeSet::new();
-        for (path, column_type) in fields(&run.schema.columns)
+        for (path, _) in fields(&judged.run.schema.columns)
             .into_iter()
             .filter(|(path, _)| paths.insert(path.clone()))
         {
@@ -80,24 +67,16 @@ impl Drift {
                 .is_some_and(|outer| is_within(&path, outer))
             {
                 self.filled.remove(&path);
+                sums.remove(&path);
                 continue;
             }
-            let Some(values) = counts.values.get(&path) else {
+            let Some(values) = judged.values_of(&path) else {
                 continue;
             };
-            let misfits = run
-                .untaken
-                .names(Kind::MisfitValues)
-                .filter(|(misfit, _)| is_within(&path, misfit));
-            let nulls = counts
-                .rows
-                .saturating_sub(values + misfits.map(|(_, tally)| tally.count).sum::<u64>());
             let seen = Observation {
                 judged,
-                new_fields: &new_fields,
                 path: &path,
-                column_type,
-                nulls,
+                nulls: judged.fields.rows.saturating_sub(values),
             };
 
             let sum = self.observe(&seen, sums.remove(&path), since_ms);
@@ -125,6 +104,7 @@ impl Drift {
         } = seen.judged;
         let limits = &rules.limits;
         let is_full = !limits.exceeds_share(seen.nulls, counts.rows);
+        let is_empty = seen.nulls == counts.rows;
         let Some(filled) = self.filled.get_mut(seen.path) else {
             if is_full {
                 let new = FilledField {
@@ -135,18 +115,25 @@ impl Drift {
                 };
                 self.filled.insert(seen.path.to_owned(), new);
             }
-            return sum.filter(DriftSum::is_raised);
+            return sum.filter(|sum| sum.is_raised() && is_empty);
         };
-
-        let mut sum =
-            sum.unwrap_or_else(|| DriftSum::new(DriftKind::Emptied, seen.path, run.number));
-        let had_many_nulls = sum.count > limits.alert_records;
-        let exceeds_limits = sum.add(seen.nulls, counts.rows, limits);
-        filled.empty_rows = if seen.nulls == counts.rows {
+        filled.empty_rows = if is_empty {
             filled.empty_rows + counts.rows
         } else {
             0
         };
+
+        // A sum that this run has raised already counts its nulls.
+        if sum
+            .as_ref()
+            .is_some_and(|sum| sum.last_run == Some(run.number))
+        {
+            return sum;
+        }
+        let mut sum =
+            sum.unwrap_or_else(|| DriftSum::new(DriftKind::Emptied, seen.path, run.number));
+        let had_many_nulls = sum.count > limits.alert_records;
+        let exceeds_limits = sum.add(seen.nulls, counts.rows, limits);
         if !had_many_nulls && !sum.is_kept(limits) {
             filled.rows += sum.records;
             filled.until_ms = run.planned_at_ms;
@@ -154,19 +141,14 @@ impl Drift {
         }
 
         let is_proven = filled.since_ms == 0 || filled.until_ms - filled.since_ms >= PROBATION_MS;
-        if sum.edit.is_none() && !is_full {
-            sum.edit = seen
-                .successor(is_proven)
-                .map(|successor| seen.with_alias(successor));
-        }
-        let is_gone = sum.edit.is_some() || (is_proven && filled.empty_rows > limits.alert_records);
+        let is_gone = is_proven && filled.empty_rows > limits.alert_records;
         if exceeds_limits && is_gone && filled.rows > limits.alert_records {
             sum.last_run = Some(run.number);
         }
 
-        // If the values return and nothing has taken their place, the field is optional and there is nothing to repair.
+        // If the values return, the field is optional and there is nothing to repair.
         let is_optional = match sum.is_raised() {
-            true => seen.nulls < counts.rows && sum.edit.is_none(),
+            true => !is_empty,
             false => {
                 had_many_nulls && (is_full || run.planned_at_ms - filled.until_ms > ROLLOUT_MS)
             }
@@ -177,90 +159,4 @@ impl Drift {
         }
         Some(sum)
     }
-}
-
-fn new_fields<'a>(judged: JudgedRun<'a>, base: &Manifest) -> Vec<NewField<'a>> {
-    let mut known: BTreeSet<_> = fields(&base.schema.columns)
-        .into_iter()
-        .map(|(path, _)| path)
-        .collect();
-    known.extend(
-        base.untaken
-            .names(Kind::RestFields)
-            .map(|(path, _)| path.clone()),
-    );
-
-    let in_columns = fields(&judged.run.schema.columns)
-        .into_iter()
-        .map(|(path, column_type)| NewField {
-            values: judged.fields.values.get(&path).copied().unwrap_or(0),
-            path,
-            column_type: Some(column_type),
-        });
-    let in_rest = judged
-        .run
-        .untaken
-        .names(Kind::RestFields)
-        .map(|(path, tally)| NewField {
-            path: path.clone(),
-            column_type: None,
-            values: tally.count,
-        });
-    in_columns
-        .chain(in_rest)
-        .filter(|field| !known.contains(&field.path) && field.path != OTHERS)
-        .collect()
-}
-
-impl Observation<'_> {
-    /// Returns the new field that has as many values as this one has nulls. Of several, it has the most similar name.
-    fn successor(&self, is_proven: bool) -> Option<&str> {
-        let limits = &self.judged.rules.limits;
-        let fits = |new: &&NewField<'_>| {
-            // A field in the rest column may only have been absent from the last run, so it is weaker evidence.
-            let is_alike = new.column_type.map_or(is_proven, |new| {
-                discriminant(new) == discriminant(self.column_type)
-            });
-            is_alike && !limits.exceeds_share(new.values.abs_diff(self.nulls), self.nulls)
-        };
-        let own = letter_pairs(self.path);
-        let similarity = |new: &&NewField<'_>| {
-            let other = letter_pairs(&new.path);
-            1_000 * own.intersection(&other).count() / own.union(&other).count().max(1)
-        };
-        Some(
-            &self
-                .new_fields
-                .iter()
-                .filter(fits)
-                .max_by_key(similarity)?
-                .path,
-        )
-    }
-
-    /// Returns a column that reads both this field and another.
-    fn with_alias(&self, alias: &str) -> Column {
-        let own = self
-            .judged
-            .run
-            .schema
-            .columns
-            .iter()
-            .find(|column| column.json_key() == self.path);
-        let mut column = own.cloned().unwrap_or_else(|| {
-            let mut promoted = Column::new(self.path.replace('.', "_"), self.column_type.clone());
-            promoted.field = Some(self.path.to_owned());
-            promoted
-        });
-        column.aliases.push(alias.to_owned());
-        column
-    }
-}
-
-fn letter_pairs(path: &str) -> BTreeSet<[u8; 2]> {
-    format!(".{}.", path.to_lowercase().replace('_', ""))
-        .as_bytes()
-        .array_windows()
-        .copied()
-        .collect()
 }

@@ -176,7 +176,7 @@ impl SpanReshaping {
             .retain(|sum| sum.is_raised() && !is_changed(sum.kind, &sum.field));
         drift.renumber(RunNumber(1), run.number);
 
-        let mut recounted = Drift::after(previous);
+        let mut recounted = drift.recounting(Drift::after(previous).sums);
         recounted
             .sums
             .retain(|sum| is_changed(sum.kind, &sum.field));

@@ -194,6 +194,7 @@ impl Load {
         let mut input =
             InferenceInput::new(SampleSource::Logs(client), job, &source, schemas, pinned);
         input.field_searches = Some(driver.session.field_searches());
+        input.missed = &driver.missed;
         set_columns(&mut plan, input, &driver.place, &self.location, pins).await?;
         Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
 

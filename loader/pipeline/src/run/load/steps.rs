@@ -22,7 +22,14 @@ use crate::run::event_time_check::check_first_run;
 use crate::run::limits::{check_rejected, check_untaken};
 use crate::run::planner::fingerprint;
 use crate::run::task::TaskContext;
-use crate::source::infer::warnings_of_run;
+use crate::source::infer::{MissedRange, warnings_of_run};
+
+/// The way in which the steps end without an error.
+pub(super) enum Ending {
+    Done(Outcome),
+    /// Nothing was published, because these records have fields that should get columns first.
+    MissedFields(Vec<MissedRange>),
+}
 
 impl Load {
     /// Performs the steps. Then it deletes the staging directory, unless the next load can use its work.
@@ -30,13 +37,12 @@ impl Load {
         &self,
         driver: Driver,
         staging: Staging,
-    ) -> Result<Outcome, Error> {
-        // The time budget includes the planning.
-        let budget = self.job.limits.time_budget;
+        deadline: Option<Instant>,
+    ) -> Result<Ending, Error> {
         let engine = Engine {
             threads: self.job.engine.thread_count(),
             attempts: self.job.engine.attempts,
-            deadline: budget.map(|budget| Instant::now() + budget.as_duration()),
+            deadline,
         };
 
         // Taking a dead run over changes the directory, so the renewal of its lease begins afterwards.
@@ -60,7 +66,7 @@ impl Load {
             Err(Error::Store(loader_store::Error::PermissionDenied { .. })) if is_resumed => false,
             Err(error) if error.leaves_work() => true,
             Err(error) => error.spares_other_tasks() && staging.has_finished_task().await,
-            Ok(outcome) => matches!(outcome, Outcome::OutOfTime),
+            Ok(ending) => matches!(ending, Ending::Done(Outcome::OutOfTime)),
         };
         if has_useful_work {
             staging.leave_for_next().await;
@@ -77,7 +83,9 @@ impl Load {
         dead_run: Option<ResumedRun>,
         engine: &Engine,
         lease_lost: &CancellationToken,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Ending, Error> {
+        let started = Instant::now();
+        let is_resumed = dead_run.is_some();
         let planned = tokio::select! {
             planned = Box::pin(self.clean_up_and_plan(driver, staging, dead_run)) => planned?,
             () = self.stop.cancelled() => return Err(Error::Stopped),
@@ -88,7 +96,7 @@ impl Load {
             if plan.left_out.is_empty() && plan.current.iter().all(|current| !current.is_behind) {
                 markers::write_last_checked(&driver.place, self.now_ms).await;
             }
-            return Ok(Outcome::Nothing(planned.plan.left_out));
+            return Ok(Ending::Done(Outcome::Nothing(planned.plan.left_out)));
         }
 
         self.run_tasks(driver, staging, &planned, engine, lease_lost)
@@ -102,15 +110,28 @@ impl Load {
         if completed.reports.is_empty() && !plan.tasks.is_empty() {
             // Either no task finished in time, or another driver has taken the directory over.
             if staging.exists().await? {
-                return Ok(Outcome::OutOfTime);
+                return Ok(Ending::Done(Outcome::OutOfTime));
             }
             return Err(staging.gone().into());
+        }
+
+        // The tasks run again only once, and only if there is time. Those of a resumed run may be another scheduler's.
+        let has_time = engine
+            .deadline
+            .is_none_or(|deadline| Instant::now() + 2 * started.elapsed() < deadline);
+        if driver.missed.is_empty()
+            && has_time
+            && !is_resumed
+            && !self.stop.is_cancelled()
+            && let Some(missed) = Box::pin(self.missed_ranges(driver, &planned, &completed)).await
+        {
+            return Ok(Ending::MissedFields(missed));
         }
 
         let manifest =
             Box::pin(self.check_and_publish(driver, staging, planned, &completed)).await?;
         export_offsets(&driver.client, &self.job, &self.topics, &manifest).await;
-        Ok(Outcome::Published(Box::new(manifest)))
+        Ok(Ending::Done(Outcome::Published(Box::new(manifest))))
     }
 
     async fn clean_up_and_plan(

@@ -42,9 +42,17 @@ impl InferenceInput<'_> {
                  {{ name = \"{name}_2\", field = \"{field}\", type = \"{needed}\" }}"
             )
         });
+        let warnings = warnings.collect();
+
+        // The structs in an envelope are a database's own types, or the connector's notes.
+        let schema = if self.job.leniency().coerces && !self.job.records.has_envelope() {
+            columns.growing_with_paths(base, Vec::from_iter(self.job.path_keys()))
+        } else {
+            columns.growing(base, self.job.path_keys())
+        };
         RowFormat {
-            warnings: warnings.collect(),
-            ..RowFormat::guessed(format, columns.growing(base, self.job.path_keys()))
+            warnings,
+            ..RowFormat::guessed(format, schema)
         }
     }
 

@@ -26,6 +26,14 @@ const READ_AHEAD_BYTES: usize = 8 << 20;
 /// An offset range of a partition to sample.
 pub(super) type SampleRange<'a> = (&'a TopicName, i32, Range<i64>);
 
+/// Offsets that begin with a record whose new field no sample had.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MissedRange {
+    pub(crate) topic: TopicName,
+    pub(crate) partition: i32,
+    pub(crate) offsets: Range<i64>,
+}
+
 /// Receives each sampled record with its topic, including tombstones.
 pub(super) type SampleVisitor<'a> = dyn FnMut(&TopicName, &Record<'_>) + Send + 'a;
 

@@ -9,6 +9,7 @@ use crate::decode::json::string_of;
 use crate::decode::time::parse_date;
 use crate::decode::time_spellings::{in_iso8601, zone_of};
 use crate::decode::{JsonCursor, NON_FINITE, number_in};
+use crate::field_names::FieldName;
 
 /// One in so many values may have another type than its column. That is half of what raises an alert.
 const VALUES_PER_STRAY: u64 = 200;
@@ -54,6 +55,14 @@ impl TextStats {
     }
 }
 
+/// The state of the guesses for one schema.
+struct Guessing {
+    /// True if the fields join existing columns. Their first few values then decide their types for good.
+    is_late: bool,
+    /// The nested fields that become columns of their own, named by their paths.
+    promoted: Vec<Column>,
+}
+
 impl Sampler {
     /// Returns the guessed columns and their paths, if the sampler guesses.
     pub(in crate::columns) fn guesses(&self) -> Option<TableSchema> {
@@ -61,14 +70,25 @@ impl Sampler {
             return None;
         }
         let mut columns = Vec::new();
-        let mut promoted = Vec::new();
+        let mut guessing = Guessing {
+            is_late: !self.known.is_empty(),
+            promoted: Vec::new(),
+        };
         for (key, seen) in &self.fields.seen {
             let path = Some(key.as_str()).filter(|key| is_path_segment(key));
             columns.extend(
-                seen.guess(key, path, &mut promoted)
+                seen.guess(key, path, &mut guessing)
                     .map(|found| Column::new(key, found)),
             );
         }
+        for (path, seen) in self.in_structs.found() {
+            let key = path.rsplit('.').next().unwrap_or(path);
+            if let Some(found) = seen.guess(key, Some(path), &mut guessing) {
+                guessing.promoted.push(Column::new(path, found));
+            }
+        }
+
+        let mut promoted = guessing.promoted;
         promoted.retain(|column| {
             !self.known.contains(&column.name) && !self.fields.index.contains_key(&column.name)
         });
@@ -117,23 +137,37 @@ impl ValueStats {
         count > 0 && (self.count - count) * VALUES_PER_STRAY <= self.count
     }
 
-    /// Returns the type of the field `key`. If a `path` leads to it, fields inside it may be `promoted` to columns.
-    fn guess(
-        &self,
-        key: &str,
-        path: Option<&str>,
-        promoted: &mut Vec<Column>,
-    ) -> Option<ColumnType> {
+    /// Returns the type of the field `key`. If a `path` leads to it, fields inside it may be promoted to columns.
+    fn guess(&self, key: &str, path: Option<&str>, guessing: &mut Guessing) -> Option<ColumnType> {
         if self.count == 0 {
-            None
+            (self.no_values > 0).then_some(ColumnType::String)
         } else if self.are_most(self.objects) {
-            self.guess_object(key, path, promoted)
+            self.guess_object(key, path, guessing)
         } else if self.are_most(self.arrays) {
-            let element = self.element.as_ref()?.guess(key, None, promoted)?;
+            let element = self.element.as_ref()?.guess(key, None, guessing)?;
             Some(ColumnType::List(Box::new(Column::new(ELEMENT, element))))
         } else {
-            Some(self.guess_scalar(key))
+            Some(match self.guess_scalar(key) {
+                ColumnType::Int64 if guessing.is_late => self.guess_from_whole_numbers(key),
+                found => found,
+            })
         }
+    }
+
+    /// Returns the type of a late field whose values so far are integers. A frequent load may have seen only one of them,
+    /// so the name counts for more than they do.
+    fn guess_from_whole_numbers(&self, key: &str) -> ColumnType {
+        let name = FieldName::new(key);
+        let numbers = &self.numbers;
+        if numbers.zeros + numbers.minus_ones == numbers.count && name.suggests_an_instant() {
+            return ColumnType::TimestampUs;
+        }
+
+        let may_have_fractions = name.suggests_fractions() || numbers.zeros == numbers.count;
+        if may_have_fractions && !name.suggests_whole_numbers() && !numbers.beyond_double {
+            return ColumnType::Float64;
+        }
+        ColumnType::Int64
     }
 
     fn guess_scalar(&self, key: &str) -> ColumnType {
@@ -142,7 +176,7 @@ impl ValueStats {
         let name = TimeName::of(key);
         // Ids and amounts may have the size of a time, so a number needs the name of one too.
         let epochs = if name.is_of_time() && numbers.epochs > 0 {
-            numbers.epochs + self.numbers.zeros
+            numbers.epochs + self.numbers.zeros + self.numbers.minus_ones
         } else {
             0
         };
@@ -170,7 +204,7 @@ impl ValueStats {
         &self,
         key: &str,
         path: Option<&str>,
-        promoted: &mut Vec<Column>,
+        guessing: &mut Guessing,
     ) -> Option<ColumnType> {
         let can_promote = |key| path.is_some() && is_path_segment(key);
         let fits_a_struct = self.fields.fit_a_struct()
@@ -185,16 +219,16 @@ impl ValueStats {
             }
             return Some(ColumnType::Map(Box::new(Column::new(
                 VALUE,
-                values.guess(VALUE, None, promoted)?,
+                values.guess(VALUE, None, guessing)?,
             ))));
         }
 
         let mut fields = Vec::new();
         for (key, seen) in &self.fields.seen {
             let path = path.map(|outer| format!("{outer}.{key}"));
-            match (seen.guess(key, path.as_deref(), promoted), path) {
+            match (seen.guess(key, path.as_deref(), guessing), path) {
                 (Some(found), Some(path)) if !is_word(key) => {
-                    promoted.push(Column::new(path, found));
+                    guessing.promoted.push(Column::new(path, found));
                 }
                 (found, _) => fields.extend(found.map(|found| Column::new(key, found))),
             }
@@ -238,6 +272,7 @@ impl ValueStats {
     /// Adds the values of another entry of a map. Their texts stay text, because the next key may hold anything.
     fn unite(&mut self, other: &Self) {
         self.count += other.count;
+        self.no_values += other.no_values;
         self.booleans += other.booleans;
         self.numbers = self.numbers.united(&other.numbers);
         self.texts.count += other.texts.count;
@@ -266,6 +301,7 @@ impl NumberStats {
             count: self.count + other.count,
             epochs: self.epochs + other.epochs,
             zeros: self.zeros + other.zeros,
+            minus_ones: self.minus_ones + other.minus_ones,
             fraction: self.fraction || other.fraction,
             beyond_double: self.beyond_double || other.beyond_double,
             beyond_decimal: self.beyond_decimal || other.beyond_decimal,
@@ -279,19 +315,73 @@ mod tests {
     use super::*;
 
     fn guessed(records: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-        let mut sampler = Sampler::default().guessing(true);
+        described(&grown(&TableSchema::default(), records).columns)
+    }
+
+    fn grown(old: &TableSchema, records: impl IntoIterator<Item = impl AsRef<str>>) -> TableSchema {
+        let mut sampler = Sampler::beside(&old.columns).guessing(true);
         for record in records {
             assert!(sampler.add(record.as_ref().as_bytes()));
         }
-        let schema = TableSchema::default().grown(&sampler, []);
+        let schema = old.grown(&sampler, []);
         schema.validate([]).unwrap();
-        Vec::from_iter(
-            schema
-                .columns
-                .iter()
-                .map(|column| format!("{} {}", column.name, column.column_type)),
-        )
-        .join("; ")
+        schema
+    }
+
+    fn described(columns: &[Column]) -> String {
+        let describe = |column: &Column| format!("{} {}", column.name, column.column_type);
+        Vec::from_iter(columns.iter().map(describe)).join("; ")
+    }
+
+    #[test]
+    fn spellings_of_no_value_leave_the_type_to_the_other_values() {
+        for nothing in [r#""""#, "[]", "{}", r#""N/A""#, r#""-""#, r#""null""#] {
+            let blank = format!(r#"{{"n":{nothing},"day":{nothing},"o":{nothing},"at":-1}}"#);
+            let filled = r#"{"n":1,"day":"2026-11-30","o":{"a":"x"},"at":1796043600}"#;
+            assert_eq!(
+                guessed([&blank, filled]),
+                "n int64; day date; o struct<a: string>; at timestamp_us"
+            );
+        }
+        assert_eq!(guessed([r#"{"a":"","codec":"none"}"#]), "codec string");
+    }
+
+    #[test]
+    fn the_first_value_of_a_late_field_gives_the_type_that_all_of_them_give() {
+        let first = grown(&TableSchema::default(), [r#"{"id":1}"#]);
+        for (key, values, column_type) in [
+            ("surge", ["0", "0.15"], "float64"),
+            ("unitPrice", ["10", "9.99"], "float64"),
+            ("unitPrice", ["10", "12"], "float64"),
+            ("retry_count", ["0", "2"], "int64"),
+            ("price_id", ["7", "8"], "int64"),
+            ("age", [r#""""#, "41"], "int64"),
+            ("paid_at", ["-1", "1796043600"], "timestamp_us"),
+        ] {
+            let records = values.map(|value| format!(r#"{{"{key}":{value}}}"#));
+            let at_once = grown(&first, &records);
+            let one_by_one = grown(&grown(&first, &records[..1]), &records[1..]);
+            assert_eq!(one_by_one, at_once);
+            assert_eq!(
+                described(&at_once.columns[1..]),
+                format!("{key} {column_type}")
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_field_inside_a_struct_gets_a_column_once() {
+        let first = grown(&TableSchema::default(), [r#"{"u":{"a":1,"geo":{"x":1}}}"#]);
+        let record = r#"{"u":{"b":"x","geo":{"y":2},"n":{"c":true},"17":1,"a.b":1,"e":""}}"#;
+        let second = grown(&first, [record]);
+        assert_eq!(
+            described(&second.columns[1..]),
+            "u_b string; u_geo_y int64; u_n struct<c: boolean>"
+        );
+        assert_eq!(grown(&second, [record, r#"{"u":7}"#]), second);
+
+        let third = grown(&second, [r#"{"u":{"n":{"d":1}}}"#]);
+        assert_eq!(described(&third.columns[4..]), "u_n_d int64");
     }
 
     #[test]
@@ -334,7 +424,7 @@ mod tests {
     #[test]
     fn ids_as_keys_make_a_map_and_a_stray_text_leaves_a_number() {
         let records = (0..1_000).map(|n| {
-            let amount = if n == 7 { "\"n/a\"" } else { "1" };
+            let amount = if n == 7 { "\"free\"" } else { "1" };
             format!(
                 r#"{{"stock":{{"sku{}":{{"n":1}}}},"amount":{amount}}}"#,
                 n % 900
@@ -345,7 +435,7 @@ mod tests {
             "stock map<struct<n: int64>>; amount int64"
         );
         assert_eq!(
-            guessed([r#"{"a":1,"b":1}"#, r#"{"a":"n/a","b":"NaN"}"#]),
+            guessed([r#"{"a":1,"b":1}"#, r#"{"a":"free","b":"NaN"}"#]),
             "a string; b float64"
         );
     }
