@@ -33,20 +33,15 @@ pub(super) fn lines(
         ));
     }
 
-    if let Some(first) = sums
+    let (times, columns): (Vec<_>, Vec<_>) = sums
         .iter()
-        .filter(|sum| is_of_column(sum) && sum.kind != DriftKind::OffsetLost)
-        .map(|sum| sum.first_run.0)
-        .min()
-    {
-        let keeps_types = !sums
-            .iter()
-            .any(|sum| matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers));
-        lines.extend(repair(
-            job,
-            location,
-            keeps_types.then_some(first.saturating_sub(1)),
-        ));
+        .filter(is_of_column)
+        .partition(|sum| sum.kind == DriftKind::OffsetLost);
+    if !columns.is_empty() {
+        lines.extend(repair(job, location, &columns));
+    }
+    if !times.is_empty() {
+        lines.push(repair_of_times(job, location, &times));
     }
     if !has_alert && !lines.is_empty() {
         lines
@@ -55,8 +50,26 @@ pub(super) fn lines(
     lines
 }
 
-/// Returns the steps around the edit. `rewind_to` is the last good run, if the edit leaves the types alone.
-fn repair(job: &JobConfig, location: &str, rewind_to: Option<u64>) -> Vec<String> {
+/// Returns the number of the run before all these sums.
+fn last_good_run(sums: &[&DriftSum]) -> u64 {
+    let first = sums.iter().map(|sum| sum.first_run.0).min();
+    first.unwrap_or(0).saturating_sub(1)
+}
+
+/// Only the topic has the spelling of a stored time, and only a new dataset can have another zone.
+fn repair_of_times(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> String {
+    format!(
+        "if the producer means another zone, these times are wrong. While the topic has their records, run \
+         `logferry rewind JOB --to {}{}`, give the job that `grouping.zone` and a new `output.dataset`, run \
+         `logferry convert JOB --reshape --from {}`, load again, and acknowledge the alert. The directories then follow that zone",
+        last_good_run(sums),
+        job.topic_flag(location),
+        shell_quoted(&job.output.dataset)
+    )
+}
+
+/// Returns the steps around the edits that these sums propose.
+fn repair(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> Vec<String> {
     let topic = job.topic_in(location);
     let selection = job.topic_flag(location);
     let mut steps = Vec::new();
@@ -69,14 +82,28 @@ fn repair(job: &JobConfig, location: &str, rewind_to: Option<u64>) -> Vec<String
             "first paste this dataset's columns from `logferry schema JOB` into the job, as {table}"
         ));
     }
-    if let Some(run) = rewind_to {
-        if job.privacy.is_some() {
-            steps.push("a renamed field is stored without its rule: name it in `[privacy]` too, which only the rewind applies to these rows".to_owned());
-        }
-        steps.push(format!("while the topic has these records, edit the job, and run `logferry rewind JOB --to {run}{selection}` and `logferry load JOB`"));
+    if job.privacy.is_some() && sums.iter().any(|sum| sum.kind == DriftKind::Emptied) {
+        steps.push("a renamed field is stored without its rule: name it in `[privacy]` too, which only a rewind applies to these rows".to_owned());
     }
-    steps.push(format!("to repair all rows without the topic, edit the job, give it a new `output.dataset`, and run \
-         `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`", shell_quoted(&job.output.dataset)));
+
+    // The field of a struct gets a new column, which a rewind would fill only in the later runs.
+    let is_nested_rename = |sum: &&DriftSum| sum.successor.is_some() && sum.field.contains('.');
+    let changes_type =
+        |sum: &&DriftSum| matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers);
+    let purpose = if sums.iter().any(changes_type) {
+        "the loads of this dataset refuse another type, so"
+    } else if sums.iter().any(is_nested_rename) {
+        "readers must then use the new column instead of the struct's field; to fill it in all rows,"
+    } else {
+        let run = last_good_run(sums);
+        steps.push(format!("while the topic has these records, edit the job, and run `logferry rewind JOB --to {run}{selection}` and `logferry load JOB`"));
+        "to repair all rows without the topic,"
+    };
+    steps.push(format!(
+        "{purpose} edit the job, give it a new `output.dataset`, and run \
+         `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`",
+        shell_quoted(&job.output.dataset)
+    ));
     steps
 }
 
@@ -95,7 +122,13 @@ fn describe(sum: &DriftSum) -> String {
                 "in `{field}` without the offset that earlier ones had, and read in `grouping.zone`"
             ),
         ),
-        DriftKind::Misfits | DriftKind::MisfitNumbers => (
+        DriftKind::MisfitNumbers => (
+            "number",
+            format!(
+                "of `{field}` that only the rest column holds exactly, because of the column's type"
+            ),
+        ),
+        DriftKind::Misfits => (
             "value",
             format!("of `{field}` only in the rest column, because of their type"),
         ),
@@ -111,14 +144,14 @@ fn describe(sum: &DriftSum) -> String {
         ),
         (Some(column), _) => format!("; write {} in `schema.columns`", on_one_line(column)),
         (None, DriftKind::Emptied) if let Some(new) = &sum.successor => {
-            format!("; if the new field `{new}` means the same, add it to the column's `aliases`")
+            format!("; if the new field `{new}` means the same, add it to the column's `aliases`, with a type that holds both")
         }
         (None, DriftKind::Unsampled) => {
             "; a rewind and a load give it a column, and `convert` needs one in `schema.columns`"
                 .to_owned()
         }
         (None, DriftKind::Emptied) => {
-            "; if it was renamed, add its new path to the column's `aliases`".to_owned()
+            "; ask the producer why, and if it was renamed, add its new path to the column's `aliases`".to_owned()
         }
         (None, _) => String::new(),
     };

@@ -63,7 +63,13 @@ fn print_acknowledged(location: &str, report: &RetryReport) -> std::io::Result<(
         Some(alert) => format!(
             "{} {}",
             subject(location, report, ["acknowledge", "acknowledged"]),
-            counted(alert.records(), "bad record")
+            match alert.missed_values {
+                0 => counted(alert.records(), "bad record"),
+                _ => format!(
+                    "the change in the data since {}",
+                    alert.first_run.directory()
+                ),
+            }
         ),
         None => format!("{location}: nothing to acknowledge"),
     })

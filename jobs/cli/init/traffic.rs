@@ -4,7 +4,7 @@ use broker_client::protocol::ids::TopicName;
 use broker_client::{Client, IsolationLevel, OffsetSpec};
 
 const WINDOW_MS: i64 = 6 * 3_600_000;
-/// They make up a week, because many topics rest at the weekend.
+/// The number of windows. Together they make a week, because many topics rest at the weekend.
 const WINDOWS: i64 = 28;
 
 /// Returns true if each six hours of the last week have a record, by the records' timestamps. A log that cannot be searched

@@ -2,6 +2,8 @@
 
 /// Shorter names that differ in case, such as `t` and `T`, are usually different fields.
 const MIN_RESPELLED_LETTERS: usize = 3;
+/// A shorter word begins too many others.
+const MIN_ABBREVIATED_BYTES: usize = 4;
 
 /// A further word that changes the unit of a field, or makes it describe something else.
 const OTHER_MEANINGS: &str = "s sec secs seconds ms millis milliseconds us micros microseconds ns nanos nanoseconds min \
@@ -82,6 +84,32 @@ impl FieldName {
             })
     }
 
+    /// Returns true if the last word of one name begins that of the other, as in `dest` and `destination`. So does `name`
+    /// in `namespace`, so this is weaker evidence than an extension.
+    #[must_use]
+    pub fn is_abbreviation_of(&self, other: &Self) -> bool {
+        let (Some((own, own_start)), Some((last, start))) =
+            (self.words.split_last(), other.words.split_last())
+        else {
+            return false;
+        };
+        let begins = |short: &str, long: &str| {
+            short.len() >= MIN_ABBREVIATED_BYTES
+                && long
+                    .strip_prefix(short)
+                    .is_some_and(|rest| rest.starts_with(char::is_alphabetic))
+        };
+        (begins(own, last) || begins(last, own)) && own_start == start
+    }
+
+    /// Returns true for a respelling, an extension or an abbreviation.
+    #[must_use]
+    pub fn resembles(&self, other: &Self) -> bool {
+        self.is_respelling_of(other)
+            || self.is_extension_of(other)
+            || self.is_abbreviation_of(other)
+    }
+
     /// Returns true for a name such as `order_id` or `retry_count`.
     pub(crate) fn suggests_whole_numbers(&self) -> bool {
         self.ends_with_one_of(WHOLE)
@@ -118,6 +146,8 @@ mod tests {
             ("user-id", "user.id", "respelled"),
             ("u.zip", "u.zipCode", "extended"),
             ("amount_eur", "amount", "extended"),
+            ("dest", "destination", "abbreviated"),
+            ("lat", "latency", ""),
             ("amount", "amount_cents", ""),
             ("user", "user_agent", ""),
             ("id", "order_id", ""),
@@ -132,6 +162,7 @@ mod tests {
             let found = match (one.is_respelling_of(&other), one.is_extension_of(&other)) {
                 (true, _) => "respelled",
                 (_, true) => "extended",
+                _ if one.is_abbreviation_of(&other) => "abbreviated",
                 _ => "",
             };
             assert_eq!(found, likeness, "{one:?} and {other:?}");

@@ -66,21 +66,21 @@ fn few_bad_records_at_each_load_add_up_and_only_their_repair_ends_the_alert() {
 }
 
 #[test]
-fn the_printed_alias_and_rewind_repair_a_renamed_field_of_a_struct() {
+fn the_printed_alias_and_reshaping_repair_a_renamed_field_of_a_struct() {
     let (broker, job) = initialised(&[r#"{"u":{"a":1,"zip":"x"}}"#; 20]);
     job.load().expect(0);
     broker.add(&[r#"{"u":{"a":1,"zipCode":"x"}}"#; 20]);
     let edit = r#"{ name = "u_zip", field = "u.zip", aliases = ["u.zipCode"], type = "string" }"#;
-    job.load().expect(76).warns(&[
-        edit,
-        &format!("`logferry rewind {} --to 1`", job.file.display()),
-    ]);
+    let loaded = job.load().expect(76);
+    loaded.warns(&[edit, "--reshape --from"]);
+    assert!(!loaded.stderr.contains("rewind"), "{}", loaded.stderr);
 
-    job.edit("columns = [", &format!("columns = [{edit},"));
-    job.run("rewind", &["--to", "1"]).expect(0);
-    job.load().expect(0);
-    assert_eq!(job.select("u_zip")[39], json!(["x"]));
-    assert!(is_healthy(&job));
+    let new = job.copy();
+    new.edit("columns = [", &format!("columns = [{edit},"));
+    new.reshape(&job).expect(0);
+    assert_eq!(new.select("u_zip"), json!([["x"]; 40].to_vec()));
+    new.load().expect(0);
+    assert!(is_healthy(&new));
 }
 
 #[test]

@@ -136,3 +136,35 @@ fn times_that_lose_their_offset_are_a_problem_until_it_is_acknowledged() {
     job.load().expect(0);
     assert!(is_healthy(&job));
 }
+
+#[test]
+fn the_printed_steps_correct_times_that_have_lost_their_offset() {
+    let (broker, job) = initialised(&[r#"{"paid":"2026-11-30T13:00:00Z"}"#; 20]);
+    job.load().expect(0);
+    broker.add(&[r#"{"paid":"2026-11-30T08:00:00"}"#; 20]);
+    job.load()
+        .expect(76)
+        .warns(&["--to 1`, give the job that `grouping.zone`"]);
+
+    job.run("rewind", &["--to", "1"]).expect(0);
+    let mut new = job.copy();
+    new.set("LOGFERRY__JOB__GROUPING__ZONE", "America/New_York");
+    new.reshape(&job).expect(0);
+    new.load().expect(76);
+    new.run("retry", &["--acknowledge"]).expect(0);
+    assert!(is_healthy(&new));
+    assert_eq!(
+        new.select("epoch(paid)::bigint"),
+        json!([[1_796_043_600]; 40].to_vec())
+    );
+}
+
+#[test]
+fn integers_that_a_guessed_float_rounds_are_a_problem() {
+    let (broker, job) = initialised(&[r#"{"id":1}"#]);
+    broker.add(&[r#"{"delta":0}"#]);
+    job.load().expect(0);
+
+    broker.add(&[r#"{"delta":1234567890123456789}"#; 11]);
+    job.load().expect(76).warns(&["11 numbers of `delta`"]);
+}

@@ -130,3 +130,51 @@ fn a_new_field_inside_an_avro_record_gets_a_column() {
         json!([[7, null, null], [7, 7, null], [7, 7, null]])
     );
 }
+
+#[test]
+fn sql_finds_a_new_field_of_a_struct_by_its_path_wherever_it_is_stored() {
+    let (broker, job) = initialised(&[r#"{"user":{"name":"a"}}"#]);
+    job.load().expect(0);
+    let answer = |statement: &str| {
+        let output = job.sql(&["-o", "csv"], statement).output().unwrap();
+        assert_success(&output);
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .lines()
+            .nth(1)
+            .unwrap()
+            .to_owned()
+    };
+
+    broker.add(&[r#"{"user":{"name":"b","age":30}}"#, r#"{"user":{"age":5}}"#]);
+    job.load().expect(0);
+    assert_eq!(answer("select sum(user.age) from job"), "35");
+
+    job.edit("[drift]", "[drift]\nnew_columns = false");
+    broker.add(&[r#"{"user":{"name":"c","age":30}}"#]);
+    job.load().expect(0);
+    assert_eq!(
+        answer("select sum(user.age), sum(user_age) from job"),
+        "65,65"
+    );
+    assert_eq!(answer("select count(*) from job where user.age = 30"), "2");
+    assert_eq!(
+        answer("select user.name from job where user.age = 5 or user.age is null order by 1"),
+        "a"
+    );
+}
+
+#[test]
+fn the_advice_on_a_nested_field_names_its_own_column_and_path() {
+    let (broker, job) = initialised(&[r#"{"user":{"name":"a"}}"#]);
+    broker.add(&[r#"{"user":{"age":3}}"#]);
+    job.load().expect(0);
+    broker.add(&[r#"{"user":{"age":2.5}}"#; 11]);
+    let edit = r#"{ name = "user_age", field = "user.age", type = "float64" }"#;
+    job.load().expect(76).warns(&[edit]);
+
+    job.edit("columns = [", &format!("columns = [{edit},"));
+    job.load()
+        .expect(2)
+        .says(&[r#"name = "user_age_v2", field = "user.age""#]);
+}

@@ -1,8 +1,4 @@
 //! `status` on a directory: many jobs on one screen, and services that never answer.
-#![expect(
-    clippy::print_stdout,
-    reason = "`--nocapture` shows the screen and the counts"
-)]
 
 use std::fs;
 use std::net::TcpListener;

@@ -6,6 +6,7 @@
 mod accepted;
 mod emptied;
 mod observed;
+mod offsets;
 mod renamed;
 mod share;
 
@@ -19,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use self::accepted::AcceptedShare;
 use self::emptied::FilledField;
 use self::share::FieldShare;
-use super::{Alert, BUILD, Manifest, QuarantineConfig};
+use super::{Alert, Manifest, QuarantineConfig};
 use crate::layout::RunNumber;
 
 const DAY_MS: i64 = 86_400_000;
@@ -50,7 +51,7 @@ pub struct Drift {
     /// The limits that acknowledgements have raised.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     accepted: Vec<AcceptedShare>,
-    /// The fields whose times are known to come without an offset.
+    /// The fields whose latest times came without an offset.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     local_times: BTreeSet<String>,
 }
@@ -70,7 +71,7 @@ pub enum DriftKind {
     Unsampled,
     /// Nulls in a column that earlier runs filled.
     Emptied,
-    /// Numbers that do not fit their column of numbers. Even a small share of them makes totals wrong.
+    /// Numbers that their column of numbers cannot hold exactly. Even a small share of them makes totals wrong.
     MisfitNumbers,
     /// Times without an offset, in a column whose earlier times had one.
     OffsetLost,
@@ -151,6 +152,11 @@ impl JudgedRun<'_> {
                 counts.insert((DriftKind::MisfitNumbers, path.clone()), numbers);
             }
         }
+        for (path, tally) in untaken.names(Kind::RoundedIntegers) {
+            *counts
+                .entry((DriftKind::MisfitNumbers, path.clone()))
+                .or_default() += tally.count;
+        }
         if self.rules.adds_columns && self.run.schema.columns.len() < MAX_INFERRED_COLUMNS {
             // Not every nested field can have a column, and neither Protobuf's unknown numbers nor the names of types are fields.
             let is_top_level =
@@ -174,8 +180,14 @@ impl JudgedRun<'_> {
 
     /// Returns the number of a field's values, in its column or among the misfits.
     fn values_of(&self, path: &str) -> Option<u64> {
+        let is_own = |misfit: &String| {
+            let mut columns = self.run.schema.columns.iter();
+            is_within(path, misfit)
+                || columns
+                    .any(|column| column.aliases.contains(misfit) && column.json_key() == path)
+        };
         let misfits = self.run.untaken.names(Kind::MisfitValues);
-        let misfits = misfits.filter(|(misfit, _)| is_within(path, misfit));
+        let misfits = misfits.filter(|(misfit, _)| is_own(misfit));
         Some(self.fields.values.get(path)? + misfits.map(|(_, tally)| tally.count).sum::<u64>())
     }
 
@@ -185,7 +197,7 @@ impl JudgedRun<'_> {
         if !is_of_misfits || sum.last_run.is_some_and(|last| last < self.run.number) {
             return;
         }
-        let reads = |column: &&Column| column.fields().any(|field| is_within(&sum.field, field));
+        let reads = |column: &&Column| type_at(column, &sum.field).is_some();
         if let Some(column) = self.run.schema.columns.iter().find(reads)
             && self.fields.misfit_kind(&sum.field).is_some()
         {
@@ -263,6 +275,7 @@ impl Drift {
         let mut counts = judged.counts();
         counts.extend(self.lost_offsets(judged, base));
         self.add_counts(judged, &counts);
+        self.note_local_times(judged, &counts);
         self.accepted
             .retain_mut(|share| share.outlasts(judged, &counts));
 
@@ -272,29 +285,6 @@ impl Drift {
             self.add_nulls(judged, base);
             self.drop_explained_nulls();
         }
-    }
-
-    /// Counts the times without an offset in the fields whose earlier times had one, and remembers the other fields.
-    fn lost_offsets(
-        &mut self,
-        judged: JudgedRun<'_>,
-        base: Option<&Manifest>,
-    ) -> BTreeMap<(DriftKind, String), u64> {
-        // Another build may not have looked at offsets.
-        let is_continued = base.is_some_and(|run| run.build == BUILD);
-
-        let mut counts = BTreeMap::new();
-        for (path, count) in &judged.fields.without_offset {
-            let share = self.shares.get(path);
-            let had_times =
-                self.filled.contains_key(path) || share.is_some_and(|share| share.usual.values > 0);
-            if is_continued && had_times && !self.local_times.contains(path) {
-                counts.insert((DriftKind::OffsetLost, path.clone()), *count);
-            } else {
-                self.local_times.insert(path.clone());
-            }
-        }
-        counts
     }
 
     /// Adds some of a run's [counts](JudgedRun::counts).
@@ -334,7 +324,7 @@ impl Drift {
         for sum in raised {
             match sum.kind {
                 DriftKind::Emptied => self.accept_nulls(&sum),
-                DriftKind::OffsetLost => drop(self.local_times.insert(sum.field)),
+                DriftKind::OffsetLost if !self.local_times.contains(&sum.field) => {}
                 _ => accepted::accept(&mut self.accepted, &sum),
             }
         }

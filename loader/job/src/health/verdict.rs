@@ -6,11 +6,15 @@
 mod tests;
 
 use loader_pipeline::job::HealthConfig;
+use loader_pipeline::joined_up_to;
 use loader_pipeline::maintenance::status::{RunLimit, Step, StepFailure};
 
 use super::{DatasetHealth, HealthProblem};
 use crate::text::{counted, time};
 use crate::{DriftKind, DriftSum, Exit, Failure, JobConfig, Status};
+
+/// The fields that the summary of a problem names.
+const NAMED_FIELDS: usize = 3;
 
 const OVERDUE: &str = "load-overdue";
 
@@ -403,13 +407,20 @@ impl Judge<'_> {
                 _ => None,
             };
             let count = counted_by_alert.unwrap_or_else(|| sums.clone().map(|sum| sum.count).sum());
+            let fields = Vec::from_iter(sums.clone().map(|sum| format!("`{}`", sum.field)));
+            let fields = joined_up_to(fields.iter(), NAMED_FIELDS);
             let first = sums
                 .map(|sum| sum.first_run)
                 .min()
                 .or_else(|| Some(alert?.first_run));
             let is_alerted =
                 alert.is_some_and(|alert| counted_by_alert.is_some() || alert.missed_values > 0);
-            let problem = self.data_problem(name, count, &first.filter(|_| count > 0)?.directory());
+            let problem = self.data_problem(
+                name,
+                count,
+                &fields,
+                &first.filter(|_| count > 0)?.directory(),
+            );
             Some(problem.critical_if(is_alerted))
         };
         let mut found = Vec::from_iter(DATA_PROBLEMS.into_iter().filter_map(problem));
@@ -424,13 +435,24 @@ impl Judge<'_> {
             found.push(self.data_problem(
                 missing,
                 alert.missed_values,
+                "",
                 &alert.first_run.directory(),
             ));
         }
         found
     }
 
-    fn data_problem(&self, name: &'static str, count: u64, first_run: &str) -> HealthProblem {
+    fn data_problem(
+        &self,
+        name: &'static str,
+        count: u64,
+        fields: &str,
+        first_run: &str,
+    ) -> HealthProblem {
+        let place = match fields {
+            "" => String::new(),
+            _ => format!(" of {fields}"),
+        };
         let (summary, step) = match name {
             "records-rejected" => (
                 format!("too many bad records since {first_run}: {count} rejected"),
@@ -444,13 +466,17 @@ impl Judge<'_> {
                     .to_owned(),
             ),
             "offset-lost" => (
-                format!("the data has changed since {first_run}: {count} times have no offset"),
-                "they were read in `grouping.zone`; if that is wrong, have the producer write the offset again"
-                    .to_owned(),
+                format!(
+                    "the data has changed since {first_run}: {count} times{place} have no offset"
+                ),
+                format!(
+                    "they were read in `grouping.zone`; if that is wrong, {} shows the repair",
+                    self.command("status", "")
+                ),
             ),
             _ => (
                 format!(
-                    "the data has changed since {first_run}: {count} values have missed their columns"
+                    "the data has changed since {first_run}: {count} values{place} have missed their columns"
                 ),
                 format!("{} shows the repair", self.command("status", "")),
             ),

@@ -115,6 +115,9 @@ pub(super) fn write(
     let of_job = job_problem.filter(|_| whole.is_some()).cloned();
     let mut judged = Vec::from_iter(of_job.map(|problem| DatasetHealth::with_problem("", problem)));
     let mut was_observed = BTreeMap::new();
+    if !judged.is_empty() {
+        was_observed.insert(problem_prefix(&job.name, ""), true);
+    }
     for report in &summary.datasets {
         let dataset = &report.dataset;
         let status = report.details.status.as_deref();

@@ -129,7 +129,7 @@ pub(super) fn lost_remedy(lost: &[LostOffsets]) -> String {
             .any(|l| matches!(l, LostOffsets::Broken { reason, .. } if *reason == cause))
     };
     if lost.iter().any(is_topic_gone) {
-        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`; its runs are kept, and `logferry restore` brings it back from a raw dataset".to_owned()
+        "remove the topic from `source.topics` if it is gone for good, or from a pattern by `source.exclude`, or retire a job that has no other; its runs are kept, and `logferry restore` brings it back from a raw dataset".to_owned()
     } else if lost.iter().any(is_partition_gone) {
         "if the topic was recreated, run once with --accept-gap, which loads it from its start; otherwise check \
          `source.continues_cluster`, wait until a copy has the partition, or restore it with `logferry topics grow`"

@@ -4,6 +4,7 @@ use loader_dataset::DatasetLocation;
 use loader_dataset::commit::dataset::{Dataset, LAYOUT, is_same_grouping};
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
+use loader_rows::field_counts::is_within;
 
 use crate::columns::{SchemaProblem, TableSchema, check_change_ignoring_case};
 use crate::error::{Error, require_no_problems};
@@ -144,6 +145,18 @@ pub(crate) fn shape_problems(job: &JobConfig, schema: &TableSchema) -> Vec<Strin
     problems
 }
 
+/// Corrects the example in the message on a retyped column, which takes the column's name for its field.
+fn with_own_field(message: &str, path: &str, declared: &TableSchema) -> String {
+    let mut columns = declared.columns.iter();
+    match columns.find(|column| is_within(path, &column.name)) {
+        Some(column) => message.replace(
+            &format!("field = {:?}", column.name),
+            &format!("field = {:?}", column.json_key()),
+        ),
+        None => message.to_owned(),
+    }
+}
+
 /// Lists the parts of a job that contradict the dataset, or the columns and grouping that a run has pinned.
 pub(crate) fn contradictions(
     dataset: &Dataset,
@@ -161,13 +174,13 @@ pub(crate) fn contradictions(
     if let (Some(declared), Some((columns, _))) = (&job.schema, pins)
         && let Err(refused) = check_change_ignoring_case(columns, declared)
     {
-        let with_advice =
-            |problem: &SchemaProblem| match matches!(problem, SchemaProblem::Retyped { .. }) {
-                true => format!(
-                    "{problem}; to change it in all runs, see `logferry docs when-the-data-changes`"
-                ),
-                false => problem.to_string(),
-            };
+        let with_advice = |problem: &SchemaProblem| match problem {
+            SchemaProblem::Retyped { column, .. } => format!(
+                "{}; to change it in all runs, see `logferry docs when-the-data-changes`",
+                with_own_field(&problem.to_string(), column, declared)
+            ),
+            _ => problem.to_string(),
+        };
         problems.extend(refused.0.iter().map(with_advice));
     }
     if dataset.layout != LAYOUT {

@@ -240,7 +240,7 @@ impl Load {
                     let (mut driver, staging) = self.begin_staging(session, place.clone()).await?;
                     driver.missed.clone_from(&missed);
 
-                    // The time budget includes the planning, and the tasks whose columns were too few.
+                    // The time budget includes the planning. A start with further columns shares that of the one before it.
                     if missed.is_empty() {
                         let budget = self.job.limits.time_budget;
                         deadline = budget.map(|budget| Instant::now() + budget.as_duration());

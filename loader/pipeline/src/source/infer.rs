@@ -444,10 +444,12 @@ impl<'a> InferenceInput<'a> {
         };
         match self.samples {
             SampleSource::Logs(client) => {
-                sample::sample(client, self.job, stretches, &mut selected).await?;
+                Box::pin(sample::sample(client, self.job, stretches, &mut selected)).await?;
+
+                // One call takes only one range of each partition.
                 for missed in self.missed {
                     let range = (&missed.topic, missed.partition, missed.offsets.clone());
-                    sample::sample(client, self.job, vec![range], &mut selected).await?;
+                    Box::pin(sample::sample(client, self.job, vec![range], &mut selected)).await?;
                 }
                 Ok(())
             }

@@ -252,20 +252,16 @@ impl AvroColumns {
         partition_keys: impl IntoIterator<Item = &'k str> + Clone,
     ) -> TableSchema {
         let rules = PromotionRules::beside(&pinned.columns);
-        let is_struct = |(_, found): &(String, &ColumnType)| matches!(found, ColumnType::Struct(_));
-        let structs = fields(&pinned.columns).into_iter().filter(is_struct);
-        let structs: HashSet<_> = structs.map(|(path, _)| path).collect();
-
         let mut promoted = TableSchema::default();
         for (path, column_type) in fields(&self.columns) {
             if let Some((outer, key)) = path.rsplit_once('.')
-                && structs.contains(outer)
+                && rules.is_struct(outer)
                 && rules.may_promote(&path, key)
                 && promoted.columns.len() < rules.room()
             {
-                let mut column = Column::new(path.replace('.', "_"), column_type.clone());
-                column.field = Some(path.clone());
-                promoted.columns.push(column);
+                promoted
+                    .columns
+                    .push(Column::promoted(&path, column_type.clone()));
                 promoted.paths.insert(path);
             }
         }

@@ -22,6 +22,8 @@ const MAX_COLUMNS_BEFORE_PROMOTION: usize = MAX_INFERRED_COLUMNS / 2;
 pub(super) struct PromotionRules {
     /// The paths that a column or a struct's field reads.
     known: HashSet<String>,
+    /// The paths of the structs at any depth.
+    structs: HashSet<String>,
     /// The number of columns so far.
     columns: usize,
 }
@@ -30,10 +32,18 @@ impl PromotionRules {
     pub(super) fn beside(columns: &[Column]) -> Self {
         let own = fields(columns).into_iter().map(|(path, _)| path);
         let aliases = columns.iter().flat_map(|column| column.aliases.clone());
+        let structs = fields(columns)
+            .into_iter()
+            .filter(|(_, column_type)| matches!(column_type, ColumnType::Struct(_)));
         Self {
+            structs: structs.map(|(path, _)| path).collect(),
             known: own.chain(aliases).collect(),
             columns: columns.len(),
         }
+    }
+
+    pub(super) fn is_struct(&self, path: &str) -> bool {
+        self.structs.contains(path)
     }
 
     /// Returns true if the field with this path and this last key is new, and is no datum such as an id or a date.
@@ -155,6 +165,18 @@ impl TableSchema {
         }
         grown.columns.append(&mut new);
         grown
+    }
+}
+
+impl Column {
+    /// Returns a column of its own for the nested field with this path.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn promoted(path: &str, column_type: ColumnType) -> Self {
+        Self {
+            field: Some(path.to_owned()),
+            ..Self::new(path.replace('.', "_"), column_type)
+        }
     }
 }
 

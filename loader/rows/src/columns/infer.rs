@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 use self::guesses::TextStats;
 use self::struct_fields::NewStructFields;
 use super::{Column, ColumnType, ELEMENT};
-use crate::decode::no_value::{BLANKS, is_word_for_no_value};
+use crate::decode::no_value::{BLANKS, is_placeholder, is_word_for_no_value};
 use crate::decode::time_spellings::parse_epoch;
 use crate::decode::{Fault, FaultKind, JsonCursor, parse_decimal};
 
@@ -82,7 +82,7 @@ struct Effort {
 #[derive(Debug, Default, Clone)]
 struct ValueStats {
     count: u64,
-    /// Texts such as "N/A", which a sampler that guesses leaves out of the other counts.
+    /// Texts such as "none", which a sampler that guesses leaves out of the other counts.
     no_values: u64,
     booleans: u64,
     numbers: NumberStats,
@@ -268,6 +268,9 @@ impl ValueStats {
     }
 
     fn add_text(&mut self, json: &str, guesses: bool) {
+        if guesses && is_placeholder(json) {
+            return;
+        }
         if guesses && is_word_for_no_value(json) {
             self.no_values += 1;
         } else {

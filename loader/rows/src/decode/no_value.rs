@@ -5,26 +5,34 @@ use super::builder::Values;
 /// Values that say nothing about the type of their field.
 pub(crate) const BLANKS: [&str; 3] = [r#""""#, "[]", "{}"];
 
-/// Texts that stand for a missing value among values of another type. Their case does not matter.
-const WORDS: [&str; 11] = [
-    " ",
+/// Texts that are hardly ever meant as text. Their case does not matter.
+const PLACEHOLDERS: [&str; 7] = [
     "-",
     "null",
-    "none",
-    "nil",
     "undefined",
     "n/a",
-    "na",
     r"\\N",
     "0000-00-00",
     "0000-00-00 00:00:00",
 ];
 
-/// Returns true for the JSON of a text such as `"N/A"`.
-pub(crate) fn is_word_for_no_value(json: &str) -> bool {
+/// Texts that stand for a missing value only among values of another type.
+const WORDS: [&str; 4] = [" ", "none", "nil", "na"];
+
+fn is_text_among(json: &str, texts: &[&str]) -> bool {
     json.strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'))
-        .is_some_and(|text| WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)))
+        .is_some_and(|text| texts.iter().any(|one| one.eq_ignore_ascii_case(text)))
+}
+
+/// Returns true for the JSON of a text such as `"N/A"`.
+pub(crate) fn is_placeholder(json: &str) -> bool {
+    is_text_among(json, &PLACEHOLDERS)
+}
+
+/// Returns true for the JSON of a text such as `"none"`, which may also name a choice.
+pub(crate) fn is_word_for_no_value(json: &str) -> bool {
+    is_text_among(json, &WORDS)
 }
 
 /// Returns true if JSON that a column cannot hold only says that there is no value.
@@ -34,6 +42,7 @@ pub(super) fn is_no_value(json: &str, column: &Values) -> bool {
         Values::TimestampUs(_) | Values::LocalTimestamp(..) | Values::Date(_)
     );
     BLANKS.contains(&json)
+        || is_placeholder(json)
         || is_word_for_no_value(json)
         || json == r#""NaN""#
         || (is_time && matches!(json, "0" | "-1"))

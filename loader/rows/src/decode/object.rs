@@ -9,6 +9,7 @@ use jiff::tz::TimeZone;
 use super::builder::{ColumnBuilder, slot_bytes};
 use super::expansion::Expansion;
 use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
+use super::no_value::is_placeholder;
 use super::plain_members::Stop;
 use super::scanning::QuotedKey;
 use super::value::decode_value;
@@ -495,17 +496,21 @@ fn unknown_member(
     Ok(())
 }
 
-/// Returns true for JSON that has only brackets, keys, nulls and empty texts, and so shows no type.
+/// Returns true for JSON that has only brackets, keys, nulls and texts such as `""` and `"N/A"`, and so shows no type.
 fn is_empty(json: &str) -> bool {
     fn skip(cursor: &mut JsonCursor<'_>, depth: usize) -> Result<(), Fault> {
         match cursor.peek() {
             Some(b'{') => cursor.each_member(depth, |_, _, cursor| skip(cursor, depth + 1)),
             Some(b'[') => cursor.each_element(depth, |cursor| skip(cursor, depth + 1)),
             Some(b'n') => cursor.skip_value(depth),
-            _ if cursor.accept_all(b"\"\"") => Ok(()),
+            Some(b'"') if is_blank_text(cursor.value_text(depth)?) => Ok(()),
             _ => Err(cursor.fault(FaultKind::Expected("null"))),
         }
     }
-    (json.starts_with(['{', '[']) || json == "\"\"")
+    (json.starts_with(['{', '[']) || is_blank_text(json))
         && JsonCursor::new(json.as_bytes()).is_ok_and(|mut cursor| skip(&mut cursor, 0).is_ok())
+}
+
+fn is_blank_text(json: &str) -> bool {
+    json == r#""""# || is_placeholder(json)
 }

@@ -171,9 +171,14 @@ pub(crate) fn zone_of(time: &str) -> Option<&str> {
 /// Returns true for a time in ISO 8601 whose offset or zone says more than its instant.
 #[inline]
 pub(crate) fn has_offset(time: &str) -> bool {
-    // The usual spellings of UTC need no search.
-    !["Z", "+00", "+00:00", "+0000"]
+    !ends_in_utc(time)
+        && zone_of(time).is_some_and(|zone| zone.contains(|c| matches!(c, '1'..='9' | '/')))
+}
+
+/// Returns true for the usual spellings of UTC, which need no search for the zone.
+#[inline]
+pub(super) fn ends_in_utc(time: &str) -> bool {
+    ["Z", "+00", "+00:00", "+0000"]
         .iter()
         .any(|utc| time.ends_with(utc))
-        && zone_of(time).is_some_and(|zone| zone.contains(|c| matches!(c, '1'..='9' | '/')))
 }

@@ -11,9 +11,17 @@ use super::infinity::Infinity;
 use super::leniency::NON_FINITE;
 use super::object::{LeftoverCheckpoint, Scratch};
 use super::time::{Instant, parse_date, parse_time};
-use super::time_spellings::{epoch_micros, has_offset, zone_of};
+use super::time_spellings::{ends_in_utc, epoch_micros, has_offset, zone_of};
 use super::{Fault, FaultKind, JsonCursor};
 use crate::untaken::Kind;
+
+/// What it takes to read a value again.
+#[derive(Clone, Copy)]
+struct ValueStart {
+    at: usize,
+    mark: LeftoverCheckpoint,
+    nullable: bool,
+}
 
 /// Reads one value into a column or, if a guessed column cannot hold it, into the rest. `depth` is the depth of the
 /// enclosing value.
@@ -25,9 +33,13 @@ pub(super) fn decode_value(
     scratch: &mut Scratch,
     depth: usize,
 ) -> Result<(), Fault> {
-    let start = (cursor.at(), scratch.mark());
+    let start = ValueStart {
+        at: cursor.at(),
+        mark: scratch.mark(),
+        nullable,
+    };
     match decode_strictly(column, nullable, cursor, scratch, depth) {
-        Err(fault) => coerce_or_keep(column, nullable, fault, start, cursor, scratch, depth),
+        Err(fault) => coerce_or_keep(column, fault, start, cursor, scratch, depth),
         decoded => decoded,
     }
 }
@@ -52,9 +64,8 @@ pub(super) fn decode_json_text(
 #[cold]
 fn coerce_or_keep(
     column: &mut ColumnBuilder,
-    nullable: bool,
     fault: Fault,
-    (at, mark): (usize, LeftoverCheckpoint),
+    ValueStart { at, mark, nullable }: ValueStart,
     cursor: &mut JsonCursor<'_>,
     scratch: &mut Scratch,
     depth: usize,
@@ -177,7 +188,7 @@ fn decode_strictly(
             values.push(text.as_bytes())?;
         }
         Values::TimestampMs(values) => {
-            values.push(timestamp(cursor, scratch, &column.path, &MILLIS)?)
+            values.push(timestamp(cursor, scratch, &column.path, &MILLIS)?);
         }
         Values::TimestampUs(values) if scratch.reads_any_unit && cursor.peek() != Some(b'"') => {
             values.push(epoch_in_any_unit(cursor, scratch, at)?);
@@ -196,10 +207,10 @@ fn decode_strictly(
             values.push(epoch_millis(cursor, at)?);
         }
         Values::TimestampUs(values) => {
-            values.push(timestamp(cursor, scratch, &column.path, &MICROS)?)
+            values.push(timestamp(cursor, scratch, &column.path, &MICROS)?);
         }
         Values::TimestampNs(values) => {
-            values.push(timestamp(cursor, scratch, &column.path, &NANOS)?)
+            values.push(timestamp(cursor, scratch, &column.path, &NANOS)?);
         }
         Values::Date(values) => {
             const DATE: &str = "a date such as \"2026-11-30\"";
@@ -501,7 +512,7 @@ fn timestamp(
     if finer || nanos % resolution.nanos_per_tick != 0 {
         return Err(FaultKind::Inexact(resolution.finer).at(at));
     }
-    if scratch.coerces && !text.ends_with('Z') {
+    if scratch.coerces && !ends_in_utc(text) {
         if has_offset(text) {
             scratch.rest.push(cursor.since(at));
         } else if zone_of(text).is_none() {

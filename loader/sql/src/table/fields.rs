@@ -15,8 +15,9 @@ use datafusion::arrow::array::{
 };
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::arrow::error::ArrowError;
-use loader_rows::columns::TableSchema;
+use loader_rows::columns::{Column, ColumnType, TableSchema};
 use loader_rows::decode::json::{FieldLookup, lookup, members};
+use loader_rows::field_counts::type_at;
 use loader_rows::merge::{member, merged_json};
 
 use super::merge::ColumnMerge;
@@ -24,7 +25,7 @@ use super::types;
 use super::whole_record::{RecordLayout, WHOLE_RECORD};
 use crate::json;
 use crate::observer::Omissions;
-use crate::statement::Mentions;
+use crate::statement::{Mentions, Selection};
 
 /// The fields of one table that a statement names.
 #[derive(Debug, Clone)]
@@ -39,6 +40,8 @@ pub(crate) struct RecordFields {
     sought_in_rest: BTreeMap<String, String>,
     /// The columns that read a field which the statement names and no column is called after, with their paths.
     renamed: BTreeSet<(String, String)>,
+    /// The same for the fields that belong inside a struct column, which lacks them because it cannot grow.
+    promoted: BTreeSet<(String, String)>,
     mentions: Arc<Mentions>,
     /// The types that hold all values so far, where they differ from the stored ones.
     learnt: Arc<Mutex<BTreeMap<String, DataType>>>,
@@ -49,6 +52,32 @@ pub(crate) struct RecordFields {
 
 fn root(path: &str) -> &str {
     path.split('.').next().unwrap_or(path)
+}
+
+/// Returns the columns that hold a field which a struct of the statement lacks, with their paths.
+fn promoted_columns(runs: &[&TableSchema], mentions: &Mentions) -> BTreeSet<(String, String)> {
+    let is_used = |path: &str| {
+        let selection = path
+            .split('.')
+            .try_fold(mentions.selection(), Selection::below);
+        mentions.words.contains(root(path)) && selection.is_some()
+    };
+
+    let mut promoted = BTreeSet::new();
+    for run in runs.iter().filter(|run| !run.paths.is_empty()) {
+        for column in &run.columns {
+            let path = column.json_key();
+            let lacks_field = |outer: &Column| {
+                outer.name == root(path)
+                    && matches!(outer.column_type, ColumnType::Struct(_))
+                    && type_at(outer, path).is_none()
+            };
+            if run.paths.contains(path) && is_used(path) && run.columns.iter().any(lacks_field) {
+                promoted.insert((column.name.clone(), path.to_owned()));
+            }
+        }
+    }
+    promoted
 }
 
 impl RecordFields {
@@ -91,6 +120,7 @@ impl RecordFields {
             keys,
             sought_in_rest,
             renamed,
+            promoted: promoted_columns(runs, mentions),
             mentions: Arc::clone(mentions),
             learnt: Arc::default(),
             omissions: Arc::clone(omissions),
@@ -131,10 +161,15 @@ impl RecordFields {
     /// Returns true if a column may differ from the stored one even without leftovers.
     pub(super) fn is_changed(&self, column: &Field) -> bool {
         self.learnt.lock().contains_key(column.name())
+            || self
+                .promoted
+                .iter()
+                .any(|(_, path)| root(path) == column.name())
             || (self.is_rest(column) && !self.copied_to_rest().is_empty())
     }
 
-    /// Gives the renamed fields columns of their own, whose types a survey then finds. Returns true if there are any.
+    /// Gives the renamed fields columns of their own, whose types a survey then finds. Returns true if the survey must
+    /// read other columns than the rest column.
     pub(super) fn add_renamed(&self) -> bool {
         for (_, path) in &self.renamed {
             self.learnt
@@ -142,7 +177,7 @@ impl RecordFields {
                 .entry(root(path).to_owned())
                 .or_insert(DataType::Null);
         }
-        !self.renamed.is_empty()
+        !self.renamed.is_empty() || !self.promoted.is_empty()
     }
 
     /// Returns the columns whose values also count as leftovers, each with the keys that lead to them.
@@ -150,7 +185,8 @@ impl RecordFields {
         let renamed = self
             .renamed
             .iter()
-            .filter(|(_, path)| self.learnt.lock().contains_key(root(path)));
+            .filter(|(_, path)| self.learnt.lock().contains_key(root(path)))
+            .chain(&self.promoted);
         let sought = self
             .sought_in_rest
             .iter()
@@ -163,6 +199,7 @@ impl RecordFields {
     fn is_renamed(&self, column: &Field) -> bool {
         self.renamed
             .iter()
+            .chain(&self.promoted)
             .any(|(_, path)| root(path) == column.name())
     }
 

@@ -22,6 +22,8 @@ pub(super) struct AcceptedShare {
     ordinary: DriftSum,
     /// The plan time of the last load that exceeded them, or else of the first after the acknowledgement.
     exceeded_ms: Option<i64>,
+    /// The records of the loads since then.
+    quiet_records: u64,
 }
 
 /// Raises the limit of an acknowledged sum.
@@ -39,6 +41,7 @@ pub(super) fn accept(accepted: &mut Vec<AcceptedShare>, sum: &DriftSum) {
             .min(MAX_PER_MILLION),
         ordinary: DriftSum::new(sum.kind, &sum.field, sum.first_run),
         exceeded_ms: None,
+        quiet_records: 0,
     });
 }
 
@@ -73,12 +76,16 @@ impl AcceptedShare {
         }
 
         let now_ms = judged.run.planned_at_ms;
+        self.quiet_records = self.quiet_records.saturating_add(judged.records());
         if exceeds_limits {
             self.exceeded_ms = Some(now_ms);
+            self.quiet_records = 0;
         }
 
-        // After a pause, a run without records or a sum that is still growing says nothing yet.
-        let is_undecided = judged.records() == 0 || sum.count > 0;
+        // A day with hardly any records says nothing. At the accepted share, they must have been enough for an alert or two.
+        let expected =
+            self.quiet_records.saturating_mul(self.per_million.into()) / (MARGIN * MILLION);
+        let is_undecided = expected <= limits.alert_records.saturating_mul(2);
         now_ms - *self.exceeded_ms.get_or_insert(now_ms) <= DAY_MS || is_undecided
     }
 }

@@ -67,14 +67,12 @@ impl Drift {
         all
     }
 
-    /// A field needs no history while it has never lacked a value, or if it has no column and resembles none.
+    /// Adds a run to the histories. A field needs none while it has never lacked a value, or if it has no column and resembles none.
     fn add_shares(&mut self, judged: JudgedRun<'_>, base: Option<&Manifest>, all: &[Field<'_>]) {
         let now_ms = judged.run.planned_at_ms;
         let known = base.map(paths_of);
         let columns = || all.iter().filter(|field| field.column_type.is_some());
-        let resembles_column = |name: &FieldName| {
-            columns().any(|old| name.is_respelling_of(&old.name) || name.is_extension_of(&old.name))
-        };
+        let resembles_column = |name: &FieldName| columns().any(|old| name.resembles(&old.name));
         self.shares.retain(|path, _| {
             judged.fields.values.contains_key(path) || resembles_column(&FieldName::new(path))
         });
@@ -104,7 +102,7 @@ impl Drift {
 
 impl Field<'_> {
     pub(super) fn resembles(&self, other: &Self) -> bool {
-        self.name.is_respelling_of(&other.name) || self.name.is_extension_of(&other.name)
+        self.name.resembles(&other.name)
     }
 
     pub(super) fn has_type_of(&self, other: &Self) -> bool {
@@ -115,12 +113,14 @@ impl Field<'_> {
             })
     }
 
-    pub(super) fn is_nested(&self) -> bool {
+    /// Returns true if its column is likely to hold the other field's values too. Text takes any single value.
+    pub(super) fn can_hold(&self, other: &Self) -> bool {
         use ColumnType as C;
-        matches!(
-            self.column_type,
-            Some(C::Struct(_) | C::List(_) | C::Map(_))
-        )
+        match (self.column_type, other.column_type) {
+            (_, Some(C::Struct(_) | C::List(_) | C::Map(_))) => self.has_type_of(other),
+            (Some(C::String), _) | (_, None) => true,
+            _ => self.has_type_of(other),
+        }
     }
 
     /// Returns true if one of two fields is the other, or lies inside it.

@@ -16,6 +16,9 @@ use crate::manifest::Manifest;
 const MAX_NEWCOMERS: usize = 16;
 /// The other new fields that a deploy may bring along with a rename.
 const MAX_COMPANIONS: usize = 3;
+/// Of a successor's values and the missing ones, the larger number is at most this percentage of the smaller.
+const CLOSE_MATCH_PERCENT: u64 = 150;
+const LOOSE_MATCH_PERCENT: u64 = 300;
 
 /// A column, beside the fields that the dataset did not begin with.
 #[derive(Clone, Copy)]
@@ -83,14 +86,13 @@ impl Drift {
         sum.count = sum.count.saturating_add(moved);
         sum.records = sum.records.saturating_add(old.seen.rows);
         if moved > 0 {
-            let may_share_column = new.column_type.is_none() || new.is_nested() == old.is_nested();
             // Beside a third spelling, the values may be that field's.
             let is_third = |path: &String| {
                 ![&old.path, &new.path].contains(&path)
                     && FieldName::new(path).is_respelling_of(&old.name)
             };
             let is_ambiguous = judged.fields.sole_spellings.keys().any(is_third);
-            comparison.name_successor(&mut sum, new, may_share_column && !is_ambiguous);
+            comparison.name_successor(&mut sum, new, old.can_hold(new) && !is_ambiguous);
             if sum.count > judged.rules.limits.alert_records {
                 sum.last_run = Some(judged.run.number);
             }
@@ -125,6 +127,7 @@ impl Drift {
 
         let found = comparison.judge(shortfall);
         if let Some(mut sum) = found.filter(|_| is_alone) {
+            // The rows of a run without the old field still need their alias if a few values return.
             if let Some(earlier) = self.take_rename(&old.path) {
                 sum.edit = sum.edit.or(earlier.edit);
                 sum.successor = sum.successor.or(earlier.successor);
@@ -156,7 +159,7 @@ impl Drift {
         });
     }
 
-    /// Release 0.10.0 proposed an alias whatever the names were.
+    /// Takes back the aliases between unlike names, which release 0.10.0 has proposed.
     pub(super) fn withdraw_unlikely_aliases(&mut self) {
         for sum in &mut self.sums {
             if sum.kind != DriftKind::Emptied || sum.successor.is_some() {
@@ -258,27 +261,31 @@ impl<'a> Comparison<'a> {
         }
 
         // The share of an optional field varies, so once it is gone, its successor need only be of the same order.
-        let tolerance_in_halves = if is_gone && !usual.is_full() { 6 } else { 3 };
+        let most_percent = if is_gone && !usual.is_full() {
+            LOOSE_MATCH_PERCENT
+        } else {
+            CLOSE_MATCH_PERCENT
+        };
         let makes_up = |new: &&Field<'_>| {
             shortfall.newcomers.get(&new.path).is_some_and(|newcomer| {
                 let missing = usual.missing_in(newcomer.old);
-                2 * newcomer.values.max(missing)
-                    <= tolerance_in_halves * newcomer.values.min(missing)
+                100 * newcomer.values.max(missing) <= most_percent * newcomer.values.min(missing)
             })
         };
         let best = self
             .successors()
             .filter(makes_up)
-            .max_by_key(|new| (new.name.is_extension_of(&old.name), new.has_type_of(old)))?;
+            .max_by_key(|new| (new.resembles(old), new.has_type_of(old)))?;
 
         let mut sum = DriftSum::new(DriftKind::Emptied, &old.path, shortfall.first_run);
         sum.count = usual.missing_in(shortfall.seen);
         sum.records = shortfall.seen.rows;
         sum.last_run = Some(self.judged.run.number);
 
-        if best.name.is_extension_of(&old.name) && (is_gone || best.has_type_of(old)) {
+        if best.resembles(old) && (is_gone || best.has_type_of(old)) {
             // While some rows still have the old field, the new one may belong to another kind of event.
-            let may_share_column = best.column_type.is_none() || best.has_type_of(old);
+            let may_share_column = !best.name.is_abbreviation_of(&old.name)
+                && (best.column_type.is_none() || best.has_type_of(old));
             self.name_successor(&mut sum, best, is_gone && may_share_column);
             return Some(sum).filter(|sum| sum.count > least);
         }
@@ -295,11 +302,9 @@ impl<'a> Comparison<'a> {
         let path = &self.old.path;
         let mut columns = self.judged.run.schema.columns.iter();
         let own = columns.find(|column| column.json_key() == path);
-        let mut column = own.cloned().unwrap_or_else(|| {
-            let mut promoted = Column::new(path.replace('.', "_"), column_type.clone());
-            promoted.field = Some(path.clone());
-            promoted
-        });
+        let mut column = own
+            .cloned()
+            .unwrap_or_else(|| Column::promoted(path, column_type.clone()));
         column.aliases.push(new.path.clone());
         sum.edit = Some(column);
     }

@@ -153,6 +153,7 @@ impl FieldShare {
         let all = shortfall.seen;
         let is_back = !usual.is_short_in(all) || (seen.values > CHANCE && !usual.is_short_in(seen));
         if is_back || now_ms - shortfall.since_ms > WATCH_MS {
+            // Counts that vary by chance stay within three standard deviations.
             let deviation = usual.expected_in(all.rows).isqrt();
             self.settle(all, usual.missing_in(all) > CHANCE.max(3 * deviation));
         }

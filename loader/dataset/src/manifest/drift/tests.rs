@@ -188,6 +188,7 @@ fn the_names_decide_how_much_evidence_a_rename_needs() {
     for (names, verdicts) in [
         (["user_id", "userId"], "- +userId +userId +userId +userId"),
         (["amount", "amount_eur"], "- - - amount_eur +amount_eur"),
+        (["dest", "destination"], "- - - destination destination"),
         (["amount", "amount_cents"], "- - - - empty"),
         (["id", "order_id"], "- - - - empty"),
         (["path", "plan"], "- - - - empty"),
@@ -302,6 +303,12 @@ fn times_without_an_offset_raise_the_alert_only_after_times_with_one() {
     assert!(add(&mut changed));
     changed.drift().acknowledge();
     assert!(!add(&mut changed));
+
+    let mut mended = Loads::with_history("at", 1_000);
+    assert!(add(&mut mended));
+    mended.add(1_000, 0, &[("at", 1_000)]);
+    mended.drift().acknowledge();
+    assert!(add(&mut mended), "the offsets had returned");
 }
 
 #[test]
@@ -321,4 +328,16 @@ fn a_third_spelling_gets_no_alias() {
     loads.next.sole_spellings = values.map(|(path, rows)| (path.to_owned(), rows)).into();
     assert!(loads.add(100, 0, &values));
     assert!(loads.drift().sums.iter().all(|sum| sum.edit.is_none()));
+}
+
+#[test]
+fn one_stray_number_does_not_prolong_an_acknowledgement() {
+    let mut loads = Loads::default();
+    assert!(loads.with_misfits(ValueKind::Fraction, 20));
+    loads.drift().acknowledge();
+    loads.with_misfits(ValueKind::Fraction, 1);
+    assert!((0..26).all(|_| !loads.with_misfits(ValueKind::Fraction, 0)));
+
+    assert!(!loads.with_misfits(ValueKind::Fraction, 6));
+    assert!(loads.with_misfits(ValueKind::Fraction, 6));
 }

@@ -180,7 +180,7 @@ impl DatasetTurns {
         let _permit = context.permits.acquire().await;
         load.now_ms = now_ms();
 
-        // A successful load outdates a note from before its start, although it need not run the hook.
+        // Renew the note, because `status` ignores one that is older than the last successful load.
         if self.noted_failure.is_some() {
             self.note_reporting(context, load).await;
         }

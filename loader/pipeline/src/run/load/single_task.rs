@@ -78,7 +78,7 @@ impl SingleTask {
             require_usable(&place).await?;
 
             let staging = StagingLayout::at(directory);
-            let result = self.run_at(&place, &staging, task).await;
+            let result = Box::pin(self.run_at(&place, &staging, task)).await;
             if let Err(error) = &result {
                 failures::leave(&place, &staging, task, error).await;
             }

@@ -115,15 +115,14 @@ impl Load {
             return Err(staging.gone().into());
         }
 
-        // The tasks run again only once, and only if there is time. Those of a resumed run may be another scheduler's.
-        let has_time = engine
+        // The tasks run again at most once. A resumed run keeps its own, because another scheduler may have run them.
+        let latest_start = engine
             .deadline
-            .is_none_or(|deadline| Instant::now() + 2 * started.elapsed() < deadline);
+            .map(|end| end.checked_sub(2 * started.elapsed()).unwrap_or(started));
         if driver.missed.is_empty()
-            && has_time
             && !is_resumed
-            && !self.stop.is_cancelled()
-            && let Some(missed) = Box::pin(self.missed_ranges(driver, &planned, &completed)).await
+            && let Some(missed) =
+                Box::pin(self.missed_ranges(driver, &planned, &completed, latest_start)).await
         {
             return Ok(Ending::MissedFields(missed));
         }

@@ -83,7 +83,7 @@ pub(crate) async fn describe_unknown(
     let has_registry = job.source.registry.is_some();
     // Most topics are JSON, and need only this one sample.
     if !has_registry {
-        match describe(stated(format.unwrap_or_default(), None)).await {
+        match Box::pin(describe(stated(format.unwrap_or_default(), None))).await {
             Ok((records, found))
                 if records.envelope.is_none() && may_have_envelope(&found.schema) => {}
             Err(Error::Refused { .. }) => {}
@@ -91,7 +91,7 @@ pub(crate) async fn describe_unknown(
         }
     }
     if let Some(records) = detect_in(client, job, source, format).await? {
-        return describe(records).await;
+        return Box::pin(describe(records)).await;
     }
     let languages = format.map_or_else(
         || {
@@ -107,7 +107,7 @@ pub(crate) async fn describe_unknown(
         .into_iter()
         .filter(|format| has_registry && format.language().is_some())
     {
-        match describe(stated(language, Some(SubjectStrategy::Topic))).await {
+        match Box::pin(describe(stated(language, Some(SubjectStrategy::Topic)))).await {
             Err(Error::Registry(error))
                 if error.is_usage() && format.is_none_or(|format| format == RecordFormat::Json) => {
             }

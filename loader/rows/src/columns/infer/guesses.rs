@@ -356,6 +356,7 @@ mod tests {
             ("retry_count", ["0", "2"], "int64"),
             ("price_id", ["7", "8"], "int64"),
             ("age", [r#""""#, "41"], "int64"),
+            ("age", [r#""N/A""#, "41"], "int64"),
             ("paid_at", ["-1", "1796043600"], "timestamp_us"),
         ] {
             let records = values.map(|value| format!(r#"{{"{key}":{value}}}"#));

@@ -1,40 +1,29 @@
 //! Finds the new fields inside struct columns. Readers fail on a struct that differs between files, so each of these
 //! gets a column of its own.
 
-use std::collections::HashSet;
-
-use foldhash::fast::RandomState;
-
 use super::{Effort, FieldStats, ValueStats};
+use crate::columns::Column;
 use crate::columns::grow::PromotionRules;
-use crate::columns::{Column, ColumnType};
 use crate::decode::{Fault, JsonCursor};
-use crate::field_counts::fields;
 
 /// The values of the fields that the struct columns lack.
 #[derive(Debug, Default)]
 pub(super) struct NewStructFields {
     rules: PromotionRules,
-    /// The paths of the structs at any depth.
-    structs: HashSet<String, RandomState>,
     /// The new fields, by their whole paths.
     found: FieldStats,
 }
 
 impl NewStructFields {
     pub(super) fn beside(columns: &[Column]) -> Self {
-        let structs = fields(columns)
-            .into_iter()
-            .filter(|(_, column_type)| matches!(column_type, ColumnType::Struct(_)));
         Self {
             rules: PromotionRules::beside(columns),
-            structs: structs.map(|(path, _)| path).collect(),
             found: FieldStats::default(),
         }
     }
 
     pub(super) fn is_struct(&self, path: &str) -> bool {
-        self.structs.contains(path)
+        self.rules.is_struct(path)
     }
 
     /// Learns from the value at the cursor, which belongs to the struct with this path.
