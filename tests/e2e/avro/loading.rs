@@ -636,7 +636,8 @@ fn the_avro_demo_runs_twice_in_one_directory() {
 }
 
 #[test]
-fn container_files_of_one_plan_are_the_same_bytes_whatever_the_memory() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_container_files_of_one_plan_are_the_same_bytes_whatever_the_memory() {
     let values: Vec<_> = (0..3_000)
         .map(|n| json!({"n": n, "user-agent": format!("{n:020000}"), "user_x2Dagent": n}))
         .collect();

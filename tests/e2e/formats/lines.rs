@@ -102,7 +102,8 @@ fn a_line_that_does_not_match_is_set_aside_alone() {
 }
 
 #[test]
-fn the_job_of_init_has_room_for_the_hours_that_its_samples_lack() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_the_job_of_init_has_room_for_the_hours_that_its_samples_lack() {
     let line = |hours_ago: i64| {
         let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours_ago);
         COMMON.replace(

@@ -267,8 +267,9 @@ fn a_staged_file_that_was_cut_is_not_published() {
 #[test]
 fn dead_runs_are_cleared_away_and_a_live_one_is_left_alone() {
     let broker = broker_with(1, &events(0, 200, 1_000));
-    // A lease lasts a minute by default.
-    let job = Job::new(&broker.address, "events", "[limits]\ntask_bytes = '2KiB'\n");
+    // The load waits half of this time before it takes a stale lease for dead.
+    let settings = "[engine]\nlease_timeout = '20s'\n[limits]\ntask_bytes = '2KiB'\n";
+    let job = Job::new(&broker.address, "events", settings);
     let staging = Path::new(&job.dataset).join(".logferry/staging");
     for step in ["plan.written", "task.done", "assemble.manifest_in"] {
         let killed = job.load_killed_at(&format!("{step}=return(kill)"));

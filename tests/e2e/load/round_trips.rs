@@ -210,7 +210,8 @@ fn the_fetches_of_a_load_and_a_mirror_grow_with_the_delay() {
 }
 
 #[test]
-fn hundreds_of_files_of_late_events_take_few_namenode_calls_in_sequence() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_hundreds_of_files_of_late_events_take_few_namenode_calls_in_sequence() {
     let (broker, proxy) = (OurBroker::start(), distant(&hdfs().address()));
     broker.create_topic("t", 4, &[]);
     let mut job = Job::on_hdfs(

@@ -274,7 +274,8 @@ fn the_stored_sample_opens() {
 }
 
 #[test]
-fn a_table_moves_from_hdfs_while_a_producer_writes() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_table_moves_from_hdfs_while_a_producer_writes() {
     let server = minio();
     let mut new = Fixture::new(TABLE).in_bucket(&server, "views");
     let old = Job::on_hdfs(&new.broker.address, "t", TABLE);
