@@ -91,7 +91,7 @@ fn repair(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> Vec<String> {
     let changes_type =
         |sum: &&DriftSum| matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers);
     let purpose = if sums.iter().any(changes_type) {
-        "the loads of this dataset refuse another type, so"
+        "loads refuse a new type unless it is a widening; to change it in all rows,"
     } else if sums.iter().any(is_nested_rename) {
         "readers must then use the new column instead of the struct's field; to fill it in all rows,"
     } else {

@@ -10,7 +10,7 @@ use foldhash::fast::RandomState;
 use self::guesses::TextStats;
 use self::struct_fields::NewStructFields;
 use super::{Column, ColumnType, ELEMENT};
-use crate::decode::no_value::{BLANKS, is_placeholder, is_word_for_no_value};
+use crate::decode::no_value::{is_blank_text, is_word_for_no_value};
 use crate::decode::time_spellings::parse_epoch;
 use crate::decode::{Fault, FaultKind, JsonCursor, parse_decimal};
 
@@ -84,6 +84,8 @@ struct ValueStats {
     count: u64,
     /// Texts such as "none", which a sampler that guesses leaves out of the other counts.
     no_values: u64,
+    /// The same for `""` and texts such as "N/A", which are hardly ever meant as text.
+    blank_texts: u64,
     booleans: u64,
     numbers: NumberStats,
     texts: TextStats,
@@ -230,15 +232,11 @@ impl ValueStats {
         if cursor.peek() == Some(b'n') {
             return cursor.skip_value(depth);
         }
-        if effort.guesses
-            && BLANKS
-                .iter()
-                .any(|blank| cursor.accept_all(blank.as_bytes()))
-        {
-            return Ok(());
-        }
         if cursor.peek() == Some(b'"') {
             self.add_text(cursor.value_text(depth)?, effort.guesses);
+            return Ok(());
+        }
+        if effort.guesses && (cursor.accept_all(b"[]") || cursor.accept_all(b"{}")) {
             return Ok(());
         }
 
@@ -268,10 +266,9 @@ impl ValueStats {
     }
 
     fn add_text(&mut self, json: &str, guesses: bool) {
-        if guesses && is_placeholder(json) {
-            return;
-        }
-        if guesses && is_word_for_no_value(json) {
+        if guesses && is_blank_text(json) {
+            self.blank_texts += 1;
+        } else if guesses && is_word_for_no_value(json) {
             self.no_values += 1;
         } else {
             self.count += 1;

@@ -2,11 +2,9 @@
 
 use super::builder::Values;
 
-/// Values that say nothing about the type of their field.
-pub(crate) const BLANKS: [&str; 3] = [r#""""#, "[]", "{}"];
-
 /// Texts that are hardly ever meant as text. Their case does not matter.
-const PLACEHOLDERS: [&str; 7] = [
+const BLANKS: [&str; 8] = [
+    "",
     "-",
     "null",
     "undefined",
@@ -25,9 +23,9 @@ fn is_text_among(json: &str, texts: &[&str]) -> bool {
         .is_some_and(|text| texts.iter().any(|one| one.eq_ignore_ascii_case(text)))
 }
 
-/// Returns true for the JSON of a text such as `"N/A"`.
-pub(crate) fn is_placeholder(json: &str) -> bool {
-    is_text_among(json, &PLACEHOLDERS)
+/// Returns true for the JSON of a text such as `""` or `"N/A"`.
+pub(crate) fn is_blank_text(json: &str) -> bool {
+    is_text_among(json, &BLANKS)
 }
 
 /// Returns true for the JSON of a text such as `"none"`, which may also name a choice.
@@ -41,8 +39,8 @@ pub(super) fn is_no_value(json: &str, column: &Values) -> bool {
         column,
         Values::TimestampUs(_) | Values::LocalTimestamp(..) | Values::Date(_)
     );
-    BLANKS.contains(&json)
-        || is_placeholder(json)
+    matches!(json, "[]" | "{}")
+        || is_blank_text(json)
         || is_word_for_no_value(json)
         || json == r#""NaN""#
         || (is_time && matches!(json, "0" | "-1"))

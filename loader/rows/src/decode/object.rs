@@ -9,7 +9,7 @@ use jiff::tz::TimeZone;
 use super::builder::{ColumnBuilder, slot_bytes};
 use super::expansion::Expansion;
 use super::leftovers::{LeftoverCounters, RestJson, leftover_kind};
-use super::no_value::is_placeholder;
+use super::no_value::is_blank_text;
 use super::plain_members::Stop;
 use super::scanning::QuotedKey;
 use super::value::decode_value;
@@ -509,8 +509,4 @@ fn is_empty(json: &str) -> bool {
     }
     (json.starts_with(['{', '[']) || is_blank_text(json))
         && JsonCursor::new(json.as_bytes()).is_ok_and(|mut cursor| skip(&mut cursor, 0).is_ok())
-}
-
-fn is_blank_text(json: &str) -> bool {
-    json == r#""""# || is_placeholder(json)
 }

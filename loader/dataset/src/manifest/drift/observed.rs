@@ -25,7 +25,7 @@ pub(super) struct Field<'a> {
     pub(super) appeared_ms: Option<i64>,
     /// The number of other fields that appeared in the same run, apart from respellings.
     pub(super) companions: usize,
-    /// True if it had had no pause for hours, and has now been absent for long.
+    /// True if it used to occur without a pause, and has now been absent for long.
     pub(super) has_stopped: bool,
 }
 

@@ -104,7 +104,7 @@ impl FieldShare {
         }
     }
 
-    /// Returns true if the field had had no pause for hours when its shortfall began.
+    /// Returns true if the field occurred without a pause in the hours before its shortfall.
     pub(super) fn was_steady(&self) -> bool {
         let shortfall = self.shortfall.as_ref();
         shortfall.is_some_and(|short| short.since_ms - self.steady_since_ms >= STEADY_MS)

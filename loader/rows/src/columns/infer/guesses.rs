@@ -140,7 +140,9 @@ impl ValueStats {
     /// Returns the type of the field `key`. If a `path` leads to it, fields inside it may be promoted to columns.
     fn guess(&self, key: &str, path: Option<&str>, guessing: &mut Guessing) -> Option<ColumnType> {
         if self.count == 0 {
-            (self.no_values > 0).then_some(ColumnType::String)
+            // The first columns come from a large sample, whereas a late field can wait for its first real value.
+            let is_text = self.no_values > 0 || (self.blank_texts > 0 && !guessing.is_late);
+            is_text.then_some(ColumnType::String)
         } else if self.are_most(self.objects) {
             self.guess_object(key, path, guessing)
         } else if self.are_most(self.arrays) {
@@ -273,6 +275,7 @@ impl ValueStats {
     fn unite(&mut self, other: &Self) {
         self.count += other.count;
         self.no_values += other.no_values;
+        self.blank_texts += other.blank_texts;
         self.booleans += other.booleans;
         self.numbers = self.numbers.united(&other.numbers);
         self.texts.count += other.texts.count;
@@ -343,7 +346,7 @@ mod tests {
                 "n int64; day date; o struct<a: string>; at timestamp_us"
             );
         }
-        assert_eq!(guessed([r#"{"a":"","codec":"none"}"#]), "codec string");
+        assert_eq!(guessed([r#"{"user":"-","tags":[]}"#]), "user string");
     }
 
     #[test]
@@ -357,6 +360,7 @@ mod tests {
             ("price_id", ["7", "8"], "int64"),
             ("age", [r#""""#, "41"], "int64"),
             ("age", [r#""N/A""#, "41"], "int64"),
+            ("codec", [r#""none""#, r#""zstd""#], "string"),
             ("paid_at", ["-1", "1796043600"], "timestamp_us"),
         ] {
             let records = values.map(|value| format!(r#"{{"{key}":{value}}}"#));
