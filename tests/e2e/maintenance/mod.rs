@@ -7,4 +7,5 @@ pub(crate) mod prune;
 pub(crate) mod restore;
 pub(crate) mod retry;
 pub(crate) mod rewind;
+mod rewrite_model;
 mod stored_formats;
