@@ -75,7 +75,8 @@ impl History {
         }
 
         let total = snapshot.runs.unread().len();
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         while self.last.is_none_or(|last| listed.len() < last)
             && let Some(run) = snapshot.next_after(RunNumber(0)).await?
         {

@@ -1,12 +1,12 @@
 //! Small JSON files in a dataset that inform `status` or save work. Nothing depends on them, so they have no checksum.
 
 use loader_dataset::DatasetLocation;
-use loader_store::StorePath;
+use loader_store::{Error, StorePath, ops};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The message of a noted failure after an erasure, since the original may have quoted a record.
-pub(crate) const WITHHELD_MESSAGE: &str = "an erasure has removed the message";
+const WITHHELD_MESSAGE: &str = "an erasure has removed the message";
 
 const MAX_MESSAGE_CHARACTERS: usize = 1_000;
 
@@ -25,4 +25,33 @@ pub(crate) fn encode(note: &impl Serialize) -> Vec<u8> {
 /// Returns as much of an error's message as a note keeps.
 pub(crate) fn excerpt(message: &str) -> String {
     message.chars().take(MAX_MESSAGE_CHARACTERS).collect()
+}
+
+/// Stores the note of a failure. An error is only logged, because the dataset may not exist.
+pub(crate) async fn note_failure(
+    place: &DatasetLocation,
+    file: &StorePath,
+    note: &(impl Serialize + Sync),
+) {
+    if let Err(error) = place.store.replace(file, encode(note).into()).await {
+        tracing::info!(%error, "cannot note the failure in the dataset");
+    }
+}
+
+/// Replaces the message in the note of a failure. A note that cannot be read is deleted, since it may still have its message.
+pub(crate) async fn withhold_message<T: Serialize + DeserializeOwned>(
+    place: &DatasetLocation,
+    file: &StorePath,
+    message_of: fn(&mut T) -> &mut String,
+) -> Result<(), Error> {
+    let store = &*place.store;
+    match read(place, file).await {
+        Some(mut note) => {
+            WITHHELD_MESSAGE.clone_into(message_of(&mut note));
+            ops::overwrite(store, file, encode(&note).into()).await?;
+        }
+        None if store.stat(file).await?.is_some() => ops::delete(store, file).await?,
+        None => {}
+    }
+    Ok(())
 }

@@ -130,7 +130,8 @@ impl FieldName {
     }
 }
 
-fn is_in(list: &str, word: &str) -> bool {
+/// Returns true if a list of words, separated by spaces, has this one.
+pub(crate) fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
 }
 

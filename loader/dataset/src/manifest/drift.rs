@@ -180,12 +180,14 @@ impl JudgedRun<'_> {
 
     /// Returns the number of a field's values, in its column or among the misfits.
     fn values_of(&self, path: &str) -> Option<u64> {
+        let mut columns = self.run.schema.columns.iter();
+        let with_aliases =
+            columns.find(|column| !column.aliases.is_empty() && column.json_key() == path);
         let is_own = |misfit: &String| {
-            let mut columns = self.run.schema.columns.iter();
             is_within(path, misfit)
-                || columns
-                    .any(|column| column.aliases.contains(misfit) && column.json_key() == path)
+                || with_aliases.is_some_and(|column| column.aliases.contains(misfit))
         };
+
         let misfits = self.run.untaken.names(Kind::MisfitValues);
         let misfits = misfits.filter(|(misfit, _)| is_own(misfit));
         Some(self.fields.values.get(path)? + misfits.map(|(_, tally)| tally.count).sum::<u64>())

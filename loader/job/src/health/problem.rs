@@ -48,7 +48,7 @@ pub struct HealthProblem {
     pub summary: String,
     /// The error or the findings behind it, which may quote a record.
     pub cause: Option<String>,
-    /// What to do. `JOB` in a command stands for the job file.
+    /// The steps that end the problem. `JOB` in a command stands for the job file.
     pub remedy: String,
 }
 

@@ -442,6 +442,7 @@ impl Judge<'_> {
         found
     }
 
+    /// Describes one of the [`DATA_PROBLEMS`]. `fields` lists the affected fields, and is empty if they are unknown.
     fn data_problem(
         &self,
         name: &'static str,
@@ -453,6 +454,7 @@ impl Judge<'_> {
             "" => String::new(),
             _ => format!(" of {fields}"),
         };
+
         let (summary, step) = match name {
             "records-rejected" => (
                 format!("too many bad records since {first_run}: {count} rejected"),
@@ -481,6 +483,8 @@ impl Judge<'_> {
                 format!("{} shows the repair", self.command("status", "")),
             ),
         };
+
+        // Only an open alert can be acknowledged.
         let remedy = match self.status.alert {
             Some(_) => format!(
                 "{step}; {} accepts them",

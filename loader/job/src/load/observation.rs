@@ -14,7 +14,7 @@ use super::{LoadOutcome, LoadReport, LoadSummary};
 use crate::health::{add_recent_loads, read_status, verdict};
 use crate::{Exit, HealthConfig, HealthProblem, Status};
 
-/// What can be learnt about a dataset after its load.
+/// The result of looking at a dataset after its load.
 pub(super) enum Observation {
     /// The state that `logferry status` would judge.
     State(Box<Status>),

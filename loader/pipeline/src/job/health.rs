@@ -9,16 +9,16 @@ use crate::quantity::Period;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct HealthConfig {
-    /// How long a load, a table's update or a waiting record may be due.
+    /// The longest time for which a load, a table's update or a waiting record may be due.
     pub max_age: Option<Period>,
-    /// How long the topics may get no record.
+    /// The longest time that may pass without a new record.
     pub max_silence: Option<Period>,
     /// The most offsets that a dataset may lack.
     pub max_lag: Option<u64>,
 }
 
 impl HealthConfig {
-    /// Returns these limits, and those of `other` where one is not set.
+    /// Returns these limits, and takes each missing one from `other`.
     #[must_use]
     pub fn or(self, other: Option<Self>) -> Self {
         let other = other.unwrap_or_default();

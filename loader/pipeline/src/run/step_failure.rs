@@ -95,14 +95,7 @@ impl StepFailure {
         if let Some(earlier) = Self::read(place, self.step).await {
             self.since_ms = earlier.since_ms;
         }
-        let note = self.step.note(place);
-        if let Err(error) = place
-            .store
-            .replace(&note, advisory::encode(&self).into())
-            .await
-        {
-            tracing::info!(%error, "cannot note the failure in the dataset");
-        }
+        advisory::note_failure(place, &self.step.note(place), &self).await;
     }
 
     /// Removes the note of a step that has succeeded.
@@ -121,21 +114,8 @@ impl StepFailure {
     /// Removes the messages, which may quote a record.
     pub(crate) async fn withhold_messages(place: &DatasetLocation) -> Result<(), Error> {
         for step in Step::ALL {
-            let store = &*place.store;
-            let path = step.note(place);
-            match Self::read(place, step).await {
-                Some(note) => {
-                    let error = advisory::WITHHELD_MESSAGE.to_owned();
-                    ops::overwrite(
-                        store,
-                        &path,
-                        advisory::encode(&Self { error, ..note }).into(),
-                    )
-                    .await?;
-                }
-                None if store.stat(&path).await?.is_some() => ops::delete(store, &path).await?,
-                None => {}
-            }
+            let file = step.note(place);
+            advisory::withhold_message::<Self>(place, &file, |note| &mut note.error).await?;
         }
         Ok(())
     }

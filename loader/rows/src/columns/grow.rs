@@ -30,14 +30,18 @@ pub(super) struct PromotionRules {
 
 impl PromotionRules {
     pub(super) fn beside(columns: &[Column]) -> Self {
-        let own = fields(columns).into_iter().map(|(path, _)| path);
+        let own = fields(columns);
         let aliases = columns.iter().flat_map(|column| column.aliases.clone());
-        let structs = fields(columns)
-            .into_iter()
+        let structs = own
+            .iter()
             .filter(|(_, column_type)| matches!(column_type, ColumnType::Struct(_)));
         Self {
-            structs: structs.map(|(path, _)| path).collect(),
-            known: own.chain(aliases).collect(),
+            structs: structs.map(|(path, _)| path.clone()).collect(),
+            known: own
+                .into_iter()
+                .map(|(path, _)| path)
+                .chain(aliases)
+                .collect(),
             columns: columns.len(),
         }
     }

@@ -1,5 +1,7 @@
 //! What the name of a field says about a value that looks like a time.
 
+use crate::field_names::is_in;
+
 /// The meaning of a name. The likeliest event time comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TimeName {
@@ -29,7 +31,6 @@ const UNRELATED: &str = "birth birthday birthdate born dob expire expires expiry
 impl TimeName {
     pub(crate) fn of(key: &str) -> Self {
         let words = words(key);
-        let is_in = |list: &str, word: &String| list.split(' ').any(|listed| listed == word);
         let has = |list| words.iter().any(|word| is_in(list, word));
         let is_time = has(TIME)
             || words

@@ -15,7 +15,7 @@ use super::time_spellings::{ends_in_utc, epoch_micros, has_offset, zone_of};
 use super::{Fault, FaultKind, JsonCursor};
 use crate::untaken::Kind;
 
-/// What it takes to read a value again.
+/// The state from which a value is read again.
 #[derive(Clone, Copy)]
 struct ValueStart {
     at: usize,

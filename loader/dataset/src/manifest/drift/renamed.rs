@@ -39,7 +39,7 @@ impl Drift {
             late: &late,
         });
 
-        // A rename takes the values of one field. A new kind of event also takes those of others, which have no successor.
+        // A rename thins out only one column. A new kind of event also thins out columns that have no successor.
         let is_unexplained = |one: &Comparison<'_>| {
             let old = one.old;
             old.usual.is_full()

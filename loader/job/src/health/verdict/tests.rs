@@ -73,7 +73,8 @@ fn an_outage_counts_only_once_it_has_lasted() {
     for (since_ms, expected) in [(RECENT, "table-unusable?"), (OLD, "table-unusable")] {
         let found = verdict(|status| {
             let table = table(status);
-            (table.error, table.is_unreachable) = (Some(String::new()), true);
+            table.error = Some(String::new());
+            table.is_unreachable = true;
             table.pending_since_ms = since_ms;
         });
         assert_eq!(found, expected);
@@ -97,7 +98,8 @@ fn a_step_is_late_once_it_has_been_due_for_the_maximum_age() {
         (OLD, "hive-behind table-behind falling-behind"),
     ] {
         let found = verdict(|status| {
-            (status.hive_pending_since_ms, status.waiting_since_ms) = (since_ms, since_ms);
+            status.hive_pending_since_ms = since_ms;
+            status.waiting_since_ms = since_ms;
             table(status).pending_since_ms = since_ms;
             status.current.as_mut().unwrap().pending_since_ms = since_ms;
         });

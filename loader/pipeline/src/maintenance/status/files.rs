@@ -47,7 +47,7 @@ pub struct RunLimit {
 }
 
 impl RunLimit {
-    /// What to do about it.
+    /// The advice for a dataset that nears the limit.
     #[doc(hidden)]
     pub const REMEDY: &str = "load less often, or raise dfs.namenode.fs-limits.max-directory-items in the hdfs-site.xml of the \
                               NameNodes and of this machine";

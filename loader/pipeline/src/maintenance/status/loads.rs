@@ -67,7 +67,7 @@ impl OpenDataset {
             ),
         ];
         for (step, _) in steps.into_iter().filter(|(_, is_used)| *is_used) {
-            // Each load reports anew, so a later load outdates that note.
+            // Every load tries the hook and the metrics again, so a note from before the last load no longer counts.
             let is_open = |note: &StepFailure| {
                 step != Step::Reporting || Some(note.at_ms) >= status.last_load_ms
             };

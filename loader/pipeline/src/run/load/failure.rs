@@ -1,7 +1,6 @@
 //! The note that a failed load leaves in its dataset. It is advisory, and a later success outdates it.
 
 use loader_dataset::DatasetLocation;
-use loader_store::ops;
 use serde::{Deserialize, Serialize};
 
 use crate::advisory;
@@ -43,14 +42,7 @@ impl LoadFailure {
             exit: error.exit().code(),
             error: advisory::excerpt(&chain(error)),
         };
-        // The dataset may not exist.
-        if let Err(error) = place
-            .store
-            .replace(&place.layout.failed(), advisory::encode(&note).into())
-            .await
-        {
-            tracing::info!(%error, "cannot note the failure in the dataset");
-        }
+        advisory::note_failure(place, &place.layout.failed(), &note).await;
     }
 
     pub(crate) async fn read(place: &DatasetLocation) -> Option<Self> {
@@ -59,23 +51,8 @@ impl LoadFailure {
 
     /// Removes the message, which may quote a record.
     pub(crate) async fn withhold_message(place: &DatasetLocation) -> Result<(), Error> {
-        let store = &*place.store;
-        let path = place.layout.failed();
-        match Self::read(place).await {
-            Some(note) => {
-                let error = advisory::WITHHELD_MESSAGE.to_owned();
-                ops::overwrite(
-                    store,
-                    &path,
-                    advisory::encode(&Self { error, ..note }).into(),
-                )
-                .await?;
-            }
-            None => {
-                ops::delete(store, &path).await?;
-            }
-        }
-        Ok(())
+        let file = place.layout.failed();
+        Ok(advisory::withhold_message::<Self>(place, &file, |note| &mut note.error).await?)
     }
 }
 
