@@ -11,7 +11,7 @@ const OTHER_MEANINGS: &str = "s sec secs seconds ms millis milliseconds us micro
     length len size hash url agent";
 /// The last words of names whose numbers are whole.
 const WHOLE: &str = "id ids count code cents version number num no index seq offset bytes status type level port \
-    retries attempts quantity qty";
+    retries attempts quantity qty age year month day rank position page";
 /// Words in the names of numbers that often have a fraction.
 const FRACTIONAL: &str = "amount price cost fee tax tip discount balance revenue rate ratio share score percent pct \
     percentage probability avg average mean weight distance speed temp temperature lat latitude lon lng longitude";

@@ -13,15 +13,18 @@ use crate::tables::clients::pyiceberg;
 fn a_load_that_sees_only_the_first_value_chooses_a_type_for_the_later_ones() {
     let (broker, job) = initialised(&[r#"{"id":1}"#]);
     job.load().expect(0);
-    broker.add(&[r#"{"id":2,"surge":0,"age":""}"#]);
+    broker.add(&[r#"{"id":2,"surge":0,"boost":1,"account":80211307,"age":""}"#]);
     job.load().expect(0);
 
-    broker.add(&[r#"{"id":3,"surge":0.15,"age":41}"#; 39]);
+    broker.add(&[r#"{"id":3,"surge":0.15,"boost":1.5,"age":41}"#; 39]);
     job.load().expect(0);
-    let rows = job.select("surge, age");
+    let rows = job.select("surge, boost, account, age");
     assert_eq!(
         [&rows[1], &rows[40]],
-        [&json!([0.0, null]), &json!([0.15, 41])]
+        [
+            &json!([0.0, 1.0, 80_211_307, null]),
+            &json!([0.15, 1.5, null, 41])
+        ]
     );
 }
 

@@ -95,6 +95,9 @@ struct ValueStats {
     fields: FieldStats,
 }
 
+/// A measured quantity is rarely a whole number with this many digits.
+const ID_DIGITS: usize = 7;
+
 #[derive(Debug, Default, Clone)]
 struct NumberStats {
     count: u64,
@@ -102,6 +105,8 @@ struct NumberStats {
     epochs: u64,
     zeros: u64,
     minus_ones: u64,
+    /// The integers that are so long that they are most likely ids.
+    long_integers: u64,
     fraction: bool,
     beyond_double: bool,
     beyond_decimal: bool,
@@ -305,6 +310,7 @@ impl NumberStats {
         self.minus_ones += u64::from(number.text == "-1");
         self.epochs += u64::from(guesses && parse_epoch(number.text).is_some());
         if number.integer {
+            self.long_integers += u64::from(number.text.len() >= ID_DIGITS);
             self.beyond_all |= number.text.parse::<i64>().is_err();
             self.beyond_double = self.beyond_double || number.is_rounded_as_double();
         } else {

@@ -13,6 +13,8 @@ use crate::field_names::FieldName;
 
 /// One in so many values may have another type than its column. That is half of what raises an alert.
 const VALUES_PER_STRAY: u64 = 200;
+/// Fewer integers than this, not counting zeros, may be whole by chance.
+const MIN_WHOLE_NUMBERS: u64 = 10;
 /// An object with fewer keys is no map because of their number.
 const MIN_MAP_KEYS: usize = 32;
 const MAP_NAMES: [&str; 4] = ["headers", "labels", "annotations", "cookies"];
@@ -157,7 +159,7 @@ impl ValueStats {
     }
 
     /// Returns the type of a late field whose values so far are integers. A frequent load may have seen only one of them,
-    /// so the name counts for more than they do.
+    /// so the type must hold fractions too, unless the name or enough values speak against them.
     fn guess_from_whole_numbers(&self, key: &str) -> ColumnType {
         let name = FieldName::new(key);
         let numbers = &self.numbers;
@@ -165,7 +167,9 @@ impl ValueStats {
             return ColumnType::TimestampUs;
         }
 
-        let may_have_fractions = name.suggests_fractions() || numbers.zeros == numbers.count;
+        let has_few_values = numbers.count - numbers.zeros < MIN_WHOLE_NUMBERS;
+        let may_have_fractions =
+            name.suggests_fractions() || (has_few_values && numbers.long_integers == 0);
         if may_have_fractions && !name.suggests_whole_numbers() && !numbers.beyond_double {
             return ColumnType::Float64;
         }
@@ -305,6 +309,7 @@ impl NumberStats {
             epochs: self.epochs + other.epochs,
             zeros: self.zeros + other.zeros,
             minus_ones: self.minus_ones + other.minus_ones,
+            long_integers: self.long_integers + other.long_integers,
             fraction: self.fraction || other.fraction,
             beyond_double: self.beyond_double || other.beyond_double,
             beyond_decimal: self.beyond_decimal || other.beyond_decimal,
@@ -356,6 +361,8 @@ mod tests {
             ("surge", ["0", "0.15"], "float64"),
             ("unitPrice", ["10", "9.99"], "float64"),
             ("unitPrice", ["10", "12"], "float64"),
+            ("boost", ["1", "1.5"], "float64"),
+            ("account", ["80211307", "80211308"], "int64"),
             ("retry_count", ["0", "2"], "int64"),
             ("price_id", ["7", "8"], "int64"),
             ("age", [r#""""#, "41"], "int64"),
@@ -375,13 +382,22 @@ mod tests {
     }
 
     #[test]
+    fn ten_integers_other_than_zero_show_that_a_late_field_is_whole() {
+        let first = grown(&TableSchema::default(), [r#"{"id":1}"#]);
+        for (last, expected) in [(9, "seats float64"), (10, "seats int64")] {
+            let records = Vec::from_iter((0..=last).map(|n| format!(r#"{{"seats":{n}}}"#)));
+            assert_eq!(described(&grown(&first, &records).columns[1..]), expected);
+        }
+    }
+
+    #[test]
     fn a_new_field_inside_a_struct_gets_a_column_once() {
         let first = grown(&TableSchema::default(), [r#"{"u":{"a":1,"geo":{"x":1}}}"#]);
         let record = r#"{"u":{"b":"x","geo":{"y":2},"n":{"c":true},"17":1,"a.b":1,"e":""}}"#;
         let second = grown(&first, [record]);
         assert_eq!(
             described(&second.columns[1..]),
-            "u_b string; u_geo_y int64; u_n struct<c: boolean>"
+            "u_b string; u_geo_y float64; u_n struct<c: boolean>"
         );
         assert_eq!(grown(&second, [record, r#"{"u":7}"#]), second);
 
