@@ -86,24 +86,24 @@ fn repair(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> Vec<String> {
         steps.push("a renamed field is stored without its rule: name it in `[privacy]` too, which only a rewind applies to these rows".to_owned());
     }
 
-    // The field of a struct gets a new column, which a rewind would fill only in the later runs.
-    let is_nested_rename = |sum: &&DriftSum| sum.successor.is_some() && sum.field.contains('.');
-    let changes_type =
-        |sum: &&DriftSum| matches!(sum.kind, DriftKind::Misfits | DriftKind::MisfitNumbers);
-    let purpose = if sums.iter().any(changes_type) {
-        "loads refuse a new type unless it is a widening; to change it in all rows,"
-    } else if sums.iter().any(is_nested_rename) {
-        "readers must then use the new column instead of the struct's field; to fill it in all rows,"
-    } else {
-        let run = last_good_run(sums);
-        steps.push(format!("while the topic has these records, edit the job, and run `logferry rewind JOB --to {run}{selection}` and `logferry load JOB`"));
-        "to repair all rows without the topic,"
-    };
-    steps.push(format!(
-        "{purpose} edit the job, give it a new `output.dataset`, and run \
-         `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`",
-        shell_quoted(&job.output.dataset)
-    ));
+    // The field of a struct cannot get an alias, so its values go to a new column.
+    if sums
+        .iter()
+        .any(|sum| sum.successor.is_some() && sum.field.contains('.'))
+    {
+        steps.push("readers must then use the new column instead of the struct's field".to_owned());
+    }
+
+    steps.push(match job.allows_rewrite() {
+        true => format!(
+            "change these lines in the job, then run `logferry fix JOB{selection}`, which repairs all stored rows"
+        ),
+        false => format!(
+            "to repair all rows, edit the job, give it a new `output.dataset`, and run \
+             `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`",
+            shell_quoted(&job.output.dataset)
+        ),
+    });
     steps
 }
 
@@ -147,7 +147,7 @@ fn describe(sum: &DriftSum) -> String {
             format!("; if the new field `{new}` means the same, add it to the column's `aliases`, with a type that holds both")
         }
         (None, DriftKind::Unsampled) => {
-            "; a rewind and a load give it a column, and `convert` needs one in `schema.columns`"
+            "; give it a column in `schema.columns`"
                 .to_owned()
         }
         (None, DriftKind::Emptied) => {

@@ -13,6 +13,7 @@ const TASKS: [(&str, &[&str]); 6] = [
         "Inspect and maintain datasets",
         &[
             "status",
+            "fix",
             "verify",
             "audit",
             "wait",

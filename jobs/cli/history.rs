@@ -55,6 +55,9 @@ struct RunRow<'a> {
     retried_files: Option<usize>,
     /// The rejected records that a later retry has taken over.
     superseded: u64,
+    /// True if the run has given the earlier ones other columns.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    rewrite: bool,
 }
 
 impl History {
@@ -124,6 +127,7 @@ impl<'a> RunRow<'a> {
             pruned_files: run.pruned.len(),
             planned_at_ms: manifest.planned_at_ms,
             counts: manifest.counts(),
+            rewrite: manifest.committed_rewrite().is_some(),
             files: manifest.files.len(),
             bytes: bytes_in(&manifest.files),
             partial: manifest.partial,
@@ -140,6 +144,7 @@ impl<'a> RunRow<'a> {
     fn line(&self) -> String {
         let content = match self.rewind_to {
             Some(to) => format!("a rewind to {}", to.directory()),
+            None if self.rewrite => "a rewrite of the earlier runs' columns".to_owned(),
             None if self.retried_files == Some(0) => {
                 "an update of the alert on bad records".to_owned()
             }

@@ -382,7 +382,7 @@ fn format_keys(records: &RecordsConfig) -> String {
 
 fn schema_text(job: &JobConfig, schema: &TableSchema) -> String {
     const INFERRED: &str = r#"# These columns come from the first and the newest records of every partition. Check the types now:
-# amounts may be "decimal(12,2)", and a later change needs `logferry convert --reshape`.
+# amounts may be "decimal(12,2)", and a later change needs `logferry fix`.
 # The rest column keeps all other values as JSON.
 "#;
     const GOVERNED: &str = "# The columns follow the records' schemas. A new top-level field becomes a column; a new nested field goes to the\n# rest column, unless the job has a `subject` or a `schema_file`. To fix today's columns, remove the # below.\n#\n# ";

@@ -43,7 +43,7 @@ impl JobBar {
 impl StepProgress for JobBar {
     fn begin(&self, step: &str, bytes: u64) {
         self.show(
-            &format!("{{bar:30}} {{bytes}}/{{total_bytes}} {step}"),
+            &format!("{{bar:30}} {{bytes}}/{{total_bytes}} {step}, {{eta}} left"),
             bytes,
         );
     }

@@ -18,6 +18,7 @@ mod docs;
 mod drift;
 mod erase;
 mod files;
+mod fix;
 mod groups;
 mod help;
 mod history;
@@ -83,6 +84,7 @@ enum Command {
     Init(init::Init),
     Check(check::Check),
     Load(Box<load::LoadCommand>),
+    Fix(fix::Fix),
     Retry(retry::Retry),
     Verify(verify::Verify),
     Status(status::StatusCommand),
@@ -142,6 +144,7 @@ pub fn main() -> ExitCode {
             | Command::Maintain(_)
             | Command::Convert(_)
             | Command::Erase(_)
+            | Command::Fix(_)
             | Command::Retry(_)
             | Command::Restore(_)
     ) {
@@ -177,6 +180,7 @@ async fn run(command: Command) -> Outcome {
         Command::Schema(command) => command.run().await,
         Command::Splits(command) => command.run().await,
         Command::Load(command) => command.run().await,
+        Command::Fix(command) => command.run().await,
         Command::Retry(command) => command.run().await,
         Command::Verify(command) => command.run().await,
         Command::Status(command) => command.run().await,

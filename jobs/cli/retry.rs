@@ -75,7 +75,7 @@ fn print_acknowledged(location: &str, report: &RetryReport) -> std::io::Result<(
     })
 }
 
-fn print_retried(location: &str, report: &RetryReport) -> std::io::Result<()> {
+pub(super) fn print_retried(location: &str, report: &RetryReport) -> std::io::Result<()> {
     let counts = report.counts;
     let tombstones = match counts.tombstones_skipped {
         0 => String::new(),

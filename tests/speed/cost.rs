@@ -9,6 +9,7 @@ use test_support::probe;
 use crate::peers::rate;
 use crate::say;
 
+#[derive(Clone)]
 pub(crate) struct Cost {
     pub wall: Duration,
     pub cpu: Duration,

@@ -101,6 +101,8 @@ enum Part {
     },
     /// A file of JSON lines to Parquet, beside an earlier build and `convert --reshape`. Runs only by name.
     File(loads::files::Options),
+    /// `logferry fix` beside the load of a file of JSON lines. Runs only by name.
+    Fix(loads::fix::Options),
     /// Flat, nested, change and sparse events to Parquet, beside three file readers. Runs only by name.
     #[command(alias = "nested")]
     Shapes(loads::shapes::Options),
@@ -207,6 +209,7 @@ fn main() -> Result<()> {
             None => loads::formats::run(records, rounds),
         },
         Part::File(options) => loads::files::run(&options, rounds),
+        Part::Fix(options) => loads::fix::run(&options, rounds),
         Part::Threads { records } => loads::threads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),
         Part::Sql(options) => sql::run(&options, rounds),

@@ -257,6 +257,12 @@ impl Layout {
         self.hidden().join("removals")
     }
 
+    /// `<dataset>/.logferry/rewrites`: the files that `logferry fix` has prepared
+    #[must_use]
+    pub fn rewrites(&self) -> StorePath {
+        self.hidden().join("rewrites")
+    }
+
     /// `<dataset>/.logferry/rejected`: the rejected records of a dataset in a bucket, by run
     #[must_use]
     pub fn rejected(&self) -> StorePath {

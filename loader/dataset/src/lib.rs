@@ -7,7 +7,7 @@
 //! - [`envelope`] gives each of them a version and a checksum, and [`layout`] a path;
 //! - [`commit`] is the contract: data and offsets become visible by one rename;
 //! - [`history`] lists the published runs, and [`removals`] the rows that were taken out of them;
-//! - [`data_file`] reads and rewrites the files of rows;
+//! - [`data_file`] reads and writes the files of rows, and [`rewrites`] keeps their prepared replacements;
 //! - [`topic_states`] holds the settings and the groups that a backup records, and [`conversion`] the origin of a copy.
 //!
 //! The crate knows no Kafka client and no job file, and never falls back to an older run.
@@ -41,6 +41,8 @@ pub mod plan;
 pub mod removals;
 #[cfg_attr(doc, doc(hidden))]
 pub mod report;
+#[cfg_attr(doc, doc(hidden))]
+pub mod rewrites;
 #[cfg_attr(doc, doc(hidden))]
 pub mod run_files;
 mod serde_text;

@@ -10,6 +10,7 @@ mod kind;
 mod packing;
 mod position;
 mod retry;
+mod rewrite;
 mod version;
 
 use std::ops::Range;
@@ -31,6 +32,8 @@ pub use self::kind::RunKind;
 pub use self::packing::Packing;
 pub use self::position::{OriginalTopic, PartitionKey, PartitionState};
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
+#[doc(hidden)]
+pub use self::rewrite::{ColumnRewrite, NumberedColumns};
 use crate::layout::{RunNumber, TABLE};
 use crate::skip::Skip;
 
@@ -481,6 +484,13 @@ pub struct Manifest {
     /// Set if the manifests of old runs move into packs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packing: Option<Packing>,
+    /// The rewrites up to this run, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub rewrites: Vec<ColumnRewrite>,
+    /// True if `logferry fix` has replaced the run's data files, and this manifest with them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rewritten: bool,
 }
 
 impl Manifest {
@@ -519,6 +529,8 @@ impl Manifest {
             drift: None,
             current: None,
             packing: None,
+            rewrites: Vec::new(),
+            rewritten: false,
         }
     }
 
@@ -531,6 +543,7 @@ impl Manifest {
             compatibility: self.compatibility,
             table: self.table.clone(),
             packing: self.packing,
+            rewrites: self.rewrites.clone(),
             ..Self::new(run, self.schema.clone(), self.grouping.clone())
         }
     }

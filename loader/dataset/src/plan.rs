@@ -510,6 +510,11 @@ impl Plan {
             })
     }
 
+    /// Returns true if the stored rows have got other columns since this plan was made.
+    pub(crate) fn precedes_rewrite(&self, newest: &Manifest) -> bool {
+        newest.has_rewrite_after(self.base.map_or(RunNumber(0), |base| base.number))
+    }
+
     /// Checks that this plan continues `newest`: all of its start positions are unchanged (I1, I4).
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 //! .logferry/removals/000001.json, …   each is placed by a rename before any file changes, and never holds a value
 //! .logferry/removals/pruned_42_1793491200000   a prune by date as an empty file, if there was no space for a record
 //! ```
-//! Manifests never change, so whoever reads the files that they list applies these records to them.
+//! These steps change no manifest, so whoever reads the files that they list applies these records to them.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 use loader_store::ops::{self, PendingFile};
-use loader_store::{Entry, Error as StoreError};
+use loader_store::{Entry, Error as StoreError, StorePath};
 use serde::{Deserialize, Serialize};
 
 use crate::commit::latest::read_manifest;
@@ -261,6 +261,20 @@ impl Removals {
             }
         }
         Ok(all)
+    }
+
+    /// Returns the path of the next record.
+    pub(crate) async fn next_path(location: &DatasetLocation) -> Result<StorePath, Error> {
+        let directory = location.layout.removals();
+        let records = numbered(location.store.list(&directory).await?);
+        let last = records.into_keys().next_back().unwrap_or(0);
+        Ok(directory.join(&format!("{:06}.json", last + 1)))
+    }
+
+    /// Returns true if an erasure has written a file in place of one of this run's.
+    #[must_use]
+    pub fn has_versions(&self, run: RunNumber) -> bool {
+        self.versions.contains_key(&run)
     }
 
     /// The number of records that erase something.

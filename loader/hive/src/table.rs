@@ -145,6 +145,8 @@ pub struct TableChange {
     pub renamed: BTreeMap<String, String>,
     /// The columns to append or to give another type, under their new names.
     pub columns: Vec<Column>,
+    /// The names of the columns to remove.
+    pub removed: Vec<String>,
     /// The table properties to set.
     pub properties: BTreeMap<String, String>,
     /// True if a new type corrects a wrong one. A Metastore otherwise only widens types.
@@ -233,6 +235,7 @@ impl Table {
     pub fn changed(&self, change: &TableChange) -> Self {
         let storage = self.fields.child(STORAGE);
         let mut columns: Vec<Struct> = storage.list(COLUMNS).iter().map(Value::fields).collect();
+        columns.retain(|fields| !change.removed.contains(&fields.text(1)));
         for fields in &mut columns {
             if let Some(name) = change.renamed.get(&fields.text(1)) {
                 *fields = fields.clone().with(1, &**name);

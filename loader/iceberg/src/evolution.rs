@@ -92,6 +92,15 @@ pub fn remove(fields: &mut Vec<Field>, ids: &[i32]) {
     }
 }
 
+/// Gives the column with this id the type and the ids of `successor`. Its name, its place and its comment stay.
+pub fn replace(fields: &mut [Field], id: i32, successor: &Field) {
+    for column in fields.iter_mut().filter(|column| column.id == id) {
+        column.id = successor.id;
+        column.field_type.clone_from(&successor.field_type);
+        make_optional(column);
+    }
+}
+
 fn position_by_name(fields: &[Field], name: &str) -> Option<usize> {
     fields
         .iter()

@@ -14,6 +14,7 @@ mod check;
 pub mod config;
 mod erase;
 pub mod failure;
+mod fix;
 mod health;
 mod job;
 mod load;
@@ -30,6 +31,7 @@ pub mod textfile;
 
 pub use check::{CheckOptions, Finding};
 pub use failure::{Failure, Worst};
+pub use fix::{FixOptions, FixReport};
 #[doc(hidden)]
 pub use health::job_files;
 pub use health::{DatasetHealth, HealthOptions, HealthProblem, JobHealth, Severity};
@@ -52,6 +54,7 @@ pub use loader_pipeline::maintenance::{
     prune_days::PrunedFiles,
     retry::{ReasonGroup, RetryOptions, RetryReport, UntriedRecords},
     rewind::RewindReport,
+    rewrite::{ColumnChange, RewriteReport},
     status::{CurrentStatus, RecentLoad, Status},
     verify::{VerifyOptions, VerifyReport},
 };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
+use loader_dataset::commit::rewrite_switch;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::topic_states::TopicStates;
@@ -16,7 +17,7 @@ use loader_dataset::topic_states::TopicStates;
 pub use self::file::DatasetFile;
 pub use self::locations::{Locations, TableLocation};
 pub use self::snapshot::{LiveRun, Snapshot};
-use crate::error::{Error, refused};
+use crate::error::{Error, Exit, refused};
 pub use crate::followers::iceberg::TableContents;
 use crate::followers::iceberg::follower::TableFollower;
 use crate::followers::{Access, DatasetHead, TableCheck, hive};
@@ -70,6 +71,18 @@ impl OpenDataset {
     ) -> Result<Option<TableFollower>, Error> {
         let at = DatasetHead::new(&self.place, Some(newest), access);
         self.session.iceberg().follower(at).await
+    }
+
+    /// Fails while the files of a committed rewrite are being put in place, because their manifests do not describe them yet.
+    pub async fn require_switched(&self, newest: &Manifest) -> Result<(), Error> {
+        match rewrite_switch::pending(&self.place, newest).await? {
+            None => Ok(()),
+            Some(_) => Err(Error::Table {
+                exit: Exit::Fenced,
+                problem: format!("{} has not got all its rewritten files yet", self.place.uri()),
+                remedy: "let `logferry fix JOB --execute` finish, or run it again; the next load also does that".to_owned(),
+            }),
+        }
     }
 
     /// The age at which the job's table expires rows.

@@ -531,6 +531,19 @@ impl Error {
     }
 }
 
+/// Converts the failure of a rewrite to decode a stored row.
+pub(crate) fn unfit_value(error: TransformError) -> Error {
+    match error {
+        TransformError::BadRecord { reason, .. } => Error::Table {
+            exit: Exit::Data,
+            problem: format!("a stored row does not fit the new columns: {reason}"),
+            remedy: "make that column nullable, or choose another type; then run `logferry fix JOB --execute` again"
+                .to_owned(),
+        },
+        other => other.into(),
+    }
+}
+
 /// Returns the log's start, if a fetch has failed because retention has deleted its offset.
 pub(crate) fn log_start_after_expiry(error: &broker_client::Error) -> Option<i64> {
     match *error.root() {

@@ -1,6 +1,6 @@
 //! The commands that work on a dataset between its loads.
 //!
-//! [`convert`], [`erase`], [`maintain`], [`missing_runs`] and [`prune_days`] are internal to logferry and
+//! [`convert`], [`erase`], [`maintain`], [`missing_runs`], [`prune_days`] and [`rewrite`] are internal to logferry and
 //! may change in any release.
 
 #[cfg_attr(doc, doc(hidden))]
@@ -8,6 +8,7 @@ pub mod convert;
 #[cfg_attr(doc, doc(hidden))]
 pub mod erase;
 mod erased_offsets;
+mod locks;
 #[cfg_attr(doc, doc(hidden))]
 pub mod maintain;
 #[cfg_attr(doc, doc(hidden))]
@@ -19,6 +20,8 @@ pub mod restore;
 #[cfg_attr(doc, doc(hidden))]
 pub mod retry;
 pub mod rewind;
+#[cfg_attr(doc, doc(hidden))]
+pub mod rewrite;
 pub mod status;
 mod stored_records;
 mod stray_rejects;

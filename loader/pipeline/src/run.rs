@@ -8,6 +8,7 @@ pub(crate) mod completeness;
 pub mod conversion;
 pub(crate) mod engine;
 pub(crate) mod event_time_check;
+mod held_types;
 pub(crate) mod job_checks;
 pub(crate) mod limits;
 pub mod load;

@@ -106,6 +106,12 @@ pub(crate) fn field_arrays<'a>(columns: &[Column], arrays: &'a [ArrayRef]) -> Ve
     all
 }
 
+/// Returns the top-level field into which a path leads.
+#[must_use]
+pub fn root(path: &str) -> &str {
+    path.split(['.', '[']).next().unwrap_or(path)
+}
+
 /// Returns true if a path is `outer` or leads into it.
 #[must_use]
 pub fn is_within(path: &str, outer: &str) -> bool {

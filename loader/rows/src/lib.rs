@@ -21,6 +21,8 @@
 )]
 
 pub mod aliases;
+#[doc(hidden)]
+pub mod column_change;
 pub mod columns;
 #[doc(hidden)]
 pub mod conform;

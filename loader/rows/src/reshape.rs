@@ -15,10 +15,11 @@ use arrow_array::{Array as _, ArrayRef, RecordBatch, RecordBatchOptions, new_nul
 use arrow_schema::{ArrowError, Field, Schema};
 use jiff::tz::TimeZone;
 
+use crate::column_change::{is_leftover, roots};
 use crate::columns::iceberg::EVENT_TIME;
 use crate::columns::{Column, OFFSET, PARTITION, TOPIC, TableSchema};
 use crate::decode::{Decoder, Leniency};
-use crate::field_counts::MisfitKinds;
+use crate::field_counts::{MisfitKinds, root};
 use crate::merge::{member, merge, write_stored};
 use crate::transform::column_stats::record_name;
 use crate::transform::{TransformError, TransformSettings};
@@ -32,6 +33,8 @@ pub struct Reshaping {
     copied: BTreeMap<String, String>,
     /// The roots of those.
     copied_roots: BTreeSet<String>,
+    /// The roots that are decoded again.
+    changed_roots: BTreeSet<String>,
     /// The other old columns.
     sources: Vec<SourceColumn>,
     old_rest: Option<String>,
@@ -54,10 +57,6 @@ struct SourceColumn {
     shares_root: bool,
 }
 
-fn root(path: &str) -> &str {
-    path.split(['.', '[']).next().unwrap_or(path)
-}
-
 /// Returns true if two columns take the same values.
 #[must_use]
 pub fn reads_alike(old: &Column, new: &Column) -> bool {
@@ -67,7 +66,8 @@ pub fn reads_alike(old: &Column, new: &Column) -> bool {
 }
 
 /// Returns the roots whose columns differ, or have values in the rest column that may now convert.
-fn changed_roots<'a>(
+#[must_use]
+pub fn changed_roots<'a>(
     old: &'a TableSchema,
     new: &'a TableSchema,
     untaken: &'a Untaken,
@@ -147,8 +147,24 @@ impl Reshaping {
     /// `untaken` is the account of the old rows.
     #[must_use]
     pub fn new(old: &TableSchema, untaken: &Untaken, settings: &TransformSettings) -> Self {
+        let changed = changed_roots(old, &settings.schema, untaken);
+        Self::of_roots(old, untaken, settings, &changed)
+    }
+
+    /// Decodes every column again, also one that has not changed.
+    #[must_use]
+    pub fn of_all_columns(old: &TableSchema, settings: &TransformSettings) -> Self {
+        let all = roots(old.columns.iter().chain(&settings.schema.columns));
+        Self::of_roots(old, &Untaken::default(), settings, &all)
+    }
+
+    fn of_roots(
+        old: &TableSchema,
+        untaken: &Untaken,
+        settings: &TransformSettings,
+        changed: &BTreeSet<&str>,
+    ) -> Self {
         let new = &settings.schema;
-        let changed = changed_roots(old, new, untaken);
         let is_changed = |column: &Column| changed.contains(root(column.json_key()));
 
         let mut copied = BTreeMap::new();
@@ -210,6 +226,7 @@ impl Reshaping {
             fields: new.decoded_fields(),
             copied,
             copied_roots,
+            changed_roots: changed.iter().copied().map(str::to_owned).collect(),
             sources,
             old_rest: old.rest_column.clone(),
             decoder,
@@ -327,6 +344,15 @@ impl Reshaping {
             kind == Kind::DroppedFields || !self.copied_roots.contains(root(path))
         });
         account.merge(&self.inherited);
+        account
+    }
+
+    /// Returns the values of the changed roots that are in the rest column now.
+    #[must_use]
+    pub fn leftovers(&self) -> Untaken {
+        let mut account = Untaken::default();
+        self.decoder.report(&mut account);
+        account.retain(|kind, path| is_leftover(kind) && self.changed_roots.contains(root(path)));
         account
     }
 

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::harness::{Job, OurBroker, assert_has, now_ms};
 
-pub(super) fn initialised(records: &[impl ToString]) -> (OurBroker, Job) {
+pub(crate) fn initialised(records: &[impl ToString]) -> (OurBroker, Job) {
     let broker = OurBroker::holding(records);
     let job = Job::from_init(&broker.address, "t", &[]);
     (broker, job)
@@ -72,7 +72,7 @@ fn the_printed_alias_and_reshaping_repair_a_renamed_field_of_a_struct() {
     broker.add(&[r#"{"u":{"a":1,"zipCode":"x"}}"#; 20]);
     let edit = r#"{ name = "u_zip", field = "u.zip", aliases = ["u.zipCode"], type = "string" }"#;
     let loaded = job.load().expect(76);
-    loaded.warns(&[edit, "--reshape --from"]);
+    loaded.warns(&[edit, "logferry fix"]);
     assert!(!loaded.stderr.contains("rewind"), "{}", loaded.stderr);
 
     let new = job.copy();

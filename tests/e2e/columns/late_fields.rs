@@ -180,4 +180,6 @@ fn the_advice_on_a_nested_field_names_its_own_column_and_path() {
     job.load()
         .expect(2)
         .says(&[r#"name = "user_age_v2", field = "user.age""#]);
+    job.fix().expect(0);
+    assert_eq!(job.select("sum(user_age) over ()")[0], json!([30.5]));
 }

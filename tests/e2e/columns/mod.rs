@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Job, Loaded, OurBroker, assert_has, logferry};
 
-mod drift;
+pub(crate) mod drift;
 mod drift_alert;
 mod generated_drift;
 mod guesses;

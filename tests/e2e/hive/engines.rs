@@ -121,7 +121,7 @@ pub(crate) fn isolated_metastore_3_with(test: &str, s3a: Option<&S3Server>) -> O
 }
 
 /// Returns the command that runs statements in Hive's engine.
-fn hive_sql(version: Jars, metastore: &Metastore) -> Command {
+pub(crate) fn hive_sql(version: Jars, metastore: &Metastore) -> Command {
     let [hadoop, hive] = [jars::YARN, version].map(|jars| jars.fetch().unwrap());
     let source = std::fs::read_to_string(format!("{PROGRAMS}/HiveSql.java")).unwrap();
     let classes =
@@ -150,6 +150,15 @@ fn hive_sql(version: Jars, metastore: &Metastore) -> Command {
     java
 }
 
+/// Returns the command that runs statements in Spark.
+pub(crate) fn spark_sql(python: &Python, metastore: &Metastore) -> Command {
+    let mut spark = python.command();
+    spark
+        .env("SPARK_LOCAL_IP", "127.0.0.1")
+        .args([format!("{PROGRAMS}/spark_sql.py"), metastore.uri()]);
+    spark
+}
+
 #[test]
 #[ignore = "fetches Spark, 450 MB: tests/long hive"]
 fn long_hive_3_and_spark() {
@@ -158,13 +167,7 @@ fn long_hive_3_and_spark() {
         return;
     };
     all_scenarios(&metastore);
-    let spark = || {
-        let mut spark = python.command();
-        spark
-            .env("SPARK_LOCAL_IP", "127.0.0.1")
-            .args([format!("{PROGRAMS}/spark_sql.py"), metastore.uri()]);
-        spark
-    };
+    let spark = || spark_sql(&python, &metastore);
     reads_whole_runs(&metastore, "spark", spark);
     reads_under_filters(&metastore, "Spark", spark());
 }

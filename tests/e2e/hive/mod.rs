@@ -1,6 +1,6 @@
 //! A real Metastore's table follows loads, kills, prunes and rewinds.
 
-mod engines;
+pub(crate) mod engines;
 mod files;
 mod types;
 
@@ -98,21 +98,33 @@ fn status_reports_the_runs_that_the_table_lacks(metastore: &Metastore) {
     later.shows(0, &[]);
 }
 
-fn a_reshaped_dataset_takes_the_old_path_and_name(metastore: &Metastore) {
-    let mut shown = Shown::new(metastore, "reshaped");
-    for _ in 0..2 {
+fn a_fix_changes_and_removes_columns(metastore: &Metastore) {
+    for (table, format) in [("fixed", "parquet"), ("fixed_avro", "avro")] {
+        let mut shown = Shown::new(metastore, table);
+        shown
+            .job
+            .edit("[output]", &format!("[output]\nformat = '{format}'"));
+        shown.job.edit(
+            "[schema]\ncolumns = [",
+            "[schema]\nrest_column = '_rest'\ncolumns = [{name='title', type='string'}, ",
+        );
         shown.add().load().expect(0);
-    }
-    shown.job.edit("type='int64'", "type='float64'");
-    let new = shown.job.copy();
-    new.reshape(&shown.job).expect(0);
 
-    shown.ask("drop", &[]);
-    fs::rename(&shown.job.dataset, new.dir.path().join("old")).unwrap();
-    fs::rename(&new.dataset, &shown.job.dataset).unwrap();
-    shown.job.load().expect(0);
-    shown.assert_in_step(6);
-    assert_has(&shown.ask("columns", &[]), "double");
+        // A Metastore would refuse this type by itself.
+        shown.job.edit("type='int64'", "type='int32'");
+        shown.job.edit("{name='title', type='string'}, ", "");
+        shown
+            .job
+            .edit("{name='name',", "{name='name', aliases=['title'],");
+        shown.job.fix().expect(0);
+
+        shown.assert_in_step(3);
+        let columns = shown.ask("columns", &[]);
+        assert!(
+            columns.starts_with("n int\n") && !columns.contains("title"),
+            "{columns}"
+        );
+    }
 }
 
 fn killed_loads_show_whole_runs_and_the_next_catches_up(metastore: &Metastore) {
@@ -380,7 +392,7 @@ fn days_leave_the_table_before_their_data_goes(metastore: &Metastore) {
 
 fn all_scenarios(metastore: &Metastore) {
     killed_loads_show_whole_runs_and_the_next_catches_up(metastore);
-    a_reshaped_dataset_takes_the_old_path_and_name(metastore);
+    a_fix_changes_and_removes_columns(metastore);
     status_reports_the_runs_that_the_table_lacks(metastore);
     runs_leave_the_table_before_their_data_goes(metastore);
     days_leave_the_table_before_their_data_goes(metastore);

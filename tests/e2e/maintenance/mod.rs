@@ -7,5 +7,4 @@ pub(crate) mod prune;
 pub(crate) mod restore;
 pub(crate) mod retry;
 pub(crate) mod rewind;
-mod rewrite_model;
 mod stored_formats;

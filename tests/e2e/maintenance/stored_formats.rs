@@ -412,6 +412,31 @@ fn a_reshaped_dataset_with_sums_of_drift_opens() {
 }
 
 #[test]
+fn a_rewritten_dataset_opens_and_its_interrupted_rewrite_is_finished() {
+    let job = copy_of("rewrite-1", &OurBroker::holding(&["{}"]));
+    assert_eq!(job.verify_report().0, 65);
+    job.fix().expect(0);
+
+    assert_eq!(job.verify()["erased_rows"], 1);
+    assert_eq!(job.select("id, amount"), json!([[1, 10.0], [3, 10.5]]));
+}
+
+#[test]
+fn a_rewritten_table_opens_and_takes_its_prepared_files() {
+    with_table("rewrite-table-1", &OurBroker::holding(&["{}"]), |job| {
+        let mut fix = job.fix_command();
+        fix.env("FAILPOINTS", "rewrite.written=return(kill)");
+        assert_success(&fix.output().unwrap());
+
+        assert_eq!(job.verify()["table"]["rows"], 2);
+        let sum = job
+            .sql(&["--no-tail"], "select sum(amount) as sum from job")
+            .output();
+        assert_eq!(sum.unwrap().stdout, b"{\"sum\":20.5}\n");
+    });
+}
+
+#[test]
 fn a_table_with_packs_opens() {
     with_table("packs-1", &OurBroker::start(), |job| {
         let report = job.verify();

@@ -8,9 +8,13 @@ use super::world::{Kind, REJECTED, World};
 use crate::harness::{Loaded, assert_has, assert_success, logferry};
 
 /// The commands that change the dataset where they work.
-const WRITERS: [&str; 6] = ["load", "rewind", "retry", "maintain", "erase", "prune"];
+const WRITERS: [&str; 7] = [
+    "load", "rewind", "retry", "fix", "maintain", "erase", "prune",
+];
 /// The row that `erase` removes.
 const ERASED: u64 = 4;
+/// The edit that `fix` follows.
+const NARROWER_ID: &str = "[schema]\nrest_column = '_rest'\ncolumns = [{name='id', type='int32'}, {name='ts', type='int64'}]\n[grouping]";
 
 /// Checks one cell, and that the command refuses a topic which the job lacks.
 pub(super) fn check(world: &mut World, command: &str, cell: Cell) {
@@ -69,6 +73,7 @@ fn arguments(world: &World, command: &str) -> Vec<String> {
             };
             format!("--reshape --json --from {}/{name}", world.root)
         }
+        "fix" => "--execute --json".to_owned(),
         "rewind" => "--to 2 --json".to_owned(),
         "erase" => {
             let field = match world.kind {
@@ -120,12 +125,7 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
         "schema" => assert_eq!(text(world).matches("[schema]").count(), 1),
         "restore" => {
             assert_eq!(report(world)["records"], rows);
-            let [original, copy] = ["a", "copy"].map(|topic| {
-                let mut cat = logferry();
-                cat.args(["cat", topic, "--brokers", &world.broker.address]);
-                cat.output().unwrap().stdout
-            });
-            assert!(!copy.is_empty() && copy == original);
+            assert_same_records(world, "a", "copy");
         }
         "convert" => {
             let new = world.job_at(&world.root.replace("/data", "/new"));
@@ -151,6 +151,10 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
             assert_eq!(report(world)["counts"]["rows"], 1);
             world.expected.insert(1, REJECTED);
         }
+        "fix" => {
+            world.job.edit("[grouping]", NARROWER_ID);
+            assert_eq!(report(world)["rewrite"]["rows"], rows);
+        }
         "maintain" => assert!(report(world)["merged_files"].as_u64() > Some(1)),
         "erase" => {
             assert_eq!(report(world)["rows"], 1);
@@ -170,4 +174,13 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
     if WRITERS.contains(&command) {
         world.assert_rows(&world.job);
     }
+}
+
+fn assert_same_records(world: &World, original: &str, copy: &str) {
+    let [original, copy] = [original, copy].map(|topic| {
+        let mut cat = logferry();
+        cat.args(["cat", topic, "--brokers", &world.broker.address]);
+        cat.output().unwrap().stdout
+    });
+    assert!(!copy.is_empty() && copy == original);
 }

@@ -32,7 +32,7 @@ const DECODED: Cell = Refuses("decoded", "decodes its records");
 
 /// The cells are in the order of [`Kind::ALL`]. The commands run in this order, each on what the last has left.
 #[rustfmt::skip]
-const TABLE: [(&str, [Cell; Kind::ALL.len()]); 18] = [
+const TABLE: [(&str, [Cell; Kind::ALL.len()]); 19] = [
     ("check", ALL),
     ("load", ALL),
     ("bench", ALL),
@@ -48,6 +48,7 @@ const TABLE: [(&str, [Cell; Kind::ALL.len()]); 18] = [
     ("convert", ALL),
     ("rewind", ALL),
     ("retry", [Works, Works, Works, Works, Idle, Idle, Idle, Works]),
+    ("fix", [Works, Works, Works, Works, Idle, Idle, Idle, Works]),
     ("maintain", [PLAIN, Works, Works, Works, Works, Works, PLAIN, PLAIN]),
     ("erase", ALL),
     ("prune", [Works, TABLE_RUNS, TABLE_RUNS, TABLE_RUNS, WHOLE_LOG, WHOLE_LOG, Works, Works]),

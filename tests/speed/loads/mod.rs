@@ -5,6 +5,7 @@
 //! as whole processes. Each topic has the name of its format.
 
 pub(crate) mod files;
+pub(crate) mod fix;
 pub(crate) mod formats;
 pub(crate) mod network;
 mod reshape;

@@ -7,7 +7,7 @@ use loader_store::{Ownership, StorePath, ops};
 use uuid::Uuid;
 
 use super::run_log::trash::delete_or_warn;
-use crate::layout::RunNumber;
+use crate::layout::{RunNumber, StagingLayout};
 use crate::{DatasetLocation, Error};
 
 /// Checks a command that has no staging directory, before its first change.
@@ -20,6 +20,29 @@ pub async fn require_usable(location: &DatasetLocation) -> Result<(), Error> {
     admit(location, &probe).await?;
     delete_or_warn(location, &probe).await;
     Ok(())
+}
+
+/// Refuses anybody but the dataset's owner, for a command whose files take the place of the owner's.
+pub async fn require_owner(
+    location: &DatasetLocation,
+    staging: &StagingLayout,
+) -> Result<(), Error> {
+    if location.is_in_bucket() {
+        return Ok(());
+    }
+
+    let DatasetLocation { store, layout } = location;
+    let parent = layout.all_staging();
+    let in_parent = store.owners(&parent).await?;
+    let in_hidden = store.owners(&layout.hidden()).await?;
+    match named(&in_parent, staging.directory().name()).zip(named(&in_hidden, parent.name())) {
+        Some((own, dataset)) if own.owner != dataset.owner => Err(Error::OtherUser {
+            location: location.uri(),
+            user: own.owner.clone(),
+            owner: dataset.owner.clone(),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Checks the command that has just created this empty directory. A refusal deletes it.

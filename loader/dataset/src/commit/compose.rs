@@ -183,6 +183,8 @@ pub fn compose(
         alert: None,
         drift: None,
         packing: base.and_then(|run| run.packing),
+        rewrites: base.map(|run| run.rewrites.clone()).unwrap_or_default(),
+        rewritten: false,
         current: plan
             .current
             .as_ref()

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::admission::require_usable;
 use super::dataset::{Dataset, make_directories};
 use super::latest::{checked_run_numbers, exists, read_manifest};
-use super::rewind_cleanup::{self, is_rewound};
+use super::rewind_cleanup::is_rewound;
 use super::run_log::trash::empty_trash;
 use super::run_removal::RemovableRun;
 use crate::DatasetLocation;
@@ -170,12 +170,12 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             make_directories(location).await?;
             require_usable(location).await?;
             empty_trash(location).await;
-            rewind_cleanup::finish(location, &newest).await?;
+            super::finish(location, &newest).await?;
             store_time_ms(location).await?
         };
         let kept_from = match options.keep {
-            Keep::Runs(count) => oldest_kept(location, &numbers, count).await?,
-            Keep::Younger(_) => oldest_kept(location, &numbers, 1).await?,
+            Keep::Runs(count) => oldest_kept(location, &numbers, &newest, count).await?,
+            Keep::Younger(_) => oldest_kept(location, &numbers, &newest, 1).await?,
         };
         for number in old {
             let run = RemovableRun::look(location, *number).await?;
@@ -271,16 +271,18 @@ async fn store_time_ms(location: &DatasetLocation) -> Result<i64, Error> {
     Ok(made.map_or(i64::MIN, |made| made.modified_ms))
 }
 
-/// Returns the oldest of the `count` runs to keep. Rewinds and rewound runs have no data and do not count.
+/// Returns the oldest of the `count` runs to keep. Rewinds, rewound runs and rewrites have no data and do not count.
 async fn oldest_kept(
     location: &DatasetLocation,
     numbers: &[RunNumber],
+    newest: &Manifest,
     count: usize,
 ) -> Result<RunNumber, Error> {
     let mut left = count;
     // The run after a rewound run is either the rewind or also rewound.
     for number in numbers.iter().rev() {
-        if !is_rewound(location, *number).await?
+        if newest.rewrites.iter().all(|rewrite| rewrite.run != *number)
+            && !is_rewound(location, *number).await?
             && !is_rewound(location, RunNumber(number.0 - 1)).await?
         {
             left = left.saturating_sub(1);
@@ -292,15 +294,15 @@ async fn oldest_kept(
     Ok(RunNumber(0))
 }
 
-/// Returns true if a run is too young to prune. A restored copy is judged by its modification times, and a converted run by
-/// the time of the last load that it holds.
+/// Returns true if a run is too young to prune. A restored copy is judged by its modification times. A converted or rewritten
+/// run has a younger manifest than rows, so it is judged by the time of its last load.
 fn is_young(run: &RemovableRun<'_>, manifest: &Manifest, keep: Keep, now_ms: i64) -> bool {
     let Keep::Younger(age) = keep else {
         return false;
     };
-    let made_ms = match manifest.converted {
-        Some(_) => Some(manifest.planned_at_ms),
-        None => run.entry(MANIFEST).map(|file| file.modified_ms),
+    let made_ms = match manifest.converted.is_some() || manifest.rewritten {
+        true => Some(manifest.planned_at_ms),
+        false => run.entry(MANIFEST).map(|file| file.modified_ms),
     };
     let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
     made_ms.is_some_and(|made_ms| now_ms.saturating_sub(made_ms) < age_ms)

@@ -1,6 +1,6 @@
 //! The second half of a rewind: removes the data of the rewound runs.
 //!
-//! Every command that finds a rewind as the newest run calls [`finish`] before it publishes or deletes
+//! Every command that finds a rewind as the newest run calls [`super::finish`] before it publishes or deletes
 //! anything. This completes a killed rewind, so no offset is ever visible twice.
 
 use loader_store::ops;
@@ -39,13 +39,12 @@ pub async fn is_rewound(location: &DatasetLocation, number: RunNumber) -> Result
 }
 
 /// Removes the remaining data of the runs that `newest` rewinds. Does nothing unless it is a rewind.
-pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
+pub(super) async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
     let Some(rewind) = &newest.rewind else {
         return Ok(());
     };
-    // An acknowledged change between two reads proves that the rewind survives a crash of the store.
-    ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
-    let by = read_run(location, newest.run_ref()).await?.run_ref();
+    confirm_durable(location, newest).await?;
+    let by = newest.run_ref();
     failpoint!("rewind.confirmed");
     super::flags::retract(location).await?;
     for &run in &rewind.taken_back {
@@ -73,6 +72,15 @@ pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(),
     }
     empty_trash(location).await;
     Ok(())
+}
+
+/// Proves that a run survives a crash of the store, by an acknowledged change between two reads.
+pub(super) async fn confirm_durable(
+    location: &DatasetLocation,
+    run: &Manifest,
+) -> Result<(), Error> {
+    ops::make_fresh_directory(&*location.store, &location.layout.trash(), "confirm-").await?;
+    read_run(location, run.run_ref()).await.map(drop)
 }
 
 /// Reads the manifest of exactly this run.

@@ -316,7 +316,8 @@ impl Staging {
         let ours = plan.fingerprint == fingerprint && plan.build == BUILD;
         let has_number =
             !plan.writes_in_place() || plan.base == newest.as_ref().map(Manifest::run_ref);
-        let stands = ours && has_number && plan.continues(newest.as_ref()).is_ok();
+        let has_columns = newest.iter().all(|run| !plan.precedes_rewrite(run));
+        let stands = ours && has_number && has_columns && plan.continues(newest.as_ref()).is_ok();
         Ok(stands.then_some(ResumedRun { plan, newest }))
     }
 

@@ -2,11 +2,12 @@
 //!
 //! A table lists the files itself, so its maintenance stores this summary, and a query reads only the later manifests.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::BoxFuture;
 use loader_rows::columns::TableSchema;
-use loader_rows::untaken::{Kind, OTHERS};
+use loader_rows::untaken::{Kind, OTHERS, Untaken};
 use serde::{Deserialize, Serialize};
 
 use super::{RunContents, Runs};
@@ -15,7 +16,7 @@ use crate::commit::markers::{CoveredRuns, read_cache, write_cache};
 use crate::envelope::Document;
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::{FileKind, Packing, RunRef};
+use crate::manifest::{ColumnRewrite, FileKind, Packing, RunRef};
 
 /// Sums over the runs that readers see.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -78,21 +79,45 @@ impl RunSummary {
             ));
         }
         self.has_unknown_times |= run.event_time_from.iter().skip(1).any(|rows| *rows > 0);
-        self.rest_fields.extend(
-            run.untaken
-                .names(Kind::RestFields)
-                .chain(run.untaken.names(Kind::EmptyFields))
-                .map(|(path, _)| path.clone()),
-        );
+        self.add_untaken(&run.untaken);
         // Manifests of version 1 name no fields.
         if run.unknown_fields > 0 && run.untaken.is_empty() {
             self.rest_fields.insert(OTHERS.to_owned());
         }
+    }
+
+    /// Adds the next older run of a table, whose manifest knows nothing of later rewrites.
+    fn add_rewritten(&mut self, mut run: RunContents<'_>, rewrites: &[ColumnRewrite]) {
+        let mut schema = Cow::Borrowed(run.schema);
+        for rewrite in rewrites.iter().filter(|rewrite| rewrite.run > run.number) {
+            let pin = run.table.get_or_insert_default();
+            let (new, field_ids) = rewrite.applied_to(&schema, &pin.field_ids);
+            schema = Cow::Owned(new);
+            pin.field_ids = field_ids;
+
+            rewrite.strike_from(&mut run.untaken);
+            // Otherwise an empty account would look like that of a manifest which names no fields.
+            if run.untaken.is_empty() {
+                run.unknown_fields = 0;
+            }
+        }
+
+        let schema = &*schema;
+        self.add(&RunContents { schema, ..run });
+    }
+
+    fn add_untaken(&mut self, untaken: &Untaken) {
+        let fields = untaken
+            .names(Kind::RestFields)
+            .chain(untaken.names(Kind::EmptyFields));
+        self.rest_fields
+            .extend(fields.map(|(path, _)| path.clone()));
+
         for (kind, counts) in [
             (Kind::DroppedFields, &mut self.dropped),
             (Kind::MisfitValues, &mut self.misfits),
         ] {
-            for (path, tally) in run.untaken.names(kind) {
+            for (path, tally) in untaken.names(kind) {
                 *counts.entry(path.clone()).or_default() += tally.count;
             }
         }
@@ -126,6 +151,10 @@ impl RunSummary {
     pub fn of(mut runs: Runs<'_>) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
             let (location, mut summary) = (runs.location, Self::default());
+            let newest = runs.peeked.as_ref();
+            let rewrites = newest.map(|run| run.rewrites.clone()).unwrap_or_default();
+            let rewritten = rewrites.last().map(|rewrite| rewrite.run);
+
             let stored = read_cache(
                 location,
                 &location.layout.summary(),
@@ -133,6 +162,7 @@ impl RunSummary {
             )
             .await;
             if let Some(mut stored) = stored
+                .filter(|stored| Some(stored.covered.last.number) >= rewritten)
                 .filter(|stored| stored.runs == runs.unpruned_through(stored.covered.last.number))
             {
                 let through = stored.covered.last.number;
@@ -149,8 +179,15 @@ impl RunSummary {
                     return Ok(summary);
                 }
             }
-            runs.visit_after(RunNumber(0), |run| summary.add(&run))
+            runs.visit_after(RunNumber(0), |run| summary.add_rewritten(run, &rewrites))
                 .await?;
+
+            let mut leftovers = Untaken::default();
+            for rewrite in &rewrites {
+                rewrite.strike_from(&mut leftovers);
+                leftovers.merge(&rewrite.leftovers);
+            }
+            summary.add_untaken(&leftovers);
             Ok(summary)
         })
     }

@@ -22,6 +22,8 @@ pub enum RunKind {
     Lost,
     /// It stands for a lost rewind, and takes the same runs back.
     LostRewind,
+    /// It has no data and moves no position, but has given the earlier runs other columns.
+    Rewrite,
 }
 
 impl RunKind {
@@ -65,6 +67,7 @@ impl Manifest {
             (Some(_), _) if self.given_up => RunKind::LostRewind,
             (Some(_), _) => RunKind::Rewind,
             (None, _) if self.given_up => RunKind::Lost,
+            (None, Some([])) if self.committed_rewrite().is_some() => RunKind::Rewrite,
             (None, Some([])) => RunKind::Empty,
             (None, Some(_)) if is_converted => RunKind::ConvertedRetry,
             (None, Some(_)) => RunKind::Retry,

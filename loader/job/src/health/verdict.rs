@@ -11,7 +11,7 @@ use loader_pipeline::maintenance::status::{RunLimit, Step, StepFailure};
 
 use super::{DatasetHealth, HealthProblem};
 use crate::text::{counted, time};
-use crate::{DriftKind, DriftSum, Exit, Failure, JobConfig, Status};
+use crate::{Exit, Failure, JobConfig, Status};
 
 /// The fields that the summary of a problem names.
 const NAMED_FIELDS: usize = 3;
@@ -387,20 +387,10 @@ impl Judge<'_> {
 
     /// Returns the problems of the records. They are warnings for a job that has no alert.
     fn data(&self) -> Vec<HealthProblem> {
-        let [rejected, times, types, renamed, missing, empty, offset] = DATA_PROBLEMS;
-        let name_of = |sum: &DriftSum| match sum.kind {
-            DriftKind::Rejected => rejected,
-            DriftKind::BadTimes => times,
-            DriftKind::Misfits | DriftKind::MisfitNumbers => types,
-            DriftKind::OffsetLost => offset,
-            DriftKind::Emptied if sum.successor.is_some() || sum.edit.is_some() => renamed,
-            DriftKind::Emptied => empty,
-            _ => missing,
-        };
-
+        let [rejected, times, _, _, missing, ..] = DATA_PROBLEMS;
         let alert = self.status.alert;
         let problem = |name| {
-            let sums = self.status.drift.iter().filter(|sum| name_of(sum) == name);
+            let sums = self.status.drift.iter().filter(|sum| sum.problem() == name);
             let counted_by_alert = match alert {
                 Some(alert) if name == rejected => Some(alert.rejected),
                 Some(alert) if name == times => Some(alert.bad_times),
@@ -480,7 +470,14 @@ impl Judge<'_> {
                 format!(
                     "the data has changed since {first_run}: {count} values{place} have missed their columns"
                 ),
-                format!("{} shows the repair", self.command("status", "")),
+                match self.job.allows_rewrite() {
+                    true => format!(
+                        "change the lines that {} shows, then run {}",
+                        self.command("status", ""),
+                        self.command("fix", "")
+                    ),
+                    false => format!("{} shows the repair", self.command("status", "")),
+                },
             ),
         };
 
@@ -488,7 +485,7 @@ impl Judge<'_> {
         let remedy = match self.status.alert {
             Some(_) => format!(
                 "{step}; {} accepts them",
-                self.command("retry", " --acknowledge")
+                self.command("fix", &format!(" --accept {name}"))
             ),
             None => step,
         };
@@ -537,6 +534,15 @@ impl Judge<'_> {
                 "loads wait for it",
             );
             found.push(problem.because(text.clone()));
+        }
+
+        if status.unfinished_rewrite {
+            let summary = "a rewrite of its files is at work, or was interrupted";
+            let remedy = format!(
+                "let it finish, or run {}",
+                self.command("fix", " --execute")
+            );
+            found.push(HealthProblem::warning("work-unfinished", summary, remedy));
         }
 
         // A plain dataset cannot merge its files, so its remedy differs from that of a table.

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, HashSet};
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::markers::{read_followed, read_number};
+use loader_dataset::commit::run_removal;
 use loader_dataset::history::summary::RunSummary;
 use loader_dataset::history::{RunContents, RunState, Runs};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, rows_in};
+use loader_dataset::manifest::{ColumnRewrite, FileKind, Manifest, PublishedFile, rows_in};
 use loader_dataset::removals::{ErasedRows, Removals, is_before};
 
 use super::{OpenDataset, TableContents};
@@ -222,6 +223,23 @@ impl Snapshot<'_> {
             pruned,
             superseded,
         }
+    }
+
+    /// Deletes what a killed prune or rewind has left of a run's data.
+    pub(crate) async fn finish_removal(&self, run: &LiveRun) -> Result<(), Error> {
+        let number = run.manifest.number;
+        if !run.pruned.is_empty() {
+            self.removals.delete_pruned(self.place(), number).await?;
+        }
+        if run.state != RunState::Published {
+            run_removal::finish(self.place(), number).await?;
+        }
+        Ok(())
+    }
+
+    /// The rewrites that the dataset has had.
+    pub(crate) fn rewrites(&self) -> &[ColumnRewrite] {
+        self.newest.as_ref().map_or(&[], |run| &run.rewrites)
     }
 
     /// Returns the files of a run as erasures have left them, judged by their lengths.

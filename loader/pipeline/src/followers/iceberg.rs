@@ -5,6 +5,7 @@
 //!               ├─ columns: before planning       ├─ catch_up ─► rewound
 //!               ├─ lost_runs                      ├─ rollback ─► rewound
 //!               └─ rewrite ─► rows ─► run_column  ├─ contents: for queries
+//!                                                 ├─ catch_up ─► column_rewrite ─► prepared_files
 //!                                                 └─ current: one row for each key
 //! ```
 //! docs/internals/table-protocol.md has the rules. This module is internal to logferry and may change in any release.
@@ -12,6 +13,7 @@
 mod abandoned_columns;
 mod catch_up;
 pub(crate) mod checksums;
+pub(crate) mod column_rewrite;
 mod columns;
 mod contents;
 mod context;
@@ -28,6 +30,7 @@ pub(crate) mod names;
 mod owner;
 mod partitions;
 pub(crate) mod position;
+pub(crate) mod prepared_files;
 pub(crate) mod rewound;
 pub(crate) mod rewrite;
 mod rollback;

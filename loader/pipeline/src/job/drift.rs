@@ -56,6 +56,14 @@ impl JobConfig {
             .any(|column| column.name == name)
     }
 
+    /// Returns true if `logferry fix` can give the stored rows other columns. Whole records have no fields to change, and
+    /// a current-state table is computed from its change log as that was loaded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allows_rewrite(&self) -> bool {
+        self.current.is_none() && self.records.whole_format().is_none()
+    }
+
     /// Returns true if the manifests carry the sums of drift.
     pub(crate) fn alerts_on_drift(&self) -> bool {
         self.drift.is_some_and(|drift| drift.alert)

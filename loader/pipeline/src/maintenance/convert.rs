@@ -30,6 +30,7 @@ use loader_dataset::manifest::{Alert, ConversionOrigin, FileKind, Manifest, byte
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_dataset::topic_states::TopicStates;
 use loader_dataset::{DatasetLocation, failpoint};
+use loader_rows::column_change::with_newest_fields;
 use loader_rows::columns::TableSchema;
 use loader_rows::decode::ValueFormat;
 use serde::Serialize;
@@ -375,6 +376,7 @@ impl<'a> Conversion<'a> {
                 "run `logferry load JOB --create` instead",
             )
         })?;
+        self.from.require_switched(&newest).await?;
         if let Some(path) = self.unhidden_fields(&newest).first() {
             return Err(refused(
                 format!(
@@ -551,7 +553,7 @@ impl<'a> Conversion<'a> {
             SpanReshaping::new(
                 job,
                 &manifest,
-                &columns::with_newest_fields(old.schema_of(span), &old.newest.schema),
+                &with_newest_fields(old.schema_of(span), &old.newest.schema),
                 &plan,
             )
         });

@@ -13,23 +13,24 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use arrow_schema::Fields;
 use futures::future::BoxFuture;
+use loader_dataset::DatasetLocation;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::commit::{packer, rewind_cleanup, staging};
+use loader_dataset::commit::{self, packer, staging};
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{Manifest, Rewound};
-use loader_dataset::{DatasetLocation, failpoint};
+use loader_dataset::rewrites::RewriteDirectory;
 use loader_store::ops;
 use serde::Serialize;
 
 use self::search::Search;
+use super::locks::Lock;
 use super::stray_rejects;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
@@ -39,9 +40,6 @@ use crate::followers::iceberg::follower::TableFollower;
 use crate::run::conversion::require_finished;
 use crate::run::load::{LoadFailure, lease_timeout};
 use crate::run::step_failure::StepFailure;
-
-/// Marks the staging directory of an erasure.
-const MARKER: &str = "erasing";
 
 /// One erasure of a job's datasets.
 #[derive(Clone, Default)]
@@ -157,9 +155,15 @@ impl Erasure {
             if self.dry_run {
                 return Box::pin(self.steps(dataset, None)).await;
             }
-            let staging =
-                exclude_others(&dataset.place, lease_timeout(dataset.session.job())).await?;
-            let erased = match Box::pin(self.steps(dataset, Some(&staging))).await {
+            let staging = Lock::Replacing
+                .take(&dataset.place, lease_timeout(dataset.session.job()))
+                .await?;
+            let steps = async {
+                let report = Box::pin(self.steps(dataset, Some(&staging))).await?;
+                Box::pin(remove_outdated_replacements(&dataset.place, &staging)).await?;
+                Ok::<_, Error>(report)
+            };
+            let erased = match steps.await {
                 Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
                 erased => erased,
             };
@@ -184,13 +188,8 @@ impl Erasure {
         }
         let unfinished_loads = count_unfinished_loads(place).await?;
         let Some(newest) = latest_manifest(place).await? else {
-            if place.is_in_bucket()
-                || dataset
-                    .session
-                    .job()
-                    .table()
-                    .is_some_and(|table| table.data_in_location)
-            {
+            let table = dataset.session.job().table();
+            if place.is_in_bucket() || table.is_some_and(|table| table.data_in_location) {
                 tracing::warn!(
                     "the files of a failed first load stay until a load has succeeded and `logferry maintain` has run"
                 );
@@ -201,6 +200,11 @@ impl Erasure {
                 ..ErasureReport::default()
             });
         };
+        match staging {
+            Some(_) => commit::finish(place, &newest).await?,
+            None => dataset.require_switched(&newest).await?,
+        }
+
         let access = Access::Write.or_if(self.dry_run, Access::Read);
         let Some(follower) = &dataset.table(&newest, access).await? else {
             let mut search = Search::new(self, dataset, &newest, Fields::empty()).await?;
@@ -238,10 +242,8 @@ impl Erasure {
             if staging.is_some() {
                 Box::pin(stray_rejects::delete(place, &BTreeMap::new())).await?;
             }
-            if bucket
-                .is_versioned(&place.layout.manifest(newest.number))
-                .await?
-            {
+            let manifest = place.layout.manifest(newest.number);
+            if bucket.is_versioned(&manifest).await? {
                 tracing::warn!(
                     "the bucket has versioning, so it keeps the bytes of deleted files until a lifecycle rule removes their old versions"
                 );
@@ -279,7 +281,7 @@ async fn close_next_number(
     let places = place.run_files(run.number, newest.table.as_ref());
     for directory in places.data.iter().chain(&places.rejected) {
         if !ops::list_below(&*place.store, directory).await?.is_empty() {
-            rewind_cleanup::finish(place, newest).await?;
+            commit::finish(place, newest).await?;
             publish_as(place, staging, &CompletedTasks::default(), run).await?;
             break;
         }
@@ -305,52 +307,17 @@ async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error>
     Ok(loads)
 }
 
-/// Returns true if another staging directory belongs to an erasure.
-pub(super) async fn is_erasing_beside(
+/// Deletes the replacements that a rewrite has made from files as they were before the erasure. It first fences the rewrite,
+/// which may be copying such a file, and which then begins again from what is left.
+async fn remove_outdated_replacements(
     place: &DatasetLocation,
-    own: &Staging,
-) -> Result<bool, Error> {
-    for other in own.others().await? {
-        if place.store.stat(&other.join(MARKER)).await?.is_some() {
-            return Ok(true);
-        }
+    staging: &Staging,
+) -> Result<(), Error> {
+    Lock::Rewriting.revoke(place, staging).await?;
+    for directory in RewriteDirectory::all(place).await? {
+        directory.remove_outdated(staging).await?;
     }
-    Ok(false)
-}
-
-/// Returns a staging directory beside which no other erasure has one. It waits until the lease of a dead one has expired.
-async fn exclude_others(
-    place: &DatasetLocation,
-    lease_timeout: Duration,
-) -> Result<Staging, Error> {
-    let started = tokio::time::Instant::now();
-    let mut has_warned = false;
-    loop {
-        let staging = Staging::without_plan(place, lease_timeout).await?;
-        ops::set_flag(&*place.store, &staging.paths().directory().join(MARKER)).await?;
-        if !is_erasing_beside(place, &staging).await? {
-            failpoint!("erase.alone");
-            return Ok(staging);
-        }
-        // Two erasures that have seen each other must not come back at the same time.
-        let pause = lease_timeout.min(Duration::from_secs(10)) / 1_000
-            * u32::from(staging.run().as_bytes()[0]);
-        staging.discard().await;
-        if started.elapsed() > lease_timeout.saturating_mul(2) {
-            return Err(Error::Table {
-                exit: crate::error::Exit::Fenced,
-                problem: "another erasure is at work on the dataset".to_owned(),
-                remedy: "run the command again when it has ended; this one has changed nothing"
-                    .to_owned(),
-            });
-        }
-        if !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!(
-                "waiting for another erasure to end, or for its lease to expire (see engine.lease_timeout)"
-            );
-        }
-        tokio::time::sleep(pause).await;
-    }
+    Ok(())
 }
 
 async fn warn_of_abandoned_current(dataset: &OpenDataset, log: &TableFollower, newest: &Manifest) {

@@ -10,11 +10,11 @@ mod placeholders;
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
+use loader_dataset::commit;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{read_last, read_manifest, run_numbers};
 use loader_dataset::commit::markers::unmark_runs;
 use loader_dataset::commit::prune::{PrunedRun, mark_pruned};
-use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_store::ops;
@@ -236,7 +236,7 @@ async fn finish(dataset: &OpenDataset, access: Access) -> Result<(), Error> {
     ops::delete(&*place.store, &place.layout.summary()).await?;
     for span in rewinds {
         if placeholders.range(span.clone()).next().is_some() {
-            rewind_cleanup::finish(place, &read_manifest(place, *span.end()).await?).await?;
+            commit::finish(place, &read_manifest(place, *span.end()).await?).await?;
         }
     }
     if let Some(follower) = dataset.table(&newest, access).await? {

@@ -9,10 +9,10 @@ use jiff::civil::Date;
 use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::dataset::make_directories;
 use loader_dataset::commit::prune::refuse_table;
-use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, bytes_in, rows_in};
 use loader_dataset::removals::PrunedDays;
+use loader_dataset::{commit, failpoint};
 use serde::Serialize;
 
 use crate::dataset::OpenDataset;
@@ -82,6 +82,7 @@ pub fn prune_days(
         }
         make_directories(place).await?;
         require_usable(place).await?;
+        commit::finish(place, &newest).await?;
         if report.files > 0 {
             days.record(place, now_ms()).await?;
             failpoint!("prune.days_recorded");

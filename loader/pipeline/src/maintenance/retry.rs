@@ -19,10 +19,12 @@ use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{latest_number, read_manifest};
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::{NO_JOB, Staging};
-use loader_dataset::commit::{markers, rewind_cleanup};
+use loader_dataset::commit::{self, markers};
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Alert, Drift, DriftKind, JudgedRun, Manifest, OffsetCounts};
+use loader_dataset::manifest::{
+    Alert, Drift, DriftKind, DriftSum, JudgedRun, Manifest, OffsetCounts,
+};
 use loader_dataset::plan::{Plan, PlannedSource};
 use loader_store::ops;
 use serde::Serialize;
@@ -31,7 +33,7 @@ pub use self::reasons::ReasonGroup;
 use self::reasons::Reasons;
 use self::rejected_files::{RejectedFile, RejectedFiles};
 use self::task::RetryTask;
-use super::erase::is_erasing_beside;
+use super::locks::Lock;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit};
 use crate::followers::{Access, DatasetHead};
@@ -49,6 +51,9 @@ pub struct RetryOptions {
     pub topic: Option<String>,
     /// Only closes the alert. The records stay for a later retry.
     pub acknowledge: bool,
+    /// The names of the problems whose part of the alert that closes. Empty means all.
+    #[doc(hidden)]
+    pub problems: Vec<String>,
     /// Decodes the records, and changes nothing.
     pub dry_run: bool,
 }
@@ -144,6 +149,7 @@ impl RetryOptions {
             drift: newest.drift.clone(),
         };
         let published = match self.acknowledge {
+            true if !self.problems.is_empty() => retry.accept(&self.problems).await?,
             true => {
                 retry.report.acknowledged = newest.alert;
                 if let Some(drift) = &mut retry.drift {
@@ -170,7 +176,10 @@ async fn announce(dataset: &OpenDataset, staging: &Staging) -> Result<(), Error>
     staging
         .write_plan(&Plan::new(NO_JOB, PlannedSource::default(), now_ms()))
         .await?;
-    match is_erasing_beside(&dataset.place, staging).await? {
+    let erasures = Lock::Replacing
+        .holders_beside(&dataset.place, staging)
+        .await?;
+    match !erasures.is_empty() {
         true => Err(Error::Table {
             exit: Exit::Fenced,
             problem: "an erasure is at work on the dataset".to_owned(),
@@ -206,6 +215,20 @@ impl Retry<'_> {
         self.publish(staging, &CompletedTasks::default(), run)
             .await
             .map(Some)
+    }
+
+    /// Acknowledges the sums of some problems.
+    async fn accept(&mut self, problems: &[String]) -> Result<Option<Manifest>, Error> {
+        let is_named = |sum: &DriftSum| problems.iter().any(|name| name == sum.problem());
+        let mut drift = Drift::after(Some(self.newest));
+        let mut accepted = drift.clone();
+        accepted.sums.retain(is_named);
+        self.report.acknowledged = accepted.alert();
+
+        drift.acknowledge_if(is_named);
+        self.report.alert = drift.alert();
+        self.drift = self.drift.as_ref().map(|_| drift);
+        self.publish_alert().await
     }
 
     async fn recover(&mut self, mut stored: RejectedFiles) -> Result<Option<Manifest>, Error> {
@@ -374,7 +397,7 @@ impl Retry<'_> {
         let place = &self.dataset.place;
         // The next load finishes these steps only for the newest run.
         markers::mark_published(place, self.newest).await;
-        rewind_cleanup::finish(place, self.newest).await?;
+        commit::finish(place, self.newest).await?;
         // This acknowledged write proves that the newest manifest is durable.
         ops::make_fresh_directory(&*place.store, staging.paths().directory(), "settle-").await?;
         let published = match latest_number(place).await? == Some(self.newest.number) {

@@ -10,10 +10,10 @@ mod removed_rows;
 mod source;
 
 use futures::future::BoxFuture;
+use loader_dataset::commit;
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number};
-use loader_dataset::commit::rewind_cleanup;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::layout::RunNumber;
@@ -179,7 +179,7 @@ impl Rewind {
             return Ok(RewindReport::default());
         };
         if !self.dry_run {
-            rewind_cleanup::finish(place, newest).await?;
+            commit::finish(place, newest).await?;
         }
         let mut manifest = history.manifest(newest, self.forget);
         (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
@@ -209,7 +209,7 @@ impl Rewind {
         }
         manifest.cluster_id.clone_from(&own.cluster_id);
         let manifest = publish(place, staging, manifest).await?;
-        rewind_cleanup::finish(place, &manifest).await?;
+        commit::finish(place, &manifest).await?;
         let topics = own.topics(&manifest.partitions);
         export_offsets(&own.client, &self.job, &topics, &manifest).await;
         report.published = Some(manifest.number);

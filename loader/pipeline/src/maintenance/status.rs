@@ -16,7 +16,9 @@ use loader_dataset::commit::markers::read_last_checked;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{
     Alert, CompleteHour, Drift, DriftSum, LeftOut, Manifest, OffsetCounts, PartitionState, Rewound,
+    RunKind,
 };
+use loader_dataset::rewrites::RewriteDirectory;
 use loader_dataset::topic_states::TopicStates;
 use serde::Serialize;
 
@@ -24,7 +26,7 @@ use self::backlog::Backlog;
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
 pub use self::loads::RecentLoad;
 use crate::dataset::OpenDataset;
-use crate::error::{Error, chain};
+use crate::error::{Error, Exit, chain};
 pub use crate::followers::iceberg::CurrentStatus;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
@@ -105,6 +107,9 @@ pub struct Status {
     /// Describes a conversion into the dataset that is at work, or was interrupted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfinished_conversion: Option<String>,
+    /// True if `logferry fix` is rewriting the dataset's files, or was interrupted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished_rewrite: bool,
     /// Those of [`Self::unavailable`] whose logs no longer continue the dataset.
     #[serde(skip)]
     pub gaps: Vec<LeftOut>,
@@ -177,7 +182,11 @@ impl OpenDataset {
         newest: Option<&Manifest>,
     ) -> (Option<i64>, Option<LoadFailure>) {
         let mut run = newest.cloned();
+        let mut rewritten_ms = None;
         while let Some(other) = run.take_if(|run| !run.kind().is_load()) {
+            if other.kind() == RunKind::Rewrite {
+                rewritten_ms = rewritten_ms.or(Some(other.planned_at_ms));
+            }
             if let Some(previous) = other.previous {
                 run = read_manifest(&self.place, previous.number).await.ok();
             }
@@ -185,7 +194,14 @@ impl OpenDataset {
         let last_ms = read_last_checked(&self.place)
             .await
             .max(run.map(|run| run.planned_at_ms));
-        let failure = LoadFailure::read(&self.place).await;
+
+        // A load refuses a new type until a rewrite has given it to the stored rows.
+        let is_repaired = |failure: &LoadFailure| {
+            failure.exit == Exit::Usage.code() && Some(failure.at_ms) < rewritten_ms
+        };
+        let failure = LoadFailure::read(&self.place)
+            .await
+            .filter(|failure| !is_repaired(failure));
         (
             last_ms,
             failure.filter(|failure| Some(failure.at_ms) > last_ms),
@@ -300,6 +316,7 @@ impl OpenDataset {
                 pruned_before_ms: held.pruned_before_ms(RunNumber(0), i64::MIN),
                 backup_omissions: self.backup_omissions().await,
                 unfinished_conversion: self.unfinished_conversion(held.newest.as_ref()).await?,
+                unfinished_rewrite: !RewriteDirectory::all(place).await?.is_empty(),
                 ..Status::default()
             };
             let Some(newest) = held.next_after(RunNumber(0)).await? else {

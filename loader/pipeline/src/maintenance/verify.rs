@@ -17,6 +17,7 @@ mod offsets;
 mod packed;
 mod retries;
 mod rewinds;
+mod rewrites;
 mod run;
 mod table;
 mod undone_erasures;
@@ -75,7 +76,7 @@ impl Problem {
         self.problem.ends_with(USE_FIRST_PATH) || self.problem.ends_with(REGISTER_NEWEST)
     }
 
-    /// Returns true if an erasure, a prune or a rewind was interrupted, or a table was rolled back, and a command solves
+    /// Returns true if an erasure, a prune, a rewind or a fix was interrupted, or a table was rolled back, and a command solves
     /// the problem.
     #[must_use]
     pub fn is_unfinished_command(&self) -> bool {
@@ -85,6 +86,7 @@ impl Problem {
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
             rewinds::UNFINISHED,
+            rewrites::UNFINISHED,
             table::REWIND_IS_PENDING,
             table::REWIND_MAY_BE_UNDONE,
             undone_erasures::ERASURES_MAY_BE_UNDONE,
@@ -358,7 +360,8 @@ impl Verifier<'_> {
         if let Err(error) = self.check_rewind(manifest).await {
             self.add_error(error)?;
         }
-        if self.check_run(manifest).await? == RunState::TakenBack {
+        self.count_rewrite(manifest);
+        if Box::pin(self.check_run_beside_rewrite(manifest)).await? == RunState::TakenBack {
             self.report.rewound_runs += 1;
             return Ok(());
         }

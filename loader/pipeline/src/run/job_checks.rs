@@ -176,8 +176,12 @@ pub(crate) fn contradictions(
     {
         let with_advice = |problem: &SchemaProblem| match problem {
             SchemaProblem::Retyped { column, .. } => format!(
-                "{}; to change it in all runs, see `logferry docs when-the-data-changes`",
-                with_own_field(&problem.to_string(), column, declared)
+                "{}; to change it in all runs, {}",
+                with_own_field(&problem.to_string(), column, declared),
+                match job.allows_rewrite() {
+                    true => "run `logferry fix JOB`",
+                    false => "see `logferry docs when-the-data-changes`",
+                }
             ),
             _ => problem.to_string(),
         };

@@ -9,6 +9,7 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit 
 use loader_dataset::DatasetLocation;
 use loader_dataset::history::RunContents;
 use loader_dataset::history::summary::RunSummary;
+use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::plan::Plan;
 use loader_dataset::removals::Removals;
@@ -117,6 +118,10 @@ impl Archive {
             Err(loader_pipeline::error::Error::NoDataset { .. }) => return Ok(archive),
             snapshot => snapshot?,
         };
+        if let Some(newest) = &snapshot.newest {
+            dataset.require_switched(newest).await?;
+        }
+
         let contents = snapshot.table_contents(&mentions.words).await?;
         (archive.newest, archive.removals) = (snapshot.newest.clone(), snapshot.removals.clone());
         let (pruned_runs, missing_runs) = (snapshot.runs.pruned() as u64, snapshot.runs.missing());
@@ -191,6 +196,12 @@ impl Archive {
         };
         archive.take_table(contents);
         Ok(archive)
+    }
+
+    /// Returns the state on which a statement relies: the removals, and the newest run.
+    pub(super) fn seen(&self) -> (&Removals, RunNumber) {
+        let newest = self.newest.as_ref().map(|run| run.number);
+        (&self.removals, newest.unwrap_or_default())
     }
 
     /// Returns true if the rest column may have values at, inside or around one of these paths.

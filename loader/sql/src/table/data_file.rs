@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::{Field, FieldRef, Schema, SchemaRef};
+use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::data_file::{FileRows, Lookup, RowGroupFilter, RowGroups};
 use loader_dataset::history::OffsetSpan;
 use loader_dataset::layout::{PRUNED, REWOUND, RunNumber};
@@ -109,11 +110,11 @@ impl DataFile {
         .caused_by(cause)
     }
 
-    /// Explains a failed read. `removals` are those that the statement has seen.
+    /// Explains a failed read. `seen` has the removals and the newest run that the statement has read.
     pub(super) async fn read_failed(
         &self,
         place: &DatasetLocation,
-        removals: &Removals,
+        seen: (&Removals, RunNumber),
         error: DatasetError,
     ) -> Error {
         let is_missing = matches!(
@@ -121,7 +122,7 @@ impl DataFile {
             DatasetError::Store(loader_store::Error::NotFound { .. })
         );
         let change = match self.source.run() {
-            Some(run) if !self.source.is_of_table() => change_of_run(place, run, removals).await,
+            Some(run) if !self.source.is_of_table() => change_of_run(place, run, seen).await,
             _ => is_missing.then(|| {
                 format!(
                     "{} is missing, as it is if its snapshot expired",
@@ -167,11 +168,11 @@ impl RowGroupFilter for FileFilter<'_> {
     }
 }
 
-/// A prune, a rewind and an erasure each leave their record before they touch a file.
+/// A prune, a rewind, a rewrite and an erasure each leave their record before they touch a file.
 async fn change_of_run(
     place: &DatasetLocation,
     number: RunNumber,
-    seen: &Removals,
+    (removals, newest): (&Removals, RunNumber),
 ) -> Option<String> {
     let run = place.layout.run(number);
     for marker in [PRUNED, REWOUND] {
@@ -179,6 +180,14 @@ async fn change_of_run(
             return Some(format!("{} was pruned or rewound", place.store.uri(&run)));
         }
     }
-    let has_changed = Removals::read(place).await.is_ok_and(|now| now != *seen);
+    if let Ok(Some(now)) = latest_manifest(place).await
+        && now.has_rewrite_after(newest)
+    {
+        return Some(format!("the files of {} were rewritten", place.uri()));
+    }
+
+    let has_changed = Removals::read(place)
+        .await
+        .is_ok_and(|now| now != *removals);
     has_changed.then(|| format!("rows were pruned or erased from {}", place.uri()))
 }

@@ -234,7 +234,7 @@ impl TableScan {
             Ok(stored) => stored,
             Err(error) => {
                 return Err(file
-                    .read_failed(&archive.place, &archive.removals, error)
+                    .read_failed(&archive.place, archive.seen(), error)
                     .await);
             }
         };
@@ -243,7 +243,7 @@ impl TableScan {
             let (archive, file) = source.clone();
             async move {
                 Err(file
-                    .read_failed(&archive.place, &archive.removals, error)
+                    .read_failed(&archive.place, archive.seen(), error)
                     .await)
             }
         });

@@ -23,7 +23,7 @@ use crate::commit::dataset::is_same_grouping;
 use crate::commit::latest::{exists, has_run, latest_manifest, read_manifest, write_last};
 use crate::commit::markers::mark_published;
 use crate::commit::staging::Staging;
-use crate::commit::{packs, rewind_cleanup};
+use crate::commit::{self, packs};
 use crate::error::Error;
 use crate::layout::RunNumber;
 use crate::manifest::{Manifest, Packing};
@@ -55,7 +55,7 @@ pub async fn publish(
         // A load that was paused ends here if another one has published its offsets meanwhile.
         check_base(plan, base.as_ref())?;
         if let Some(base) = &base {
-            rewind_cleanup::finish(location, base).await?;
+            commit::finish(location, base).await?;
         }
 
         // The number is the one after `base`, so it is free only while `base` is the newest run.
@@ -227,6 +227,7 @@ fn check_base(plan: &Plan, base: Option<&Manifest>) -> Result<(), Error> {
     let keeps_columns = check_change_ignoring_case(&other.schema, &plan.schema)
         .is_ok_and(|changes| !changes.iter().any(is_dropped));
     if keeps_columns
+        && !plan.precedes_rewrite(other)
         && other.table == plan.table
         && is_same_grouping(&other.grouping, &plan.grouping)
     {

@@ -41,7 +41,7 @@ impl Staging {
                 self.wait_while(
                     &other,
                     &other.repairing(),
-                    "a rewind, a retry or an erasure",
+                    "a rewind, a retry, an erasure or a fix",
                 )
                 .await?;
                 passed.push(other);

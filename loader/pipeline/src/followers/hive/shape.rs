@@ -1,11 +1,13 @@
 //! The table that fits a dataset, and its comparison with the one in the Metastore.
 
+use std::collections::BTreeSet;
+
 use arrow_schema::SchemaRef;
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileFormat, Manifest};
+use loader_dataset::manifest::{ColumnRewrite, FileFormat, Manifest};
 use loader_dataset::plan::Plan;
 use loader_dataset::{DatasetLocation, Error as DatasetError};
 use loader_hive::{Column, Definition, Metastore, Storage, Table, TableChange, TableName, escape};
@@ -29,6 +31,9 @@ pub struct Shape {
     pub(super) storage: Storage,
     /// The settings of the next run's files.
     pub(super) output: OutputConfig,
+    /// The columns that rewrites have changed or taken out of all files, in lower case.
+    rewritten: BTreeSet<String>,
+    absorbed: BTreeSet<String>,
 }
 
 impl Shape {
@@ -42,6 +47,12 @@ impl Shape {
             name: table_name(job, place, topic)?,
             location: place.uri(),
             fields: run.schema.to_arrow(),
+            rewritten: lower_names(
+                run.rewrites
+                    .iter()
+                    .flat_map(|one| &one.columns.schema.columns),
+            ),
+            absorbed: lower_names(run.rewrites.iter().flat_map(ColumnRewrite::absorbed)),
             output: job.output.clone(),
             keys: keys(run.grouping.key_names()),
             storage: if run.file_format == FileFormat::Avro {
@@ -62,6 +73,8 @@ impl Shape {
             name: table_name(job, place, topic)?,
             location: place.uri(),
             fields: plan.schema.to_arrow(),
+            rewritten: BTreeSet::new(),
+            absorbed: BTreeSet::new(),
             output: job.output.clone(),
             keys: keys(plan.grouping.key_names()),
             storage: if plan.avro_files.is_some() {
@@ -214,6 +227,7 @@ impl Shape {
         newest: RunNumber,
     ) -> Result<bool, Error> {
         let mut missing = table.columns();
+        missing.retain(|found| !self.absorbed.contains(&found.name));
         missing.retain(|found| !columns.iter().any(|column| column.is_named(&found.name)));
         let has_dropped = !missing.is_empty();
         let mut numbers = (1..newest.0).rev();
@@ -270,7 +284,7 @@ impl Shape {
         }
     }
 
-    /// Returns the columns to append, widen or correct. Only a table that logferry created has its types widened.
+    /// Returns the columns to append, widen or correct. Only a rewrite changes types in a table that logferry did not create.
     fn change(&self, columns: &[TableColumn], table: &Table) -> Result<TableChange, Error> {
         let present = table.columns();
         let find = |name: &str| present.iter().find(|column| column.name == name);
@@ -289,7 +303,10 @@ impl Shape {
             if found.hive_type.eq_ignore_ascii_case(&wanted.hive_type) {
                 continue;
             }
-            if found.hive_type.eq_ignore_ascii_case(&declared.hive_type) {
+            let is_rewritten = self
+                .rewritten
+                .contains(&column.stored.name().to_lowercase());
+            if is_rewritten || found.hive_type.eq_ignore_ascii_case(&declared.hive_type) {
                 change.corrects_types = true;
             } else if !table.is_ours() {
                 return Err(self.misfit(&format!(
@@ -299,6 +316,17 @@ impl Shape {
             }
             change.columns.push(wanted);
         }
+
+        // A Metastore compares types by position, so it takes a removal for a change of the later columns.
+        let is_gone = |name: &String| {
+            self.absorbed.contains(name) && !columns.iter().any(|column| column.is_named(name))
+        };
+        change.removed = present
+            .into_iter()
+            .map(|column| column.name)
+            .filter(is_gone)
+            .collect();
+        change.corrects_types |= !change.removed.is_empty();
         Ok(change)
     }
 
@@ -317,6 +345,10 @@ impl Shape {
                 .to_owned(),
         }
     }
+}
+
+fn lower_names<'a>(columns: impl Iterator<Item = &'a crate::columns::Column>) -> BTreeSet<String> {
+    columns.map(|column| column.name.to_lowercase()).collect()
 }
 
 fn keys<'a>(grouping: impl Iterator<Item = &'a str>) -> Vec<String> {

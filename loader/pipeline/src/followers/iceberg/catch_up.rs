@@ -10,6 +10,7 @@ use loader_dataset::commit::rewind_cleanup::is_rewound;
 use loader_dataset::data_file::{ParquetFile, StoredFile};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, PublishedFile};
+use loader_dataset::rewrites::RewriteDirectory;
 use loader_dataset::{Error as DatasetError, failpoint};
 use loader_iceberg::commit::Commit;
 use loader_iceberg::manifest::DataFile;
@@ -17,6 +18,7 @@ use loader_iceberg::schema::Type;
 use loader_iceberg::snapshot::SnapshotChange;
 use loader_iceberg::{io::path_of, metadata::TableMetadata};
 
+use super::column_rewrite;
 use super::follower::{TableChange, TableFollower, TableState};
 use super::partitions::{PartitionLayout, owner_fields, owner_values};
 use super::position::Descent;
@@ -42,6 +44,9 @@ impl TableFollower {
             .map_or(followed, |packing| packing.through.max(followed));
         for number in (marked.0 + 1..=run.0).map(RunNumber) {
             let manifest = read_manifest(place, number).await?;
+            if let Some(rewrite) = manifest.committed_rewrite() {
+                RewriteDirectory::new(place, rewrite.id).delete().await?;
+            }
             if !manifest.complete_hours.is_empty()
                 && !is_rewound(place, number).await?
                 && !mark_complete_hours(place, &manifest).await
@@ -99,10 +104,14 @@ impl CatchUp {
             let target = match self.pending.get(&number) {
                 Some(target) => *target,
                 None if !follower.has_run(number).await? => break,
-                None => read_manifest(place, number)
-                    .await?
-                    .rewind
-                    .map(|rewind| rewind.to),
+                None => {
+                    let run = read_manifest(place, number).await?;
+                    // A rewind keeps the columns of a rewrite, so the table must not pass over one.
+                    if first.is_none() && run.committed_rewrite().is_some() {
+                        return Ok(Some(run));
+                    }
+                    run.rewind.map(|rewind| rewind.to)
+                }
             };
             self.pending.insert(number, target);
             if target.is_some_and(|target| target <= position) {
@@ -157,6 +166,11 @@ impl TableChange for CatchUp {
                 false => Ok(None),
             };
         };
+        if let Some(rewrite) = run.committed_rewrite() {
+            let switch = column_rewrite::switch(follower, state, (&run, rewrite));
+            return Box::pin(switch).await.map(Some);
+        }
+
         let (mut change, mut position) = (SnapshotChange::default(), state.position.clone());
         if let Some(rewind) = &run.rewind {
             let rows = RewoundRows::find(follower, state, &run, rewind).await?;

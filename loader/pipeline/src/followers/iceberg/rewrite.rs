@@ -48,7 +48,7 @@ pub(crate) struct Replacement {
     pub(crate) erased: Vec<ErasedRows>,
 }
 
-fn delete_uris(files: &LiveFiles, file: &LiveFile) -> Vec<String> {
+pub(super) fn delete_uris(files: &LiveFiles, file: &LiveFile) -> Vec<String> {
     let mut uris: Vec<_> = files
         .deletes_for(file)
         .map(|deletes| deletes.uri.clone())
@@ -296,6 +296,11 @@ impl<'a> Rewriter<'a> {
                 .is_some_and(|(_, file)| files.data.contains_key(&file.uri))
         });
         Ok(replacements)
+    }
+
+    /// Keeps [`Self::discard`] away from the files so far, which a record now names.
+    pub(crate) fn keep_written(&mut self) {
+        self.unsent.clear();
     }
 
     /// Deletes the files that no commit has named, which frees a full disk.

@@ -8,7 +8,7 @@ use super::followed_rewinds::RewindState;
 use super::follower::{TableFollower, TableState};
 use super::position::Descent;
 use super::rewound::RewoundRows;
-use crate::error::Error;
+use crate::error::{Error, refused};
 
 impl TableState {
     /// Warns of the effects of a rollback that is being accepted, or cannot be ruled out.
@@ -30,6 +30,10 @@ impl TableFollower {
     /// Returns the commit that stores the position, and marks the rewinds that a rollback may have undone.
     pub(super) async fn store_position(&self, state: &TableState) -> Result<Commit, Error> {
         let (mut position, last) = (state.position.clone(), state.run_of_snapshot());
+        if let Some(last) = last {
+            self.refuse_undone_rewrite(state, last).await?;
+        }
+
         position.note_rollback(last);
         match last {
             Some(last) => warn_of_lacking_runs(state, last),
@@ -40,6 +44,28 @@ impl TableFollower {
         }
         self.snapshot(state, SnapshotChange::default(), position)
             .await
+    }
+
+    /// A rollback to the run `last` keeps the table's columns, so one with a new id would be null in all files.
+    async fn refuse_undone_rewrite(
+        &self,
+        state: &TableState,
+        last: RunNumber,
+    ) -> Result<(), Error> {
+        let newest = self.last_run(state).await?;
+        let mut rewrites = newest.iter().flat_map(|run| &run.rewrites);
+        match rewrites.find(|rewrite| rewrite.run > last && rewrite.retired_ids().next().is_some())
+        {
+            None => Ok(()),
+            Some(rewrite) => Err(refused(
+                format!(
+                    "the table {} was rolled back to before the rewrite in {}, so the changed columns are null",
+                    self.name(),
+                    rewrite.run.directory()
+                ),
+                "make a later snapshot current again; to get the former columns back, edit the job and run `logferry fix JOB --execute`",
+            )),
+        }
     }
 
     /// Returns the commit that records the rows of the rewinds that are in doubt as untraceable.

@@ -143,31 +143,3 @@ pub(super) fn limit_to_stored(new: &mut TableSchema, old: &TableSchema) {
         new.filter.clone_from(&old.filter);
     }
 }
-
-/// Gives a column the field that it has in the `newest` schema, if a job has changed that and nothing reads the earlier one.
-pub(super) fn with_newest_fields(mut schema: TableSchema, newest: &TableSchema) -> TableSchema {
-    let reads = |schema: &TableSchema, key: &str| {
-        schema
-            .columns
-            .iter()
-            .any(|column| column.fields().any(|field| field == key))
-    };
-    let earlier = schema.clone();
-    for column in schema
-        .columns
-        .iter_mut()
-        .filter(|column| !reads(newest, column.json_key()))
-    {
-        if let Some(later) = newest
-            .columns
-            .iter()
-            .find(|later| later.name == column.name && !reads(&earlier, later.json_key()))
-        {
-            column.field.clone_from(&later.field);
-            schema
-                .paths
-                .extend(newest.paths.get(later.json_key()).cloned());
-        }
-    }
-    schema
-}

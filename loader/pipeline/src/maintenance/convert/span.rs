@@ -6,7 +6,9 @@ use std::iter::Peekable;
 use loader_dataset::DatasetLocation;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{BUILD, FileFormat, LoadedRange, Manifest, RunKind};
+use loader_dataset::manifest::{
+    BUILD, FileFormat, FileKind, LoadedRange, Manifest, RunKind, rows_in,
+};
 use uuid::Uuid;
 
 use crate::dataset::Snapshot;
@@ -43,6 +45,7 @@ impl Span {
         }) {
             let live = old.run(number, state).await?;
             let (files, mut run) = (old.stored_files(&live).await?, live.manifest);
+            run.follow_rewrites(old.rewrites(), rows_in(&files, FileKind::Data) > 0);
             if ends_daily {
                 run.planned_at_ms = time_of_age(old.place(), &run).await?;
             }
@@ -89,6 +92,8 @@ impl Span {
             (previous.map(Manifest::run_ref), None, BUILD.to_owned());
         (manifest.file_format, manifest.compatibility) =
             (FileFormat::Parquet, Compatibility::Standard);
+        manifest.rewrites.clear();
+        manifest.rewritten = false;
         manifest.packing = previous.and_then(|run| run.packing);
         let own = manifest.run_ref();
         for file in manifest.retry.iter_mut().flatten() {

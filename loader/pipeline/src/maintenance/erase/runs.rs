@@ -10,7 +10,7 @@ use arrow_schema::Fields;
 use futures::TryStreamExt as _;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::commit::{rewind_cleanup, run_removal};
+use loader_dataset::commit::{self, run_removal};
 use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
 use loader_dataset::history::RunState;
 use loader_dataset::layout::{REJECTED, RunNumber};
@@ -63,7 +63,7 @@ async fn search_once(
 ) -> Result<(), Error> {
     let (place, mut snapshot) = (&dataset.place, dataset.snapshot().await?);
     if let Some(newest) = snapshot.newest.as_ref().filter(|_| staging.is_some()) {
-        rewind_cleanup::finish(place, newest).await?;
+        commit::finish(place, newest).await?;
     }
     search.read_new_columns(place).await?;
     search.report.missing_runs = snapshot.runs.missing();
@@ -75,15 +75,13 @@ async fn search_once(
     let (mut published, mut bytes) = (Vec::new(), 0);
     while let Some(run) = snapshot.next_after(RunNumber(0)).await? {
         let number = run.manifest.number;
-        if staging.is_some() && !run.pruned.is_empty() {
-            snapshot.removals.delete_pruned(place, number).await?;
+        if staging.is_some() {
+            snapshot.finish_removal(&run).await?;
         }
         if run.state == RunState::Published {
             let (_, files) = searched_files(run);
             bytes += bytes_in(&files);
             published.extend((number > in_table || !files.is_empty()).then_some(number));
-        } else if staging.is_some() {
-            run_removal::finish(place, number).await?;
         }
     }
     dataset.progress.begin("searching the runs", bytes);

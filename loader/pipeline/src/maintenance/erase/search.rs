@@ -195,9 +195,14 @@ impl Search {
     /// Reads the columns of the runs that are new.
     pub(super) async fn read_new_columns(&mut self, place: &DatasetLocation) -> Result<(), Error> {
         let mut runs = Runs::of(place).await?;
+        let rewrites = runs
+            .peek()
+            .await?
+            .map(|run| run.rewrites)
+            .unwrap_or_default();
         let after = self.known;
         while !runs.are_all_pruned()
-            && let Some((run, state)) = runs.next_after(after).await?
+            && let Some((mut run, state)) = runs.next_after(after).await?
         {
             self.known = self.known.max(run.number);
             if state != RunState::Published {
@@ -208,6 +213,7 @@ impl Search {
                 self.lost_runs.insert(run.number, false);
             }
 
+            run.follow_rewrites(&rewrites, run.counts().rows > 0);
             let columns = RunColumns::of(&run);
             if self.columns.contains(&columns) {
                 continue;

@@ -6,6 +6,7 @@ use arrow_schema::SortOptions;
 use futures::future::join_all;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::data_file::FileOutput;
+use loader_dataset::rewrites::RewriteNote;
 use loader_iceberg::commit::Commit;
 use loader_iceberg::listing::{LiveFiles, manifests};
 use loader_iceberg::snapshot::{MANIFEST_FILES, SnapshotChange};
@@ -33,6 +34,13 @@ pub(super) async fn merge_files(
     progress: &dyn StepProgress,
     report: &mut MaintenanceReport,
 ) -> Result<(), Error> {
+    if !follower.is_current() && RewriteNote::read(&follower.place).await?.is_some() {
+        tracing::warn!(
+            "no files are merged until `logferry fix JOB --execute` has finished its rewrite"
+        );
+        return Ok(());
+    }
+
     if follower.config.sort_by.is_some() && !maintenance.dry_run {
         follower.apply(&mut reorder).await?;
     }

@@ -20,6 +20,7 @@ use loader_store::{Entry, Operation, StorePath};
 use super::{Extent, Maintenance};
 use crate::error::Error;
 use crate::followers::iceberg::follower::{TableChange, TableFollower, TableState};
+use crate::followers::iceberg::prepared_files;
 
 /// Stores the URIs of files that are about to become unreachable, so that a later sweep finds them after a kill.
 pub(super) async fn record(
@@ -92,6 +93,7 @@ async fn sweep_table(
     let mut candidates = Candidates::default();
     candidates.add_recorded(follower).await?;
     candidates.add_own(follower, state, maintenance).await?;
+    candidates.spare_prepared(follower).await?;
     failpoint!("sweep.listed");
     let mut fence = Fence {
         candidates: &candidates,
@@ -144,6 +146,18 @@ impl Candidates {
                 self.groups.push((None, uris.clone()));
                 self.records.push((path, uris));
             }
+        }
+        Ok(())
+    }
+
+    /// Leaves the replacements that a rewrite can still use. It reads their records after the listing, because a writer
+    /// stores them before its staging directory goes.
+    async fn spare_prepared(&mut self, follower: &TableFollower) -> Result<(), Error> {
+        let prepared = prepared_files::usable_paths(follower).await?;
+        for (directory, files) in &mut self.groups {
+            let listed = files.len();
+            files.retain(|uri| !prepared.contains(&path_of(uri)));
+            directory.take_if(|_| files.len() < listed);
         }
         Ok(())
     }

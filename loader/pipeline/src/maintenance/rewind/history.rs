@@ -3,7 +3,7 @@
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, PartitionState, Rewound, RunRef};
+use loader_dataset::manifest::{Manifest, PartitionState, QuarantineConfig, Rewound, RunRef};
 use uuid::Uuid;
 
 use crate::error::{Error, refused};
@@ -104,6 +104,7 @@ impl RewindHistory {
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
         manifest.alert = target.and_then(|run| run.alert);
         manifest.drift = target.and_then(|run| run.drift.clone());
+        keep_rewritten_columns(&mut manifest, newest, target);
         manifest.rewind = Some(Rewound {
             to: target.map_or(RunNumber(0), |run| run.number),
             taken_back: self.runs(),
@@ -146,5 +147,22 @@ impl RewindHistory {
             Some(restored)
         };
         newest.partitions.iter().filter_map(restore).collect()
+    }
+}
+
+/// A rewind does not undo a rewrite, so it neither restores the columns that were replaced, nor the alert on them.
+fn keep_rewritten_columns(rewind: &mut Manifest, newest: &Manifest, target: Option<&Manifest>) {
+    rewind.rewrites.clone_from(&newest.rewrites);
+    let Some(target) = target.filter(|run| newest.has_rewrite_after(run.number)) else {
+        return;
+    };
+
+    rewind.schema.clone_from(&newest.schema);
+    rewind.table.clone_from(&newest.table);
+    if let Some(mut drift) = rewind.drift.take() {
+        for rewrite in newest.rewrites.iter().filter(|one| one.run > target.number) {
+            drift.follow(rewrite, &QuarantineConfig::default());
+        }
+        rewind.set_drift(drift);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_client::protocol::ids::TopicName;
 use loader_dataset::layout::{REJECTED, RunNumber};
 use loader_dataset::manifest::{
-    AcceptedGap, FileKind, GapReason, LoadedRange, Manifest, PartitionKey, PartitionState,
+    AcceptedGap, FileKind, GapReason, LoadedRange, Manifest, PartitionKey, PartitionState, RunKind,
 };
 
 use crate::columns::{check_change, check_change_ignoring_case};
@@ -30,7 +30,12 @@ pub(super) fn check_chain(manifest: &Manifest, before: Option<&Manifest>) -> Vec
     if let Some(before) = before.filter(|_| !manifest.kind().is_rewind()) {
         check.contiguous(before);
         check.gaps(before);
+
+        // A rewrite changes the columns of some runs, and leaves the manifests of the others as they were.
+        let is_rewritten =
+            before.rewritten || manifest.rewritten || manifest.kind() == RunKind::Rewrite;
         if before.pins()
+            && !is_rewritten
             // Release 0.7.0 took a name in another case for another column.
             && check_change(&before.schema, &manifest.schema).is_err()
             && let Err(refused) = check_change_ignoring_case(&before.schema, &manifest.schema)

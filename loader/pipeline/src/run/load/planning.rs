@@ -21,6 +21,7 @@ use crate::followers::{Access, DatasetHead, Planning};
 use crate::job::placeholders::{SPLIT_BY_FIELD, unknown_placeholder};
 use crate::run::completeness;
 use crate::run::conversion::OpenConversion;
+use crate::run::held_types::HeldTypes;
 use crate::run::job_checks::{check_job, check_schema, set_columns};
 use crate::run::planner::{PlanRequest, checked_skips, plan, resumption};
 use crate::run::session::Session;
@@ -144,9 +145,10 @@ impl Load {
         staging: Option<&StagingLayout>,
         newest: Option<&Manifest>,
     ) -> Result<Plan, Error> {
-        let job = &self.job;
         let client = &driver.client;
         let pins = newest.filter(|manifest| manifest.pins());
+        let held = Box::pin(HeldTypes::of(&self.job, &driver.place, pins)).await?;
+        let job = &*held.job;
         let conversion = OpenConversion::of(&driver.place, newest).await?;
         if let Some(conversion) = &conversion {
             Box::pin(conversion.require_finished(&driver.session)).await?;
@@ -196,6 +198,7 @@ impl Load {
         input.field_searches = Some(driver.session.field_searches());
         input.missed = &driver.missed;
         set_columns(&mut plan, input, &driver.place, &self.location, pins).await?;
+        plan.guessed_columns.extend(held.columns.iter().cloned());
         Box::pin(self.plan_current(&driver.place, &mut plan, &source, newest)).await?;
 
         // The tables come last, because they take their columns from the plan.
@@ -282,9 +285,7 @@ impl Load {
         let started = Instant::now();
         for _ in 0..MAX_PLANS {
             let newest = latest_manifest(&driver.place).await?;
-            let plan = load
-                .plan(driver, Some(staging.paths()), newest.as_ref())
-                .await?;
+            let plan = Box::pin(load.plan(driver, Some(staging.paths()), newest.as_ref())).await?;
             if !plan.is_worth_publishing() {
                 return Ok(PlannedRun { plan, newest });
             }

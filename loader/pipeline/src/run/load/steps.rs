@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::staging::{ResumedRun, Staging};
-use loader_dataset::commit::{markers, rewind_cleanup, run_log};
+use loader_dataset::commit::{self, markers, run_log};
 use loader_dataset::manifest::Manifest;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -155,7 +155,7 @@ impl Load {
         // A kill right after the newest run's rename may have left these undone.
         if let Some(newest) = &planned.newest {
             markers::mark_published(&driver.place, newest).await;
-            rewind_cleanup::finish(&driver.place, newest).await?;
+            commit::finish(&driver.place, newest).await?;
         }
         Ok(planned)
     }

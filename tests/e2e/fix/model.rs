@@ -4,7 +4,7 @@
 //! new ones. After that commit, any command may move the replacements into place.
 //!
 //! Each step is one request, so the interleavings include every pause. A command may be killed and begin again at any step.
-//! It may also take the lock of repairs from a live holder, as happens when a lease expires.
+//! An erasure or the rewrite may also take the lock from a live holder, as happens when a lease expires.
 
 use std::collections::HashSet;
 
@@ -36,7 +36,7 @@ enum Flaw {
     CommitIsNotFenced,
     /// A load that was planned with the old columns publishes after the commit.
     LoadRebases,
-    /// An erasure or a prune begins before a committed rewrite is finished.
+    /// An erasure or a rewind goes ahead before a committed rewrite is finished.
     RepairDoesNotFinish,
     /// An erasure replaces a file after it has lost the lock.
     ErasureIsNotFenced,
@@ -46,8 +46,8 @@ enum Flaw {
     ErasureDoesNotFence,
     /// An erasure deletes the replacements before it changes their originals.
     ErasureDeletesFirst,
-    /// A prune marks a run without the lock.
-    PruneTakesNoLock,
+    /// The switch does not look for a run's marker again after it has renamed files into that run.
+    SwitchIgnoresPrune,
     /// A rewind restores the columns of its target.
     RewindRestoresColumns,
     /// The table takes the replacements of files that a merge has removed since the commit.
@@ -217,6 +217,8 @@ impl State {
             .iter()
             .flatten()
             .any(|file| file.rows & ERASED_ROW != 0);
+        let mut files = self.files.iter().flatten();
+        let has_deleted_file = files.any(|file| file.rows & self.deleted != 0);
 
         if rows().any(|row| needed & row != 0 && copies(row) == 0) {
             Some("a row is lost")
@@ -226,12 +228,7 @@ impl State {
             Some("an erased row is back")
         } else if self.erasure == Repair::Done && is_hidden {
             Some("an erased row is in a hidden file")
-        } else if self
-            .files
-            .iter()
-            .flatten()
-            .any(|file| file.rows & self.deleted != 0)
-        {
+        } else if self.phase == Phase::Finished && has_deleted_file {
             Some("a deleted file is back")
         } else if self.phase == Phase::Finished
             && self.live_files().any(|(_, file)| !file.has_new_columns)
@@ -353,7 +350,12 @@ impl Turn<'_> {
         };
         match self.kind {
             Kind::Plain if now.replacements == [None; SLOTS] => {
-                next.push(self.with(|state| state.phase = Phase::Finished));
+                next.push(self.with(|state| {
+                    if !self.has(Flaw::SwitchIgnoresPrune) {
+                        state.files = std::array::from_fn(|slot| now.live(slot));
+                    }
+                    state.phase = Phase::Finished;
+                }));
             }
             Kind::Plain => {
                 next.extend((0..SLOTS).map(|slot| self.with(|state| install(state, slot))));
@@ -375,25 +377,21 @@ impl Turn<'_> {
 
     fn step_of_repair(self, command: Command) -> Option<State> {
         let mut state = self.state.clone();
-        let is_unlocked = command == Command::Prune && self.has(Flaw::PruneTakesNoLock);
-        let has_lock = state.lock == Some(command) || is_unlocked;
+        let is_unfinished = state.phase == Phase::Committed && !self.has(Flaw::RepairDoesNotFinish);
 
         let step = *state.repair(command);
         *state.repair(command) = match step {
             Repair::Done => return None,
-            Repair::Lock if is_unlocked => Repair::Finish,
+            Repair::Lock if command != Command::Erasure => Repair::Finish,
             Repair::Lock => {
                 state.lock = Some(command);
                 Repair::Finish
             }
-            Repair::Finish
-                if state.phase == Phase::Committed && !self.has(Flaw::RepairDoesNotFinish) =>
-            {
-                return None;
-            }
+            Repair::Finish if is_unfinished => return None,
             Repair::Finish => Repair::Begin,
             _ if command == Command::Erasure => self.erase(&mut state, step),
-            _ if !has_lock => Repair::Lock,
+            // A rewind publishes a run, so it begins again if the rewrite has taken that number.
+            _ if command == Command::Rewind && is_unfinished => Repair::Lock,
             Repair::Begin | Repair::Replace(..) | Repair::DeleteReplacements => {
                 self.remove_run(&mut state, command);
                 Repair::Done
@@ -406,6 +404,12 @@ impl Turn<'_> {
     fn erase(self, state: &mut State, step: Repair) -> Repair {
         let deletes_first = self.has(Flaw::ErasureDeletesFirst);
         let has_lock = state.lock == Some(Command::Erasure) || self.has(Flaw::ErasureIsNotFenced);
+
+        // The race between an erasure and a prune alone is no subject of this model.
+        let is_replaceable = |state: &State, slot, read| match self.kind {
+            Kind::Plain => state.live(slot).is_some(),
+            Kind::Table => state.live(slot) == Some(read),
+        };
 
         match step {
             Repair::Begin => {
@@ -422,9 +426,7 @@ impl Turn<'_> {
                     Repair::Replace(slot, file)
                 })
             }
-            Repair::Replace(slot, read)
-                if has_lock && (self.kind == Kind::Plain || state.files[slot] == Some(read)) =>
-            {
+            Repair::Replace(slot, read) if has_lock && is_replaceable(state, slot, read) => {
                 state.files[slot] = Some(File {
                     rows: read.rows & !ERASED_ROW,
                     ..read
@@ -550,8 +552,8 @@ fn explore(kind: Kind, flaw: Option<Flaw>) -> Result<usize, &'static str> {
 }
 
 #[test]
-#[ignore = "further cases: tests/long further"]
-fn long_further_the_rules_of_a_rewrite_hold_and_each_safeguard_is_needed() {
+#[ignore = "takes half a minute: tests/long fix_model"]
+fn long_fix_model_holds_and_needs_each_safeguard() {
     for kind in [Kind::Plain, Kind::Table] {
         assert!(explore(kind, None).unwrap() > 0, "{kind:?} never ends");
     }
@@ -564,7 +566,7 @@ fn long_further_the_rules_of_a_rewrite_hold_and_each_safeguard_is_needed() {
         Flaw::RepairDoesNotFinish,
         Flaw::ErasureIsNotFenced,
         Flaw::ErasureKeepsReplacements,
-        Flaw::PruneTakesNoLock,
+        Flaw::SwitchIgnoresPrune,
         Flaw::RewindRestoresColumns,
     ] {
         assert!(explore(Kind::Plain, Some(flaw)).is_err(), "{flaw:?}");

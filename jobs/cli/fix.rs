@@ -1,0 +1,167 @@
+//! `logferry fix`
+
+use std::io;
+use std::path::PathBuf;
+
+use bytesize::ByteSize;
+use clap::Args;
+use loader_job::{ColumnChange, FixOptions, FixReport, RewriteReport};
+use loader_pipeline::untaken::Kind;
+
+use super::dataset::TopicFlag;
+use super::{job_bar, out, retry};
+use crate::failure::Outcome;
+use crate::text::counted;
+
+/// Make the stored data follow the job, after you have changed a type, added an alias or added a column.
+///
+/// It rewrites the affected files in place while loads go on. It also finishes interrupted work, brings the tables up to date,
+/// and retries rejected records. It needs no broker, and exits with 76 if an alert stays open.
+#[derive(Debug, Args)]
+pub(super) struct Fix {
+    /// Job file.
+    job: PathBuf,
+    #[command(flatten)]
+    topics: TopicFlag,
+    /// Make the repairs. Without this, the command only shows its plan.
+    #[arg(long)]
+    execute: bool,
+    /// Show the plan, which is the default.
+    #[arg(long, conflicts_with_all = ["execute", "accept"])]
+    dry_run: bool,
+    /// Dismiss this problem in the data at once, such as `column-empty`. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    accept: Vec<String>,
+    /// Print the result as JSON, and no progress.
+    #[arg(long)]
+    json: bool,
+}
+
+impl Fix {
+    pub(super) async fn run(self) -> Outcome {
+        let job = self.topics.open_with_bar(&self.job, self.json)?;
+        let mut options = FixOptions::default();
+        options.execute = self.execute;
+        options.accept.clone_from(&self.accept);
+
+        let is_plan = !self.execute && self.accept.is_empty();
+        let print = |location: &str, report: &FixReport| match is_plan {
+            true => print_plan(location, report),
+            false => self.print_result(location, report),
+        };
+        out::reports(job.fix(options), (self.json, Some(is_plan)), print).await
+    }
+
+    fn print_result(&self, location: &str, report: &FixReport) -> io::Result<()> {
+        let rewrite = &report.rewrite;
+        if rewrite.was_interrupted {
+            out::line(&format!("{location}: finished an interrupted rewrite"))?;
+        }
+        match rewrite.published {
+            Some(run) => print_rewritten(&format!("{location}/{}", run.directory()), rewrite)?,
+            None if self.execute => out::line(&format!("{location}: no file needs a rewrite"))?,
+            None => {}
+        }
+        out::lines(&rewrite.left_alone)?;
+
+        if let Some(retried) = &report.retry {
+            retry::print_retried(location, retried)?;
+        }
+        if let Some(maintained) = &report.maintenance {
+            job_bar::print_maintained(location, maintained);
+        }
+
+        let names = self.accept.join(", ");
+        match report.accepted {
+            Some(alert) => out::line(&format!(
+                "{location}: accepted {names} since {}",
+                alert.first_run.directory()
+            ))?,
+            None if names.is_empty() => {}
+            None => out::line(&format!("{location}: no alert is open for {names}"))?,
+        }
+        print_problems(report)
+    }
+}
+
+fn print_plan(location: &str, report: &FixReport) -> io::Result<()> {
+    out::line(&format!(
+        "{location}: {}",
+        match report.problems.len() {
+            0 => "no problems".to_owned(),
+            count => counted(count, "problem"),
+        }
+    ))?;
+    print_problems(report)?;
+
+    let rewrite = &report.rewrite;
+    let mut steps = Vec::new();
+    if rewrite.was_interrupted {
+        steps.push("would finish an interrupted rewrite".to_owned());
+    }
+    if !rewrite.columns.is_empty() {
+        steps.push(format!(
+            "would rewrite {}, and needs about {} of free space for that",
+            files_and_rows(rewrite),
+            ByteSize(rewrite.bytes)
+        ));
+        steps.extend(rewrite.columns.iter().map(describe));
+    }
+    if report.rejected > 0 {
+        steps.push(format!(
+            "would retry {}",
+            counted(report.rejected, "rejected record")
+        ));
+    }
+    if report.maintains {
+        steps.push("would maintain the table".to_owned());
+    }
+
+    out::lines(steps.iter().chain(&rewrite.left_alone))?;
+    out::line(match steps.is_empty() {
+        true => {
+            "no file needs a rewrite; --execute would only finish interrupted work, and bring the tables up to date"
+        }
+        false => "nothing has changed; add --execute to do it",
+    })
+}
+
+fn print_rewritten(run: &str, rewrite: &RewriteReport) -> io::Result<()> {
+    out::line(&format!("{run}: rewrote {}", files_and_rows(rewrite)))?;
+    out::lines(rewrite.columns.iter().map(describe))?;
+
+    let kinds = rewrite
+        .leftovers
+        .kinds()
+        .filter(|kind| *kind != Kind::EmptyFields);
+    out::lines(kinds.map(|kind| rewrite.leftovers.line(kind)))
+}
+
+fn print_problems(report: &FixReport) -> io::Result<()> {
+    let problems = report.problems.iter();
+    out::lines(problems.map(|problem| format!("{}: {problem}", problem.severity.name())))
+}
+
+fn files_and_rows(rewrite: &RewriteReport) -> String {
+    format!(
+        "{} with {}",
+        counted(rewrite.files, "file"),
+        counted(rewrite.rows, "row")
+    )
+}
+
+fn describe(change: &ColumnChange) -> String {
+    let ColumnChange { column, to, .. } = change;
+    let fields = Vec::from_iter(change.takes.iter().map(|field| format!("`{field}`"))).join(", ");
+    match &change.from {
+        Some(from) if change.takes.iter().all(|field| field == column) => {
+            format!("  column `{column}` changes from {from} to {to}")
+        }
+        Some(from) => {
+            format!(
+                "  column `{column}` changes from {from} to {to}, and takes the stored values of {fields}"
+            )
+        }
+        None => format!("  column `{column}` takes the stored values of {fields}"),
+    }
+}

@@ -1,0 +1,393 @@
+//! Prepares the replacements for the files and the manifests of a plain dataset's runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::TryStreamExt as _;
+use loader_dataset::commit::run_removal::is_removed;
+use loader_dataset::commit::staging::Staging;
+use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
+use loader_dataset::failpoint;
+use loader_dataset::history::RunState;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
+use loader_dataset::removals::{Removal, Removals};
+use loader_dataset::rewrites::{BATCH, PreparedFile, RewriteDirectory, RewriteNote, RunBatch};
+use loader_rows::column_change::{is_leftover, overlaid, with_newest_fields};
+use loader_rows::conform::{Matching, conform};
+use loader_rows::field_counts::root;
+use loader_rows::reshape::{Reshaping, changed_roots};
+use loader_rows::transform::TransformSettings;
+use loader_store::{StorePath, ops};
+use uuid::Uuid;
+
+use super::survey::{changes_in, has_rows};
+use super::{Totals, outdated};
+use crate::columns::TableSchema;
+use crate::dataset::{OpenDataset, Snapshot};
+use crate::error::{Error, Exit, require_no_problems, unfit_value};
+use crate::now_ms;
+use crate::run::job_checks::shape_problems;
+use crate::untaken::{Kind, Untaken};
+
+/// The files, and their bytes, that enter the rewrite's directory together. A kill loses no more than this.
+const BATCH_FILES: usize = 100;
+const BATCH_BYTES: u64 = 256 << 20;
+
+/// The runs of one rewrite, as far as this process has seen them.
+#[derive(Debug, Default)]
+pub(super) struct RunPreparation {
+    rewrite: Uuid,
+    /// The newest run that was compared with the rewrite's columns.
+    compared: RunNumber,
+    /// The runs that need the rewrite, each with the size of its files.
+    needed: BTreeMap<RunNumber, u64>,
+    /// The runs that were complete when they were last checked.
+    complete: BTreeMap<RunNumber, CompleteRun>,
+}
+
+#[derive(Debug, Default)]
+struct CompleteRun {
+    totals: Totals,
+    /// The replacements of the files from which rows were erased.
+    versions: Vec<PublishedFile>,
+}
+
+impl RunPreparation {
+    /// Prepares what is missing or outdated. Returns the totals of all runs.
+    pub(super) async fn prepare(
+        &mut self,
+        dataset: &OpenDataset,
+        note: &RewriteNote,
+        staging: &Staging,
+    ) -> Result<Totals, Error> {
+        if self.rewrite != note.rewrite.id {
+            *self = Self::default();
+            self.rewrite = note.rewrite.id;
+        }
+        let snapshot = self.compare_new_runs(dataset, note).await?;
+        let directory = RewriteDirectory::new(&dataset.place, self.rewrite);
+
+        // An erasure records its files before it replaces them, so a run that has any is checked every time.
+        let listed = directory.runs().await?;
+        self.complete.retain(|number, _| {
+            self.needed.contains_key(number)
+                && listed.get(number).is_some_and(|run| run.is_complete)
+                && !snapshot.removals.has_versions(*number)
+        });
+        let mut left = self.needed.clone();
+        left.retain(|number, _| !self.complete.contains_key(number));
+        dataset.progress.begin("rewriting", left.values().sum());
+
+        for number in left.into_keys() {
+            let run = snapshot.run(number, RunState::Published).await?.manifest;
+            let rewrite = RunRewrite::new(dataset, note, staging, &snapshot.removals, &run)?;
+            match Box::pin(rewrite.prepare(&directory)).await {
+                Ok(complete) => drop(self.complete.insert(number, complete)),
+                Err(_) if is_removed(&dataset.place, number).await? => {
+                    self.needed.remove(&number);
+                }
+                Err(error) if error.exit() == Exit::Unavailable => return Err(error),
+                Err(_) if Removals::read(&dataset.place).await? != snapshot.removals => {
+                    return Err(outdated("rows were erased or pruned meanwhile"));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+
+        let mut totals = Totals::default();
+        self.complete
+            .values()
+            .for_each(|run| totals.add(&run.totals));
+        Ok(totals)
+    }
+
+    /// Finds the runs that need the rewrite among those that were published since the last call.
+    async fn compare_new_runs<'a>(
+        &mut self,
+        dataset: &'a OpenDataset,
+        note: &RewriteNote,
+    ) -> Result<Snapshot<'a>, Error> {
+        let mut snapshot = dataset.snapshot().await?;
+        let newest = snapshot.newest.as_ref().map(|run| run.number);
+
+        let mut new = BTreeMap::new();
+        while !snapshot.runs.are_all_pruned()
+            && let Some(mut run) = snapshot.next_after(self.compared).await?
+        {
+            if has_rows(&run) && !changes_in(&run.manifest, &note.target).is_empty() {
+                run.files.retain(|file| file.kind == FileKind::Data);
+                new.insert(run.manifest.number, bytes_in(&run.files));
+            }
+        }
+
+        // The new runs may include a rewind of the earlier ones.
+        self.needed
+            .retain(|number, _| !snapshot.runs.is_removed(*number));
+        self.needed.append(&mut new);
+        self.compared = newest.unwrap_or_default();
+        Ok(snapshot)
+    }
+
+    /// Stores the record that makes the replacements of erased files known. Call it last, while no erasure is at work.
+    pub(super) async fn record_versions(
+        &self,
+        dataset: &OpenDataset,
+        staging: &Staging,
+    ) -> Result<(), Error> {
+        let mut removal = Removal::default();
+        removal.at_ms = now_ms();
+        for (number, run) in &self.complete {
+            removal
+                .replaced
+                .extend(run.versions.iter().map(|file| (*number, file.clone())));
+        }
+
+        let directory = RewriteDirectory::new(&dataset.place, self.rewrite);
+        match removal.replaced.is_empty() {
+            true => Ok(directory.remove(staging, &directory.versions()).await?),
+            false => Ok(directory
+                .put(staging, &directory.versions(), &removal)
+                .await?),
+        }
+    }
+}
+
+/// The rewrite of one run.
+struct RunRewrite<'a> {
+    dataset: &'a OpenDataset,
+    staging: &'a Staging,
+    removals: &'a Removals,
+    run: &'a Manifest,
+    /// The run's columns, each with the field that it stands for now.
+    old: TableSchema,
+    /// Its new columns.
+    settings: TransformSettings,
+}
+
+impl<'a> RunRewrite<'a> {
+    fn new(
+        dataset: &'a OpenDataset,
+        note: &RewriteNote,
+        staging: &'a Staging,
+        removals: &'a Removals,
+        run: &'a Manifest,
+    ) -> Result<Self, Error> {
+        let old = with_newest_fields(run.schema.clone(), &note.target);
+        let new = overlaid(&old, &note.target, &note.target);
+        require_no_problems(shape_problems(dataset.session.job(), &new))?;
+
+        let mut settings = TransformSettings::new(new, run.grouping.clone(), run.planned_at_ms);
+        settings.leniency = note.rewrite.leniency;
+        Ok(Self {
+            dataset,
+            staging,
+            removals,
+            run,
+            old,
+            settings,
+        })
+    }
+
+    /// Stores the batches that are missing or outdated, and then the manifest.
+    async fn prepare(&self, directory: &RewriteDirectory<'_>) -> Result<CompleteRun, Error> {
+        let place = &self.dataset.place;
+        let run = self.run;
+        let manifest_path = directory.manifest(run.number);
+
+        let mut batches = Vec::new();
+        for files in self.batches() {
+            let path = directory.batch(run.number, files.first().map_or(0, |(at, _)| *at));
+            let stored = RunBatch::read_if_current(place, &path, run, self.removals).await?;
+            batches.push(match stored {
+                Some(batch) => {
+                    self.dataset
+                        .progress
+                        .advance(files.iter().map(|(_, file)| file.bytes).sum());
+                    batch
+                }
+                None => {
+                    directory.remove(self.staging, &manifest_path).await?;
+                    directory.remove(self.staging, &path).await?;
+                    Box::pin(self.write_batch(&files, &path)).await?
+                }
+            });
+        }
+
+        let (manifest, complete) = self.describe(batches);
+        directory
+            .put(self.staging, &manifest_path, &manifest)
+            .await?;
+        Ok(complete)
+    }
+
+    /// Splits the data files, each with its position. The manifest alone decides that, so a later attempt finds the same batches.
+    fn batches(&self) -> Vec<Vec<(usize, &'a PublishedFile)>> {
+        let mut batches = Vec::<Vec<_>>::new();
+        let mut bytes = 0;
+        for (position, file) in self.run.files.iter().enumerate() {
+            if file.kind != FileKind::Data {
+                continue;
+            }
+
+            match batches.last_mut() {
+                Some(open) if open.len() < BATCH_FILES && bytes < BATCH_BYTES => {
+                    open.push((position, file));
+                    bytes += file.bytes;
+                }
+                _ => {
+                    batches.push(vec![(position, file)]);
+                    bytes = file.bytes;
+                }
+            }
+        }
+        batches
+    }
+
+    /// Writes a batch in the staging directory, and renames it to `target`.
+    async fn write_batch(
+        &self,
+        files: &[(usize, &PublishedFile)],
+        target: &StorePath,
+    ) -> Result<RunBatch, Error> {
+        let store = &*self.dataset.place.store;
+        let directory = self
+            .staging
+            .paths()
+            .directory()
+            .join(&Uuid::new_v4().to_string());
+        ops::make_directory(store, &directory).await?;
+
+        let mut batch = RunBatch::default();
+        let mut reshaping = Reshaping::new(&self.old, &Untaken::default(), &self.settings);
+        for (position, file) in files {
+            if !self.removals.is_file_pruned(self.run, file) {
+                let path = directory.join(&RunBatch::file_name(*position));
+                batch.files.insert(
+                    *position,
+                    self.write_file(file, &mut reshaping, &path).await?,
+                );
+                self.dataset.progress.advance(file.bytes);
+            }
+        }
+        batch.leftovers = reshaping.leftovers();
+
+        let record = loader_dataset::envelope::encode(&batch)?;
+        store.put(&directory.join(BATCH), record).await?;
+        failpoint!("fix.written");
+        ops::rename_idempotent(store, &directory, target).await?;
+        failpoint!("fix.stored");
+        Ok(batch)
+    }
+
+    async fn write_file(
+        &self,
+        published: &PublishedFile,
+        reshaping: &mut Reshaping,
+        target: &StorePath,
+    ) -> Result<PreparedFile, Error> {
+        let place = &self.dataset.place;
+        let run = self.run;
+        let path = place.file(run, published)?;
+
+        // A copy with a new checksum would cover up damage.
+        let Some(original) = self.removals.intact(place, run, published).await? else {
+            return Err(Error::Table {
+                exit: Exit::Data,
+                problem: format!(
+                    "{} is missing, or does not have the checksum of its manifest",
+                    place.store.uri(&path)
+                ),
+                remedy: format!(
+                    "restore it from a backup, or load its records again after `logferry rewind JOB --to {}`; then run \
+                     `logferry fix JOB --execute` again",
+                    run.number.0 - 1
+                ),
+            });
+        };
+
+        let job = self.dataset.session.job();
+        let mut parquet = job.output.parquet.clone();
+        parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
+        parquet.compatibility = run.compatibility;
+        let encoding = match run.file_format.is_parquet() {
+            true => FileEncoding::Parquet(&parquet),
+            false => FileEncoding::Avro(job.output.avro),
+        };
+
+        let columns = self.settings.schema.to_arrow();
+        let file = StoredFile::new(Arc::clone(&place.store), path, original.bytes);
+        let mut batches = file
+            .clone()
+            .rows(run.file_format, run.schema.to_arrow(), None)
+            .await?;
+        let mut output = FileOutput::create(&*place.store, target, &columns, encoding).await?;
+        while let Some(rows) = batches.try_next().await? {
+            let rows = reshaping.reshape(&rows).map_err(unfit_value)?;
+            let rows = conform(&rows, &columns, Matching::Identity);
+            output
+                .write(&rows.map_err(|error| file.invalid(error))?)
+                .await?;
+        }
+
+        let written = output.close().await?;
+        if written.rows != original.rows {
+            let problem = format!("it has {} rows, not {}", written.rows, original.rows);
+            return Err(file.invalid(problem).into());
+        }
+        Ok(PreparedFile {
+            original: original.checksum.clone(),
+            rows: written.rows,
+            bytes: written.bytes,
+            checksum: written.checksum,
+        })
+    }
+
+    /// Returns the run's new manifest. Its positions and counts stay, and so does the entry of a file from which rows were
+    /// erased, because a removal describes that.
+    fn describe(&self, batches: Vec<RunBatch>) -> (Manifest, CompleteRun) {
+        let mut manifest = self.run.clone();
+        let mut complete = CompleteRun::default();
+        let totals = &mut complete.totals;
+
+        for batch in batches {
+            totals.leftovers.merge(&batch.leftovers);
+            for (position, prepared) in batch.files {
+                let Some(mut entry) = manifest.files.get_mut(position) else {
+                    continue;
+                };
+                totals.files += 1;
+                totals.rows += prepared.rows;
+                totals.bytes += entry.bytes;
+
+                if !self
+                    .removals
+                    .versions(self.run.number, &entry.path)
+                    .is_empty()
+                {
+                    entry = complete.versions.push_mut(entry.clone());
+                }
+                entry.rows = prepared.rows;
+                entry.bytes = prepared.bytes;
+                entry.checksum = prepared.checksum;
+            }
+        }
+
+        let new = &self.settings.schema;
+        let nothing = Untaken::default();
+        let roots = changed_roots(&self.old, new, &nothing);
+        manifest.untaken.retain(|kind, path| {
+            !((is_leftover(kind) || kind == Kind::EmptyColumns) && roots.contains(root(path)))
+        });
+        manifest.untaken.merge(&totals.leftovers);
+
+        let in_rest = totals
+            .leftovers
+            .kinds()
+            .map(|kind| totals.leftovers.total(kind));
+        manifest.unknown_fields = manifest.unknown_fields.max(in_rest.sum());
+        manifest.schema = new.clone();
+        manifest.rewritten = true;
+        (manifest, complete)
+    }
+}

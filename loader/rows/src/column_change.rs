@@ -1,0 +1,235 @@
+//! Compares the columns of stored rows with those that a job wants now. This module is internal to logferry.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use crate::columns::{Column, ColumnType, TableSchema};
+use crate::field_counts::{is_within, root, type_at};
+use crate::untaken::{Kind, OTHERS, Untaken};
+
+/// A column that stored rows would fill differently if they were loaded now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct ColumnChange {
+    /// Its name.
+    pub column: String,
+    /// Its stored type, if that changes.
+    pub from: Option<String>,
+    /// Its new type.
+    pub to: String,
+    /// The fields whose values it takes from the rest column or from another column.
+    pub takes: BTreeSet<String>,
+}
+
+impl ColumnChange {
+    /// Adds the change that other rows need in the same column.
+    #[doc(hidden)]
+    pub fn merge(&mut self, other: Self) {
+        self.from = self.from.take().or(other.from);
+        self.takes.extend(other.takes);
+    }
+}
+
+/// Returns the column whose name differs from this one's at most in case.
+#[must_use]
+pub fn namesake<'a>(schema: &'a TableSchema, column: &Column) -> Option<&'a Column> {
+    let name = column.name.to_lowercase();
+    let mut columns = schema.columns.iter();
+    columns.find(|other| other.name == column.name || other.name.to_lowercase() == name)
+}
+
+/// Lists the changes that rows with the columns `old` need. `leftovers` says what their rest column holds.
+#[must_use]
+pub fn changes(old: &TableSchema, leftovers: &Untaken, target: &TableSchema) -> Vec<ColumnChange> {
+    let change = |column: &Column| {
+        let stored = namesake(old, column);
+        let from = stored
+            .map(|stored| &stored.column_type)
+            .filter(|stored| changes_type(stored, &column.column_type));
+
+        // A field that the same type has already read has no value left that would fit now.
+        let is_taken = |field: &&str| {
+            let was_read = stored.filter(|stored| stored.fields().any(|own| own == *field));
+            let mut others = old.columns.iter().filter(|other| Some(*other) != stored);
+            match was_read {
+                Some(stored) if stored.column_type == column.column_type => false,
+                Some(_) => has_leftovers(leftovers, column, field),
+                None => {
+                    has_leftovers(leftovers, column, field)
+                        || others.any(|other| type_at(other, field).is_some())
+                }
+            }
+        };
+        let takes = BTreeSet::from_iter(column.fields().filter(is_taken).map(str::to_owned));
+
+        (from.is_some() || !takes.is_empty()).then(|| ColumnChange {
+            column: column.name.clone(),
+            from: from.map(ToString::to_string),
+            to: column.column_type.to_string(),
+            takes,
+        })
+    };
+    let differing = target
+        .columns
+        .iter()
+        .filter(|column| !old.columns.contains(column));
+    differing.filter_map(change).collect()
+}
+
+/// Returns true if a stored value would get another type. A struct may gain and lose fields without that.
+fn changes_type(old: &ColumnType, new: &ColumnType) -> bool {
+    use ColumnType::{List, Map, Struct, Union};
+    match (old, new) {
+        (List(old), List(new)) | (Map(old), Map(new)) => {
+            changes_type(&old.column_type, &new.column_type)
+        }
+        (Struct(old), Struct(new)) | (Union(old), Union(new)) => old.iter().any(|old| {
+            let mut same = new.iter().filter(|new| new.name == old.name);
+            same.any(|new| changes_type(&old.column_type, &new.column_type))
+        }),
+        _ => old != new,
+    }
+}
+
+fn has_leftovers(leftovers: &Untaken, column: &Column, field: &str) -> bool {
+    // Only these types can hold a value such as `""`.
+    let takes_blanks = matches!(column.column_type, ColumnType::String | ColumnType::Json);
+    leftovers
+        .kinds()
+        .filter(|kind| is_leftover(*kind) && (takes_blanks || *kind != Kind::EmptyFields))
+        .flat_map(|kind| leftovers.names(kind))
+        .any(|(path, _)| path == OTHERS || is_within(path, field) || is_within(field, path))
+}
+
+/// Returns true for the kinds of values that the rest column holds.
+#[must_use]
+pub const fn is_leftover(kind: Kind) -> bool {
+    matches!(
+        kind,
+        Kind::RestFields
+            | Kind::EmptyFields
+            | Kind::MisfitValues
+            | Kind::RoundedIntegers
+            | Kind::RoundedTimes
+    )
+}
+
+/// Returns true if a change gives other values to the column or the struct's field at this path.
+#[must_use]
+pub fn alters(change: &ColumnChange, old: &TableSchema, target: &TableSchema, path: &str) -> bool {
+    let Some((positions, new_type)) = target.locate(path) else {
+        return false;
+    };
+    let outer = positions.first().and_then(|at| target.columns.get(*at));
+    outer.is_some_and(|column| {
+        let has_same_fields =
+            namesake(old, column).is_some_and(|stored| stored.fields().eq(column.fields()));
+        let has_same_type = old
+            .locate(path)
+            .is_some_and(|(_, stored)| stored == new_type);
+        column.name == change.column && !(has_same_fields && has_same_type)
+    })
+}
+
+/// Returns `old` with the columns and the rest column of `target`. An old column stays unless one of those has its name or
+/// its field. The files get the order of `order`.
+#[must_use]
+pub fn overlaid(old: &TableSchema, target: &TableSchema, order: &TableSchema) -> TableSchema {
+    let read = BTreeSet::from_iter(target.columns.iter().flat_map(Column::fields));
+    let in_place = old.columns.iter().filter_map(|column| {
+        let is_absorbed = column.fields().any(|field| read.contains(field));
+        namesake(target, column).or_else(|| (!is_absorbed).then_some(column))
+    });
+    let added = target
+        .columns
+        .iter()
+        .filter(|column| namesake(old, column).is_none());
+
+    let mut new = old.clone();
+    new.columns = in_place.chain(added).cloned().collect();
+    new.rest_column.clone_from(&target.rest_column);
+    new.paths.extend(target.paths.iter().cloned());
+    new.units.extend(target.units.clone());
+    drop_unused(&mut new);
+
+    // The fields of structs keep the target's order, which their ids in a table follow.
+    new.file_order = new.clone().ordered_after(order).file_order;
+    new
+}
+
+fn drop_unused(schema: &mut TableSchema) {
+    let read = BTreeSet::from_iter(schema.columns.iter().flat_map(Column::fields));
+    schema.paths.retain(|path| read.contains(path.as_str()));
+    schema.drop_stray_units();
+}
+
+/// Returns the top-level fields that these columns read.
+pub fn roots<'a>(columns: impl IntoIterator<Item = &'a Column>) -> BTreeSet<&'a str> {
+    columns
+        .into_iter()
+        .flat_map(Column::fields)
+        .map(root)
+        .collect()
+}
+
+/// Returns the part of a schema that has the rest column, and the columns that read one of these top-level fields.
+#[must_use]
+pub fn part_with_roots(schema: &TableSchema, roots: &BTreeSet<&str>) -> TableSchema {
+    let mut part = TableSchema::new(schema.columns.clone());
+    part.columns
+        .retain(|column| column.fields().any(|field| roots.contains(root(field))));
+    part.coordinates = false;
+    part.rest_column.clone_from(&schema.rest_column);
+    part.paths.clone_from(&schema.paths);
+    part.units.clone_from(&schema.units);
+    drop_unused(&mut part);
+    part
+}
+
+/// Gives the columns for which `is_held` is true the types that they have in `stored`. Returns their names.
+pub fn hold_types(
+    schema: &mut TableSchema,
+    stored: &TableSchema,
+    is_held: impl Fn(&Column) -> bool,
+) -> BTreeSet<String> {
+    let mut held = BTreeSet::new();
+    for column in &mut schema.columns {
+        if let Some(old) = namesake(stored, column)
+            && old.column_type != column.column_type
+            && is_held(column)
+        {
+            column.column_type = old.column_type.clone();
+            held.insert(column.name.clone());
+        }
+    }
+
+    schema.drop_stray_units();
+    held
+}
+
+/// Gives a column the field that it has in the `newest` schema, if a job has changed that and nothing reads the earlier one.
+#[must_use]
+pub fn with_newest_fields(mut schema: TableSchema, newest: &TableSchema) -> TableSchema {
+    let reads = |schema: &TableSchema, key: &str| {
+        let mut fields = schema.columns.iter().flat_map(Column::fields);
+        fields.any(|field| field == key)
+    };
+
+    let earlier = schema.clone();
+    for column in &mut schema.columns {
+        if !reads(newest, column.json_key())
+            && let Some(later) = namesake(newest, column)
+            && !reads(&earlier, later.json_key())
+        {
+            column.field = Some(later.json_key().to_owned()).filter(|key| *key != column.name);
+            schema
+                .paths
+                .extend(newest.paths.get(later.json_key()).cloned());
+        }
+    }
+    schema
+}
