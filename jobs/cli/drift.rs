@@ -83,7 +83,10 @@ fn repair(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> Vec<String> {
         ));
     }
     if job.privacy.is_some() && sums.iter().any(|sum| sum.kind == DriftKind::Emptied) {
-        steps.push("a renamed field is stored without its rule: name it in `[privacy]` too, which only a rewind applies to these rows".to_owned());
+        steps.push(format!(
+            "if `[privacy]` hides the renamed field, its new name needs that rule too; then only `logferry rewind JOB --to {}{selection}` and a load apply it to these rows",
+            last_good_run(sums)
+        ));
     }
 
     // The field of a struct cannot get an alias, so its values go to a new column.
@@ -94,17 +97,33 @@ fn repair(job: &JobConfig, location: &str, sums: &[&DriftSum]) -> Vec<String> {
         steps.push("readers must then use the new column instead of the struct's field".to_owned());
     }
 
-    steps.push(match job.allows_rewrite() {
-        true => format!(
-            "change these lines in the job, then run `logferry fix JOB{selection}`, which repairs all stored rows"
-        ),
-        false => format!(
+    // The datasets of a job may share their columns, so the fix is for all of them.
+    let columns = job.schema.iter().flat_map(|schema| &schema.columns);
+    let is_edited = |sum: &&DriftSum| {
+        columns
+            .clone()
+            .any(|column| Some(column) == sum.edit.as_ref())
+    };
+    steps.push(if !job.allows_rewrite() || sums.iter().any(|sum| decides_directories(job, sum)) {
+        format!(
             "to repair all rows, edit the job, give it a new `output.dataset`, and run \
              `logferry convert JOB --reshape --from {}`; see `logferry docs when-the-data-changes`",
             shell_quoted(&job.output.dataset)
-        ),
+        )
+    } else if sums.iter().all(is_edited) {
+        "the job has these lines, so `logferry fix JOB --execute` repairs all stored rows".to_owned()
+    } else {
+        "make these changes in the job, then run `logferry fix JOB` for the plan, and add --execute to repair all stored rows".to_owned()
     });
     steps
+}
+
+/// Returns true if the rows are grouped by the field of a sum.
+fn decides_directories(job: &JobConfig, sum: &DriftSum) -> bool {
+    let name = sum.edit.as_ref().map(|column| &column.name);
+    job.grouping
+        .source_columns()
+        .any(|column| *column == sum.field || Some(column) == name)
 }
 
 fn describe(sum: &DriftSum) -> String {
@@ -152,6 +171,9 @@ fn describe(sum: &DriftSum) -> String {
         }
         (None, DriftKind::Emptied) => {
             "; ask the producer why, and if it was renamed, add its new path to the column's `aliases`".to_owned()
+        }
+        (None, DriftKind::Misfits | DriftKind::MisfitNumbers) => {
+            "; give its column a type that holds them".to_owned()
         }
         (None, _) => String::new(),
     };

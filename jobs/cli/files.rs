@@ -71,6 +71,10 @@ impl Files {
             return Err(Failure::usage(format!("the data files of {location} belong to an Iceberg table, which merges and deletes them"))
                     .try_this("read the table, or the snapshots that it has gained (see `logferry docs tables`); --rejected still lists the rejected records"));
         }
+        if let Some(newest) = &snapshot.newest {
+            dataset.require_switched(newest).await?;
+        }
+
         let day = self.day(&snapshot)?;
         // The manifests are read a second time, so that memory holds only one of them.
         let runs = match &day {

@@ -1,15 +1,17 @@
 //! `logferry fix`
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
 use bytesize::ByteSize;
 use clap::Args;
 use loader_job::{ColumnChange, FixOptions, FixReport, RewriteReport};
+use loader_pipeline::job::JobConfig;
 use loader_pipeline::untaken::Kind;
 
 use super::dataset::TopicFlag;
-use super::{job_bar, out, retry};
+use super::{drift, job_bar, out, retry};
 use crate::failure::Outcome;
 use crate::text::counted;
 
@@ -45,9 +47,15 @@ impl Fix {
         options.accept.clone_from(&self.accept);
 
         let is_plan = !self.execute && self.accept.is_empty();
-        let print = |location: &str, report: &FixReport| match is_plan {
-            true => print_plan(location, report),
-            false => self.print_result(location, report),
+        let print = |location: &str, report: &FixReport| {
+            let config = job.config.of_dataset(location);
+            match is_plan {
+                true => print_plan(&config, location, report),
+                false => {
+                    self.print_result(location, report)?;
+                    print_problems(&config, location, report)
+                }
+            }
         };
         out::reports(job.fix(options), (self.json, Some(is_plan)), print).await
     }
@@ -80,11 +88,11 @@ impl Fix {
             None if names.is_empty() => {}
             None => out::line(&format!("{location}: no alert is open for {names}"))?,
         }
-        print_problems(report)
+        Ok(())
     }
 }
 
-fn print_plan(location: &str, report: &FixReport) -> io::Result<()> {
+fn print_plan(job: &JobConfig, location: &str, report: &FixReport) -> io::Result<()> {
     out::line(&format!(
         "{location}: {}",
         match report.problems.len() {
@@ -92,9 +100,21 @@ fn print_plan(location: &str, report: &FixReport) -> io::Result<()> {
             count => counted(count, "problem"),
         }
     ))?;
-    print_problems(report)?;
 
+    // The remedies would ask for the edits that the plan is about to carry out.
     let rewrite = &report.rewrite;
+    match rewrite.columns.is_empty() {
+        true => print_problems(job, location, report)?,
+        false => out::lines(report.problems.iter().map(|problem| {
+            format!(
+                "{}: {} [{}]",
+                problem.severity.name(),
+                problem.summary,
+                problem.name
+            )
+        }))?,
+    }
+
     let mut steps = Vec::new();
     if rewrite.was_interrupted {
         steps.push("would finish an interrupted rewrite".to_owned());
@@ -120,7 +140,7 @@ fn print_plan(location: &str, report: &FixReport) -> io::Result<()> {
     out::lines(steps.iter().chain(&rewrite.left_alone))?;
     out::line(match steps.is_empty() {
         true => {
-            "no file needs a rewrite; --execute would only finish interrupted work, and bring the tables up to date"
+            "the stored rows match the job; --execute would only finish interrupted work, and bring the tables up to date"
         }
         false => "nothing has changed; add --execute to do it",
     })
@@ -137,9 +157,10 @@ fn print_rewritten(run: &str, rewrite: &RewriteReport) -> io::Result<()> {
     out::lines(kinds.map(|kind| rewrite.leftovers.line(kind)))
 }
 
-fn print_problems(report: &FixReport) -> io::Result<()> {
+fn print_problems(job: &JobConfig, location: &str, report: &FixReport) -> io::Result<()> {
     let problems = report.problems.iter();
-    out::lines(problems.map(|problem| format!("{}: {problem}", problem.severity.name())))
+    out::lines(problems.map(|problem| format!("{}: {problem}", problem.severity.name())))?;
+    out::lines(drift::lines(job, location, &report.drift, true))
 }
 
 fn files_and_rows(rewrite: &RewriteReport) -> String {
@@ -152,16 +173,24 @@ fn files_and_rows(rewrite: &RewriteReport) -> String {
 
 fn describe(change: &ColumnChange) -> String {
     let ColumnChange { column, to, .. } = change;
-    let fields = Vec::from_iter(change.takes.iter().map(|field| format!("`{field}`"))).join(", ");
-    match &change.from {
-        Some(from) if change.takes.iter().all(|field| field == column) => {
-            format!("  column `{column}` changes from {from} to {to}")
-        }
-        Some(from) => {
-            format!(
-                "  column `{column}` changes from {from} to {to}, and takes the stored values of {fields}"
-            )
-        }
-        None => format!("  column `{column}` takes the stored values of {fields}"),
+    let listed = |names: &BTreeSet<String>| {
+        Vec::from_iter(names.iter().map(|name| format!("`{name}`"))).join(", ")
+    };
+
+    let mut parts = Vec::from_iter(
+        change
+            .from
+            .iter()
+            .map(|from| format!("changes from {from} to {to}")),
+    );
+    if change.from.is_none() || change.takes.iter().any(|field| field != column) {
+        parts.push(format!(
+            "takes the stored values of {}",
+            listed(&change.takes)
+        ));
     }
+    if !change.replaces.is_empty() {
+        parts.push(format!("replaces the column {}", listed(&change.replaces)));
+    }
+    format!("  column `{column}` {}", parts.join(", and "))
 }

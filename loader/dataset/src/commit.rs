@@ -9,10 +9,9 @@
 //! - [`staging`]: a run's private directory, takeover of dead runs, and cleanup;
 //! - `lease`: liveness of drivers;
 //! - [`compose`]: the manifest of the finished tasks;
-//! - [`run_log`]: every rename of a directory, with rebasing, fencing and lost responses;
+//! - [`run_log`]: every rename, with rebasing, fencing and lost responses, and the switch to a rewrite's files;
 //! - [`prune`]: deletes old data, but never a manifest; [`rewind_cleanup`]: the same for a rewind; `run_removal`: their
 //!   shared steps;
-//! - [`rewrite_switch`]: puts the files of a committed rewrite in place;
 //! - [`packs`]: the manifests of a table's old runs; [`packer`] writes them;
 //! - [`markers`], `flags`: advisory files for schedulers and `status`;
 //! - [`dataset`]: creates a dataset; [`admission`]: refuses the users and the mounts that would harm it.
@@ -36,7 +35,6 @@ pub mod packer;
 pub mod packs;
 pub mod prune;
 pub mod rewind_cleanup;
-pub mod rewrite_switch;
 pub mod run_log;
 pub mod run_removal;
 pub mod staging;
@@ -49,5 +47,5 @@ use crate::{DatasetLocation, Error};
 /// Completes the rewind or the rewrite that `newest` commits. Every command calls this before it publishes or deletes anything.
 pub async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
     rewind_cleanup::finish(location, newest).await?;
-    Box::pin(rewrite_switch::finish(location, newest)).await
+    Box::pin(run_log::rewrite_switch::finish(location, newest)).await
 }

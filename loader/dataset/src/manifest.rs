@@ -33,7 +33,7 @@ pub use self::packing::Packing;
 pub use self::position::{OriginalTopic, PartitionKey, PartitionState};
 pub use self::retry::{OffsetSet, RejectOrigin, RetriedRange, SupersededFile};
 #[doc(hidden)]
-pub use self::rewrite::{ColumnRewrite, NumberedColumns};
+pub use self::rewrite::{ColumnRewrite, NumberedColumns, leftovers_of};
 use crate::layout::{RunNumber, TABLE};
 use crate::skip::Skip;
 
@@ -388,6 +388,9 @@ pub struct ConversionOrigin {
     /// True if the rows have got other columns.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reshaped: bool,
+    /// The run that has committed the last rewrite of that dataset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_rewrite: Option<RunNumber>,
 }
 
 impl ConversionOrigin {
@@ -401,6 +404,7 @@ impl ConversionOrigin {
             removed_rows: 0,
             removed_rejected: 0,
             reshaped: false,
+            last_rewrite: None,
         }
     }
 }

@@ -25,21 +25,26 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::commit::latest::read_manifest;
-use crate::commit::run_log::list_directories;
 use crate::commit::run_log::trash::trash;
+use crate::commit::run_log::{hand_over, list_directories};
 use crate::commit::run_removal::is_removed;
 use crate::commit::staging::Staging;
 use crate::envelope::{self, Document};
 use crate::layout::RunNumber;
 use crate::manifest::{ColumnRewrite, Manifest};
 use crate::removals::Removals;
-use crate::{DatasetLocation, Error};
+use crate::{DatasetLocation, Error, failpoint};
 
 const NOTE: &str = "note.json";
 const MANIFEST_SUFFIX: &str = "manifest";
 
 /// The name of a [`RunBatch`] in its directory.
-pub const BATCH: &str = "batch.json";
+const BATCH: &str = "batch.json";
+
+/// The most files in one batch. A kill loses no more than a batch.
+pub const BATCH_FILES: usize = 100;
+/// The size of the originals at which a batch ends.
+pub const BATCH_BYTES: u64 = 256 << 20;
 
 /// The description of a rewrite that has begun.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +121,21 @@ impl RunBatch {
 
     pub(crate) fn position_of(file_name: &str) -> Option<usize> {
         file_name.strip_suffix(".part")?.parse().ok()
+    }
+
+    /// Stores this record beside its files, which lie in a staging directory, and renames their directory to `target`.
+    pub async fn store(
+        &self,
+        location: &DatasetLocation,
+        files: &StorePath,
+        target: &StorePath,
+    ) -> Result<(), Error> {
+        let store = &*location.store;
+        store
+            .put(&files.join(BATCH), envelope::encode(self)?)
+            .await?;
+        failpoint!("fix.written");
+        Ok(hand_over(store, files, target).await?)
     }
 
     /// Reads the batch in a directory. Returns `None` unless it is whole, and all its originals are unchanged.
@@ -244,7 +264,7 @@ impl<'a> RewriteDirectory<'a> {
             .paths()
             .directory()
             .join(&Uuid::new_v4().to_string());
-        ops::rename_idempotent(store, path, &aside).await?;
+        hand_over(store, path, &aside).await?;
         Ok(ops::delete(store, &aside).await?)
     }
 

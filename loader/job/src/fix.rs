@@ -9,12 +9,11 @@ use serde::Serialize;
 
 use crate::failure::{Failure, Outcome};
 use crate::health::read_status;
-use crate::health::verdict::DATA_PROBLEMS;
 use crate::load::metrics;
 use crate::operation::{Operation, Report};
 use crate::{
-    Alert, DatasetHealth, HealthConfig, HealthProblem, Job, Maintenance, MaintenanceReport,
-    RetryOptions, RetryReport,
+    Alert, DatasetHealth, DriftSum, HealthConfig, HealthProblem, Job, Maintenance,
+    MaintenanceReport, RetryOptions, RetryReport,
 };
 
 /// The options of `logferry fix`.
@@ -33,6 +32,8 @@ pub struct FixOptions {
 pub struct FixReport {
     /// The problems that the dataset has at the end of the command.
     pub problems: Vec<HealthProblem>,
+    /// The changes in the data that are behind those problems, with the edits that they suggest.
+    pub drift: Vec<DriftSum>,
     /// The part of the alert that was dismissed.
     pub accepted: Option<Alert>,
     /// The change of the stored rows' columns.
@@ -56,11 +57,11 @@ impl Job {
             if let Some(name) = options
                 .accept
                 .iter()
-                .find(|name| !DATA_PROBLEMS.contains(&name.as_str()))
+                .find(|name| !DriftSum::PROBLEMS.contains(&name.as_str()))
             {
                 return Err(
                     Failure::usage(format!("`{name}` is not a problem in the data"))
-                        .try_this(format!("accept one of {}", DATA_PROBLEMS.join(", "))),
+                        .try_this(format!("accept one of {}", DriftSum::PROBLEMS.join(", "))),
                 );
             }
 
@@ -90,7 +91,7 @@ impl Job {
             report.rewrite = rewrite::plan(dataset).await?;
         }
         if options.execute || options.accept.is_empty() {
-            report.rejected = rewrite::tidy_runs(dataset, !options.execute).await?;
+            report.rejected = dataset.tidy_runs(!options.execute).await?;
         }
 
         if options.execute && report.rejected > 0 {
@@ -136,6 +137,7 @@ impl Job {
         let limits = HealthConfig::default();
         report.problems =
             DatasetHealth::of(&self.config, &target.location, &status, limits).problems;
+        report.drift = status.drift;
         Ok(status.alert)
     }
 }

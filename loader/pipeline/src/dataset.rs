@@ -9,8 +9,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
-use loader_dataset::commit::rewrite_switch;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::commit::run_log::rewrite_switch;
+use loader_dataset::layout::RunNumber;
+use loader_dataset::manifest::{FileKind, Manifest, rows_in};
 use loader_dataset::plan::Plan;
 use loader_dataset::topic_states::TopicStates;
 
@@ -79,10 +80,25 @@ impl OpenDataset {
             None => Ok(()),
             Some(_) => Err(Error::Table {
                 exit: Exit::Fenced,
-                problem: format!("{} has not got all its rewritten files yet", self.place.uri()),
+                problem: format!("{} is in the middle of switching to its rewritten files", self.place.uri()),
                 remedy: "let `logferry fix JOB --execute` finish, or run it again; the next load also does that".to_owned(),
             }),
         }
+    }
+
+    /// Deletes what killed prunes and rewinds have left, unless it is a `dry_run`. Returns the number of stored rejected records.
+    pub fn tidy_runs(&self, dry_run: bool) -> BoxFuture<'_, Result<u64, Error>> {
+        Box::pin(async move {
+            let mut snapshot = self.snapshot().await?;
+            let mut rejected = 0;
+            while let Some(run) = snapshot.next_after(RunNumber(0)).await? {
+                rejected += rows_in(&run.files, FileKind::Rejected);
+                if !dry_run && !snapshot.is_table {
+                    snapshot.finish_removal(&run).await?;
+                }
+            }
+            Ok(rejected)
+        })
     }
 
     /// The age at which the job's table expires rows.

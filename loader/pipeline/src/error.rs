@@ -450,9 +450,7 @@ impl Error {
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let text = match self {
-            Self::Config { .. } => {
-                "correct the job file, or a LOGFERRY__JOB__ variable that overrides it; `logferry docs job-file` describes every key"
-            }
+            Self::Config { problems } => job_remedy(problems),
             Self::UnknownTopics { .. } => {
                 "check `source.topics` and `source.brokers`; `logferry topics` lists the topics"
             }
@@ -567,6 +565,20 @@ fn source_exit(error: &broker_client::Error) -> Exit {
         Source::InvalidConfig { .. } | Source::BrokerTooOld { .. } => Exit::Usage,
         Source::Kerberos { source } if source.is_in_settings() => Exit::Usage,
         _ => Exit::Unavailable,
+    }
+}
+
+/// The end of the problem of a load that refuses a new type.
+pub(crate) const RUN_FIX: &str = "run `logferry fix JOB`";
+
+fn job_remedy(problems: &[String]) -> &'static str {
+    match problems.iter().any(|text| text.ends_with(RUN_FIX)) {
+        true => {
+            "run `logferry fix JOB` for the plan, and add --execute to carry it out; loads go on while it works"
+        }
+        false => {
+            "correct the job file, or a LOGFERRY__JOB__ variable that overrides it; `logferry docs job-file` describes every key"
+        }
     }
 }
 

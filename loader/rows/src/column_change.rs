@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use crate::columns::{Column, ColumnType, TableSchema};
-use crate::field_counts::{is_within, root, type_at};
+use crate::columns::{Column, ColumnType, PathLayout, TableSchema};
+use crate::field_counts::{is_numeric, is_within, root, type_at};
 use crate::untaken::{Kind, OTHERS, Untaken};
 
 /// A column that stored rows would fill differently if they were loaded now.
@@ -23,6 +23,8 @@ pub struct ColumnChange {
     pub to: String,
     /// The fields whose values it takes from the rest column or from another column.
     pub takes: BTreeSet<String>,
+    /// The columns that had those fields, and that are removed.
+    pub replaces: BTreeSet<String>,
 }
 
 impl ColumnChange {
@@ -31,6 +33,7 @@ impl ColumnChange {
     pub fn merge(&mut self, other: Self) {
         self.from = self.from.take().or(other.from);
         self.takes.extend(other.takes);
+        self.replaces.extend(other.replaces);
     }
 }
 
@@ -52,25 +55,32 @@ pub fn changes(old: &TableSchema, leftovers: &Untaken, target: &TableSchema) -> 
             .filter(|stored| changes_type(stored, &column.column_type));
 
         // A field that the same type has already read has no value left that would fit now.
+        let others = || old.columns.iter().filter(|other| Some(*other) != stored);
         let is_taken = |field: &&str| {
             let was_read = stored.filter(|stored| stored.fields().any(|own| own == *field));
-            let mut others = old.columns.iter().filter(|other| Some(*other) != stored);
-            match was_read {
-                Some(stored) if stored.column_type == column.column_type => false,
-                Some(_) => has_leftovers(leftovers, column, field),
-                None => {
-                    has_leftovers(leftovers, column, field)
-                        || others.any(|other| type_at(other, field).is_some())
-                }
-            }
+            let gives = |other| gives_values(other, (column, field), was_read, (old, target));
+            was_read.is_none_or(|stored| stored.column_type != column.column_type)
+                && (has_leftovers(leftovers, column, field) || others().any(gives))
         };
         let takes = BTreeSet::from_iter(column.fields().filter(is_taken).map(str::to_owned));
+
+        let is_source = |other: &Column| {
+            let overlaps = |own| {
+                takes
+                    .iter()
+                    .any(|field| is_within(own, field) || is_within(field, own))
+            };
+            other.fields().any(overlaps)
+        };
+        let replaced = others().filter(|other| is_source(other) && is_absorbed(other, old, target));
+        let replaces = replaced.map(|other| other.name.clone()).collect();
 
         (from.is_some() || !takes.is_empty()).then(|| ColumnChange {
             column: column.name.clone(),
             from: from.map(ToString::to_string),
             to: column.column_type.to_string(),
             takes,
+            replaces,
         })
     };
     let differing = target
@@ -80,11 +90,74 @@ pub fn changes(old: &TableSchema, leftovers: &Untaken, target: &TableSchema) -> 
     differing.filter_map(change).collect()
 }
 
-/// Returns true if a stored value would get another type. A struct may gain and lose fields without that.
-fn changes_type(old: &ColumnType, new: &ColumnType) -> bool {
-    use ColumnType::{List, Map, Struct, Union};
+/// Returns true if the `other` stored column has values for a `field` of a `column`, which `was_read` has not held.
+fn gives_values(
+    other: &Column,
+    (column, field): (&Column, &str),
+    was_read: Option<&Column>,
+    (old, target): (&TableSchema, &TableSchema),
+) -> bool {
+    let is_absorbed = || is_absorbed(other, old, target);
+    let is_new = |path| was_read.is_none_or(|stored| type_at(stored, path).is_none());
+
+    // The rows do not say which alias has given a value, so a column that stays has only its own field.
+    other.fields().any(|own| {
+        let is_outer = is_within(field, own) && (type_at(other, field).is_some() || is_absorbed());
+        let is_inner = is_within(own, field) && (type_at(column, own).is_some() || is_absorbed());
+        (own == other.json_key() || is_absorbed())
+            && ((is_outer && is_new(field)) || (is_inner && is_new(own)))
+    })
+}
+
+/// Returns true for a stored column that cannot stay beside those of `target`, because they read its field too, or read a
+/// part of it in another way. Its values then go to those columns, and to the rest column.
+fn is_absorbed(column: &Column, old: &TableSchema, target: &TableSchema) -> bool {
+    if namesake(target, column).is_some() {
+        return false;
+    }
+
+    let mut beside = part_with_roots(target, &roots([column]));
+    let is_own = |field: &str| column.fields().any(|own| own == field);
+    if beside.columns.iter().flat_map(Column::fields).any(is_own) {
+        return true;
+    }
+
+    beside.columns.push(column.clone());
+    beside.paths.extend(old.paths.iter().cloned());
+    PathLayout::of(&beside).is_err()
+}
+
+/// Returns true if a load of a topic with a schema would not convert some value as it converts that value's JSON. There, bytes
+/// are no text, a number in a time has the column's unit, and a union is no object.
+#[must_use]
+pub fn needs_schema(old: &ColumnType, new: &ColumnType) -> bool {
+    use ColumnType::{Binary, Json, List, Map, Struct, Union};
     match (old, new) {
         (List(old), List(new)) | (Map(old), Map(new)) => {
+            needs_schema(&old.column_type, &new.column_type)
+        }
+        (Struct(old), Struct(new)) | (Union(old), Union(new)) => old.iter().any(|old| {
+            let mut same = new.iter().filter(|new| new.name == old.name);
+            same.any(|new| needs_schema(&old.column_type, &new.column_type))
+        }),
+        (Binary, Binary) | (_, Json) => false,
+        (Binary | Union(_), _) | (_, Binary | Union(_)) => true,
+        _ => (is_numeric(old) && is_time(new)) || (is_time(old) && is_numeric(new)),
+    }
+}
+
+/// Returns true for the types of dates, times and timestamps.
+#[must_use]
+pub fn is_time(column_type: &ColumnType) -> bool {
+    column_type.to_arrow().is_temporal()
+}
+
+/// Returns true if a stored value would get another type. A struct may gain and lose fields without that.
+fn changes_type(old: &ColumnType, new: &ColumnType) -> bool {
+    use ColumnType::{List, Struct, Union};
+    match (old, new) {
+        // Hive finds the fields below a map or a list of lists by position, so all files must agree on them.
+        (List(old), List(new)) if !matches!(old.column_type, List(_)) => {
             changes_type(&old.column_type, &new.column_type)
         }
         (Struct(old), Struct(new)) | (Union(old), Union(new)) => old.iter().any(|old| {
@@ -135,15 +208,15 @@ pub fn alters(change: &ColumnChange, old: &TableSchema, target: &TableSchema, pa
     })
 }
 
-/// Returns `old` with the columns and the rest column of `target`. An old column stays unless one of those has its name or
-/// its field. The files get the order of `order`.
+/// Returns `old` with the columns and the rest column of `target`. An old column stays unless one of those has its name, or
+/// absorbs it. The files get the order of `order`.
 #[must_use]
 pub fn overlaid(old: &TableSchema, target: &TableSchema, order: &TableSchema) -> TableSchema {
-    let read = BTreeSet::from_iter(target.columns.iter().flat_map(Column::fields));
-    let in_place = old.columns.iter().filter_map(|column| {
-        let is_absorbed = column.fields().any(|field| read.contains(field));
-        namesake(target, column).or_else(|| (!is_absorbed).then_some(column))
-    });
+    let staying = old
+        .columns
+        .iter()
+        .filter(|column| !is_absorbed(column, old, target));
+    let in_place = staying.map(|column| namesake(target, column).unwrap_or(column));
     let added = target
         .columns
         .iter()
@@ -221,7 +294,7 @@ pub fn with_newest_fields(mut schema: TableSchema, newest: &TableSchema) -> Tabl
 
     let earlier = schema.clone();
     for column in &mut schema.columns {
-        if !reads(newest, column.json_key())
+        if !column.fields().any(|field| reads(newest, field))
             && let Some(later) = namesake(newest, column)
             && !reads(&earlier, later.json_key())
         {

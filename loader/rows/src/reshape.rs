@@ -6,6 +6,8 @@
 //! ```
 //! Columns are compared by their *root*, the top-level field that they read.
 
+mod source_column;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,12 +17,13 @@ use arrow_array::{Array as _, ArrayRef, RecordBatch, RecordBatchOptions, new_nul
 use arrow_schema::{ArrowError, Field, Schema};
 use jiff::tz::TimeZone;
 
+use self::source_column::SourceColumn;
 use crate::column_change::{is_leftover, roots};
-use crate::columns::iceberg::EVENT_TIME;
+use crate::columns::iceberg::{EVENT_TIME, KAFKA_PARTITION};
 use crate::columns::{Column, OFFSET, PARTITION, TOPIC, TableSchema};
 use crate::decode::{Decoder, Leniency};
 use crate::field_counts::{MisfitKinds, root};
-use crate::merge::{member, merge, write_stored};
+use crate::merge::merge;
 use crate::transform::column_stats::record_name;
 use crate::transform::{TransformError, TransformSettings};
 use crate::untaken::{Kind, OTHERS, Untaken};
@@ -43,18 +46,6 @@ pub struct Reshaping {
     decoded: Vec<String>,
     /// The counts of the old rows that the decoder cannot repeat.
     inherited: Untaken,
-}
-
-/// An old column whose values are decoded again.
-#[derive(Debug)]
-struct SourceColumn {
-    column: Column,
-    field: Field,
-    /// The JSON before and after a value that makes it a member of its record.
-    prefix: String,
-    suffix: String,
-    /// True if an earlier source may have written that member.
-    shares_root: bool,
 }
 
 /// Returns true if two columns take the same values.
@@ -105,44 +96,6 @@ pub fn changed_roots<'a>(
     }
 }
 
-impl SourceColumn {
-    fn new(column: &Column, schema: &TableSchema, shares_root: bool) -> Self {
-        let key = column.json_key();
-        let keys = if schema.paths.contains(key) {
-            key.split('.').collect()
-        } else {
-            vec![key]
-        };
-        Self {
-            column: column.clone(),
-            field: Field::new(&column.name, column.column_type.to_arrow(), true),
-            prefix: Vec::from_iter(keys.iter().map(|key| member(key, ""))).join("{"),
-            suffix: "}".repeat(keys.len() - 1),
-            shares_root,
-        }
-    }
-
-    /// Adds a row's value to a JSON object.
-    fn add_to(&self, object: &mut String, values: &ArrayRef, row: usize) -> Option<()> {
-        let earlier = self
-            .shares_root
-            .then(|| std::mem::replace(object, "{}".to_owned()));
-        object.pop();
-        if object.len() > 1 {
-            object.push(',');
-        }
-        object.push_str(&self.prefix);
-        write_stored(&self.column.column_type, &self.field, values, row, object)?;
-        object.push_str(&self.suffix);
-        object.push('}');
-
-        if let Some(earlier) = earlier {
-            merge(&earlier, &std::mem::take(object), object);
-        }
-        Some(())
-    }
-}
-
 impl Reshaping {
     /// `untaken` is the account of the old rows.
     #[must_use]
@@ -180,6 +133,7 @@ impl Reshaping {
                 _ => sources.push(SourceColumn::new(
                     column,
                     old,
+                    new,
                     !source_roots.insert(root(column.json_key())),
                 )),
             }
@@ -199,6 +153,7 @@ impl Reshaping {
                 coerces: true,
                 has_batches: false,
             })
+            .keeping_everything()
             .reading_any_unit(settings.leniency.coerces)
             .with_owner(&settings.owner)
             .in_zone(settings.grouping.time_zone().unwrap_or(TimeZone::UTC));
@@ -294,6 +249,9 @@ impl Reshaping {
         let mut object = String::new();
         let mut merged = String::new();
         for row in 0..rows.num_rows() {
+            let rest = rests
+                .filter(|rests| rests.is_valid(row))
+                .map(|rests| rests.value(row));
             "{}".clone_into(&mut object);
             for (source, values) in sources.iter().filter(|(_, values)| values.is_valid(row)) {
                 let unreadable = || {
@@ -303,15 +261,15 @@ impl Reshaping {
                     ))
                 };
                 source
-                    .add_to(&mut object, values, row)
+                    .add_to(&mut object, values, row, rest)
                     .ok_or_else(unreadable)?;
             }
-            let record = match rests.filter(|rests| rests.is_valid(row)) {
+            let record = match rest {
                 None => &object,
-                Some(rests) if object == "{}" => rests.value(row),
-                Some(rests) => {
+                Some(rest) if object == "{}" => rest,
+                Some(rest) => {
                     merged.clear();
-                    merge(&object, rests.value(row), &mut merged);
+                    merge(&object, rest, &mut merged);
                     &merged
                 }
             };
@@ -375,7 +333,8 @@ fn coordinates(rows: &RecordBatch, row: usize) -> Option<(&str, i32, i64)> {
         rows.column_by_name(TOPIC)?
             .as_string_opt::<i32>()?
             .value(row),
-        rows.column_by_name(PARTITION)?
+        rows.column_by_name(PARTITION)
+            .or_else(|| rows.column_by_name(KAFKA_PARTITION))?
             .as_primitive_opt::<Int32Type>()?
             .value(row),
         rows.column_by_name(OFFSET)?
@@ -386,7 +345,7 @@ fn coordinates(rows: &RecordBatch, row: usize) -> Option<(&str, i32, i64)> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::partitioner::Grouping;
@@ -458,6 +417,90 @@ mod tests {
             }
         }
         rows
+    }
+
+    /// Loads the records with the columns `old`, gives them the `new` ones, and returns one of those.
+    fn reshaped(records: &[&str], old: &TableSchema, new: &TableSchema, column: &str) -> Value {
+        let mut decoder = Decoder::for_json(old);
+        decoder.mark_guessed(
+            old,
+            &old.columns
+                .iter()
+                .map(|column| column.name.clone())
+                .collect(),
+        );
+        for record in records {
+            decoder.decode_json(record.as_bytes()).unwrap();
+        }
+        let rows = RecordBatch::try_new(old.to_arrow(), decoder.finish().unwrap()).unwrap();
+
+        let settings = TransformSettings::new(new.clone(), Grouping::none(), 0);
+        let mut reshaping = Reshaping::new(old, &Untaken::default(), &settings);
+        let rows = values(&reshaping.reshape(&rows).unwrap());
+        Value::from_iter(rows.iter().map(|row| row[column].clone()))
+    }
+
+    #[test]
+    fn a_fraction_that_a_float_rounds_stays_in_the_rest_column() {
+        let records = [r#"{"n":0.1}"#, r#"{"n":1234567.89}"#, r#"{"n":-2.5e-7}"#];
+        assert_eq!(
+            reshaped(
+                &records,
+                &schema("n=float64"),
+                &schema("n=float32"),
+                "_rest"
+            ),
+            json!([null, {"n": 1_234_567.89}, null])
+        );
+
+        // C prints a double with 17 digits, which say no more than the shortest spelling does.
+        let records = [
+            r#"{"n":0.10000000000000001}"#,
+            r#"{"n":"0.1234567890123456789"}"#,
+        ];
+        let rests = reshaped(&records, &schema(""), &schema("n=float64"), "_rest");
+        assert_eq!([rests[0].is_null(), rests[1].is_null()], [true, false]);
+    }
+
+    #[test]
+    fn an_alias_that_loses_to_another_field_stays_in_the_rest_column() {
+        let mut new = schema("a=int64");
+        new.columns[0].aliases = vec!["b".to_owned(), "c.d".to_owned()];
+        let records = [
+            r#"{"a":1,"b":1}"#,
+            r#"{"a":1,"b":2,"c":{"d":3,"e":4}}"#,
+            r#"{"b":2}"#,
+        ];
+        assert_eq!(
+            reshaped(&records, &schema("a=int64; b=int64"), &new, "_rest"),
+            json!([null, {"b": 2, "c": {"d": 3, "e": 4}}, null])
+        );
+    }
+
+    #[test]
+    fn the_value_of_an_alias_survives_a_misfit_in_the_field_before_it() {
+        let [old, new] = ["a=int64", "a=float64"].map(|columns| {
+            let mut schema = schema(columns);
+            schema.columns[0].aliases = vec!["b".to_owned()];
+            schema
+        });
+        let records = [r#"{"a":"x","b":6}"#, r#"{"a":1.5,"b":7}"#];
+        assert_eq!(reshaped(&records, &old, &new, "a"), json!([6.0, 1.5]));
+        assert_eq!(
+            reshaped(&records, &old, &new, "_rest"),
+            json!([{"a": "x"}, {"b": 7.0}])
+        );
+        assert_eq!(
+            reshaped(&records, &old, &schema("b=int64"), "b"),
+            json!([6, 7])
+        );
+    }
+
+    #[test]
+    fn a_whole_float_becomes_the_text_of_an_integer() {
+        let records = [r#"{"n":3}"#, r#"{"n":3.5}"#];
+        let texts = reshaped(&records, &schema("n=float64"), &schema("n=string"), "n");
+        assert_eq!(texts.to_string(), "[3,3.5]");
     }
 
     #[test]

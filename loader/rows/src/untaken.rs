@@ -69,7 +69,7 @@ impl fmt::Display for Kind {
             Self::DroppedFields => "fields without a column, dropped",
             Self::RestFields => "fields without a column, kept in the rest column",
             Self::MisfitValues => "values that do not fit their column, kept in the rest column",
-            Self::RoundedIntegers => "integers rounded to fit a float64 column",
+            Self::RoundedIntegers => "numbers rounded to fit a column of floats",
             Self::EmptyFields => "empty values that no column takes, kept in the rest column",
             Self::EmptyColumns => "columns that a whole run left empty",
             Self::UnreadableTimes => "event times that cannot be read",

@@ -6,7 +6,7 @@ use serde_json::json;
 use test_support::Tmpfs;
 
 use super::{JOB, PLAIN, Shop, TABLE};
-use crate::harness::{Job, assert_has};
+use crate::harness::{Job, OurBroker, assert_has};
 
 #[test]
 fn a_value_that_the_new_type_cannot_hold_stays_in_the_rest_column_and_is_counted() {
@@ -236,4 +236,75 @@ fn a_job_that_is_edited_in_the_middle_decides_at_the_next_fix() {
         shop.job.load().expect(0);
         shop.prove("after the second edit");
     }
+}
+
+#[test]
+fn a_type_that_empties_a_column_raises_the_alert_until_the_edit_is_undone() {
+    for kind in [PLAIN, TABLE] {
+        let shop = Shop::drifted(kind);
+        shop.job.fix().expect(0);
+
+        shop.job.edit("'float64'", "'int32'");
+        let report = shop.job.fix().expect(76).json;
+        assert_eq!(report["problems"][0]["name"], "type-changed");
+        assert_has(&report["rewrite"]["leftovers"].to_string(), "t-0@12");
+        assert_has(&shop.job.prints("fix", &[]), "a type that holds them");
+
+        shop.job.edit("'int32'", "'float64'");
+        shop.job.fix().expect(0);
+        shop.prove("after the advice");
+        assert_eq!(shop.job.verify()["untaken"].get("empty_columns"), None);
+    }
+}
+
+#[test]
+fn another_field_is_refused_until_the_former_one_is_an_alias() {
+    for kind in [PLAIN, TABLE] {
+        let shop = Shop::drifted(kind);
+        shop.job.edit("aliases=['userId']", "field='userId'");
+        is_refused(&shop, &["`user_id`", "former `field` to its `aliases`"]);
+
+        shop.job
+            .edit("field='userId'", "field='userId', aliases=['user_id']");
+        shop.job.fix().expect(0);
+        shop.prove("after the advice");
+    }
+}
+
+#[test]
+fn a_conversion_does_not_go_on_after_a_rewrite_of_its_source() {
+    let mut shop = Shop::new(PLAIN);
+    shop.drift();
+    let copy = shop.job.copy();
+    copy.reshape(&shop.job);
+
+    shop.edit_job();
+    shop.job.fix().expect(0);
+    copy.reshape(&shop.job)
+        .expect(2)
+        .says(&["has rewritten the old dataset"]);
+}
+
+#[test]
+fn a_time_that_needs_its_format_is_refused_and_gets_another_column() {
+    let broker = OurBroker::holding(&["04.01.2027 10:00"]);
+    let columns =
+        "[schema]\nrest_column = '_rest'\ncolumns = [{name='at', type='string'}]\n[grouping]\n";
+    let job = Job::new(
+        &broker.address,
+        "t",
+        &format!("{columns}[records]\nformat = 'csv'\nfields = ['at']\n"),
+    );
+    job.load().expect(0);
+
+    job.edit("['at']", "['at']\ntimes = {at = '%d.%m.%Y %H:%M'}");
+    job.edit("type='string'", "type='timestamp_us'");
+    job.fix()
+        .expect(2)
+        .says(&["`records.times`", "another `name`"]);
+
+    job.edit("name='at'", "name='time', field='at'");
+    broker.add(&["05.01.2027 10:00"]);
+    job.load().expect(0);
+    assert_eq!(job.fix().expect(0).json["rewrite"]["columns"], json!([]));
 }

@@ -92,7 +92,11 @@ fn readers_are_told_of_a_switch_that_was_interrupted() {
     assert_eq!(query.status.code(), Some(75));
     assert_has(
         &String::from_utf8(query.stderr).unwrap(),
-        "has not got all its rewritten files",
+        "in the middle of switching",
+    );
+    assert_eq!(
+        shop.job.command("files").output().unwrap().status.code(),
+        Some(75)
     );
     shop.job
         .run("verify", &[])
@@ -168,4 +172,21 @@ fn a_table_takes_a_merge_that_commits_after_the_rewrite() {
     wake(merge).expect(0);
     shop.job.load().expect(0);
     shop.prove("after the merge");
+}
+
+#[test]
+fn a_killed_erasure_must_be_repeated_before_the_switch() {
+    let mut shop = Shop::drifted(PLAIN);
+    let mut erase = shop.erase_command(3);
+    erase.env("FAILPOINTS", "erase.recorded=return(kill)");
+    assert_eq!(erase.output().unwrap().status.code(), None);
+    shop.job
+        .fix()
+        .expect(2)
+        .says(&["an erasure has not finished with run=000001"]);
+
+    shop.erase(3);
+    shop.job.fix().expect(0);
+    shop.prove("after the advice");
+    assert_eq!(shop.files_holding(3), "");
 }

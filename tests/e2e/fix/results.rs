@@ -7,7 +7,7 @@ use test_support::{S3Kind, S3Server};
 
 use super::{COLUMNS, PLAIN, Shop, TABLE};
 use crate::columns::drift::initialised;
-use crate::harness::{Job, assert_has, assert_success, at_time};
+use crate::harness::{Job, OurBroker, assert_has, assert_success, at_time};
 use crate::tables::clients::pyiceberg;
 
 fn one_edit_and_one_command_repair_all_rows(mut shop: Shop) {
@@ -151,7 +151,7 @@ fn an_alias_takes_the_place_of_the_column_that_a_load_has_added() {
 fn a_field_inside_a_struct_changes_its_type_in_every_format() {
     let columns = "[schema]\nrest_column = '_rest'\ncolumns = [{name='s', type='struct<n: int64, tags: map<list<int64>>>'}]\n\
         [grouping]\n[records]\nmisfits = 'rest'\n";
-    let broker = crate::harness::OurBroker::holding(&[
+    let broker = OurBroker::holding(&[
         r#"{"s":{"n":1,"tags":{"a":[1]}}}"#,
         r#"{"s":{"n":1.5,"other":true}}"#,
     ]);
@@ -315,4 +315,47 @@ fn an_interrupted_prune_is_finished() {
             .count(),
         3
     );
+}
+
+#[test]
+fn the_advice_for_a_renamed_field_with_fractions_gives_a_type_for_both() {
+    let broker = OurBroker::holding(&[r#"{"unit_cost":10}"#; 30]);
+    let job = Job::from_init(&broker.address, "t", &[]);
+    job.load().expect(0);
+    broker.add(&[r#"{"unitCost":10.5}"#; 30]);
+    job.load().expect(76);
+
+    let line = r#"name = "unit_cost", aliases = ["unitCost"], type = "float64""#;
+    assert_has(&job.prints("fix", &[]), line);
+    job.edit(r#"name = "unit_cost", type = "int64""#, line);
+    assert_has(
+        &job.prints("fix", &[]),
+        "and replaces the column `unitCost`",
+    );
+
+    job.fix().expect(0);
+    assert_eq!(job.select("unit_cost")[59], json!([10.5]));
+}
+
+#[test]
+fn a_struct_takes_the_values_of_the_column_that_a_load_has_added_for_its_field() {
+    for flags in [&[][..], &["--iceberg"]] {
+        let broker = OurBroker::holding(&[r#"{"user":{"id":1}}"#]);
+        let job = Job::from_init(&broker.address, "t", flags);
+        job.load().expect(0);
+        broker.add(&[r#"{"user":{"id":2,"age":30}}"#]);
+        job.load().expect(0);
+
+        job.edit("struct<id: int64>", "map<int64>");
+        let changed = job.fix().expect(0).json["rewrite"]["columns"].take();
+        assert_eq!(changed[0]["replaces"], json!(["user_age"]));
+        let query = job
+            .sql(
+                &["--no-tail"],
+                r#"select "user", _rest from job where _offset = 1"#,
+            )
+            .output();
+        let row: Value = serde_json::from_slice(&query.unwrap().stdout).unwrap();
+        assert_eq!(row, json!({"user": {"id": 2, "age": 30}, "_rest": null}));
+    }
 }

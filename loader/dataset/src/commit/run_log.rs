@@ -6,6 +6,7 @@ mod assemble;
 mod attempt;
 mod claims;
 mod publish;
+pub mod rewrite_switch;
 pub mod trash;
 
 use loader_store::{Entry, EntryKind};
@@ -59,6 +60,11 @@ pub(super) async fn take_over(location: &DatasetLocation, dead: &StorePath) -> R
     let paths = location.layout.staging(run);
     ops::rename_idempotent(&*location.store, dead, paths.directory()).await?;
     Ok(run)
+}
+
+/// Moves an entry between a staging directory and that of a rewrite. It fails for a writer that has lost its staging directory.
+pub(crate) async fn hand_over(store: &dyn Store, from: &StorePath, to: &StorePath) -> Result<()> {
+    ops::rename_idempotent(store, from, to).await
 }
 
 /// Writes, renames, reads and deletes a hidden directory, as a load does with a run.

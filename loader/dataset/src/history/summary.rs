@@ -16,7 +16,7 @@ use crate::commit::markers::{CoveredRuns, read_cache, write_cache};
 use crate::envelope::Document;
 use crate::error::Error;
 use crate::layout::RunNumber;
-use crate::manifest::{ColumnRewrite, FileKind, Packing, RunRef};
+use crate::manifest::{ColumnRewrite, FileKind, Packing, RunRef, leftovers_of};
 
 /// Sums over the runs that readers see.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -182,12 +182,7 @@ impl RunSummary {
             runs.visit_after(RunNumber(0), |run| summary.add_rewritten(run, &rewrites))
                 .await?;
 
-            let mut leftovers = Untaken::default();
-            for rewrite in &rewrites {
-                rewrite.strike_from(&mut leftovers);
-                leftovers.merge(&rewrite.leftovers);
-            }
-            summary.add_untaken(&leftovers);
+            summary.add_untaken(&leftovers_of(&rewrites));
             Ok(summary)
         })
     }

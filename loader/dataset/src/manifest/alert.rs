@@ -140,6 +140,6 @@ impl fmt::Display for Alert {
                 self.bad_times
             )?;
         }
-        f.write_str("`logferry retry JOB --acknowledge` accepts them, with --topic for one dataset")
+        f.write_str("`logferry status JOB` also shows how to accept them")
     }
 }

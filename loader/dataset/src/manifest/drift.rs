@@ -8,19 +8,20 @@ mod emptied;
 mod observed;
 mod offsets;
 mod renamed;
+mod rewritten;
 mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use loader_rows::columns::{Column, MAX_INFERRED_COLUMNS};
-use loader_rows::field_counts::{FieldCounts, is_numeric, is_within, root, type_at};
+use loader_rows::field_counts::{FieldCounts, is_numeric, is_within, type_at};
 use loader_rows::untaken::{Kind, OTHERS};
 use serde::{Deserialize, Serialize};
 
 use self::accepted::AcceptedShare;
 use self::emptied::FilledField;
 use self::share::FieldShare;
-use super::{Alert, ColumnRewrite, Manifest, QuarantineConfig};
+use super::{Alert, Manifest, QuarantineConfig};
 use crate::layout::RunNumber;
 
 const DAY_MS: i64 = 86_400_000;
@@ -209,6 +210,18 @@ impl JudgedRun<'_> {
 }
 
 impl DriftSum {
+    /// The names that [`Self::problem`] returns.
+    #[doc(hidden)]
+    pub const PROBLEMS: [&str; 7] = [
+        "records-rejected",
+        "times-wrong",
+        "type-changed",
+        "field-renamed",
+        "column-missing",
+        "column-empty",
+        "offset-lost",
+    ];
+
     fn new(kind: DriftKind, field: &str, first_run: RunNumber) -> Self {
         Self {
             kind,
@@ -344,6 +357,7 @@ impl Drift {
     }
 
     /// Like [`Self::acknowledge`] for some of the sums.
+    #[doc(hidden)]
     pub fn acknowledge_if(&mut self, is_accepted: impl Fn(&DriftSum) -> bool) {
         let ends = |sum: &mut DriftSum| sum.is_raised() && is_accepted(sum);
         let raised = Vec::from_iter(self.sums.extract_if(.., ends));
@@ -354,43 +368,6 @@ impl Drift {
                 _ => accepted::accept(&mut self.accepted, &sum),
             }
         }
-    }
-
-    /// Ends the sums whose values a rewrite has put into their columns.
-    pub fn follow(&mut self, rewrite: &ColumnRewrite, limits: &QuarantineConfig) {
-        let columns = &rewrite.columns.schema.columns;
-        let reader = |path: &str| {
-            columns
-                .iter()
-                .find(|column| type_at(column, path).is_some())
-        };
-        let left = |kinds: &[Kind], field: &str| -> u64 {
-            let names = kinds.iter().flat_map(|kind| rewrite.leftovers.names(*kind));
-            names
-                .filter(|(path, _)| *path == field)
-                .map(|(_, tally)| tally.count)
-                .sum()
-        };
-        let roots = rewrite.roots();
-
-        self.sums.retain_mut(|sum| match sum.kind {
-            DriftKind::Misfits | DriftKind::MisfitNumbers if roots.contains(root(&sum.field)) => {
-                let kinds = [Kind::MisfitValues, Kind::RoundedIntegers];
-                sum.count = sum.count.min(left(&kinds, &sum.field));
-                // The proposal was made for the former type.
-                sum.edit.take_if(|edit| columns.contains(edit));
-                sum.count > limits.alert_records
-            }
-            DriftKind::Unsampled => reader(&sum.field).is_none(),
-            DriftKind::Emptied => {
-                let fills_it = |column: &Column| {
-                    column.aliases.contains(&sum.field)
-                        || (!column.aliases.is_empty() && column.json_key() == sum.field)
-                };
-                !columns.iter().any(fills_it)
-            }
-            _ => true,
-        });
     }
 
     /// Returns the limits that acknowledgements have raised, with these sums, so that runs can be counted again.

@@ -8,7 +8,7 @@ use loader_rows::columns::{Column, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::decode::Leniency;
 use loader_rows::field_counts::root;
-use loader_rows::untaken::Untaken;
+use loader_rows::untaken::{Kind, Untaken};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -136,8 +136,22 @@ impl ColumnRewrite {
     /// Takes the values that it has decoded again out of an earlier account.
     pub fn strike_from(&self, untaken: &mut Untaken) {
         let roots = self.roots();
-        untaken.retain(|kind, path| !(is_leftover(kind) && roots.contains(root(path))));
+        untaken.retain(|kind, path| {
+            !((is_leftover(kind) || kind == Kind::EmptyColumns) && roots.contains(root(path)))
+        });
     }
+}
+
+/// Returns the values that a series of rewrites has left in the rest column.
+#[doc(hidden)]
+#[must_use]
+pub fn leftovers_of(rewrites: &[ColumnRewrite]) -> Untaken {
+    let mut leftovers = Untaken::default();
+    for rewrite in rewrites {
+        rewrite.strike_from(&mut leftovers);
+        leftovers.merge(&rewrite.leftovers);
+    }
+    leftovers
 }
 
 #[doc(hidden)]
@@ -148,10 +162,16 @@ impl Manifest {
         self.rewrites.last().filter(|last| last.run == self.number)
     }
 
+    /// Returns the run that has committed the last rewrite.
+    #[must_use]
+    pub fn last_rewrite(&self) -> Option<RunNumber> {
+        self.rewrites.last().map(|last| last.run)
+    }
+
     /// Returns true if a rewrite was committed after this run number.
     #[must_use]
     pub fn has_rewrite_after(&self, run: RunNumber) -> bool {
-        self.rewrites.last().is_some_and(|last| last.run > run)
+        self.last_rewrite() > Some(run)
     }
 
     /// Gives the run the columns of a rewrite.

@@ -40,7 +40,12 @@ impl Document for Manifest {
             ("reshape", |run| {
                 run.converted.as_ref().is_some_and(|origin| origin.reshaped)
             }),
-            ("rewrite", |run| run.rewritten || !run.rewrites.is_empty()),
+            ("rewrite", |run| {
+                let origin = run.converted.as_ref();
+                run.rewritten
+                    || !run.rewrites.is_empty()
+                    || origin.is_some_and(|origin| origin.last_rewrite.is_some())
+            }),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),
             ("column-aliases", |run| run.schema.has_column_aliases()),
             ("source-table", |run| run.schema.source_table.is_some()),

@@ -11,23 +11,12 @@ use loader_pipeline::maintenance::status::{RunLimit, Step, StepFailure};
 
 use super::{DatasetHealth, HealthProblem};
 use crate::text::{counted, time};
-use crate::{Exit, Failure, JobConfig, Status};
+use crate::{DriftSum, Exit, Failure, JobConfig, Status};
 
 /// The fields that the summary of a problem names.
 const NAMED_FIELDS: usize = 3;
 
 const OVERDUE: &str = "load-overdue";
-
-/// The problems that an alert on the data raises, and that its end takes away.
-pub(crate) const DATA_PROBLEMS: [&str; 7] = [
-    "records-rejected",
-    "times-wrong",
-    "type-changed",
-    "field-renamed",
-    "column-missing",
-    "column-empty",
-    "offset-lost",
-];
 
 /// Returns the problems of the job's dataset at `location`, the critical ones first.
 pub(crate) fn problems(
@@ -387,13 +376,12 @@ impl Judge<'_> {
 
     /// Returns the problems of the records. They are warnings for a job that has no alert.
     fn data(&self) -> Vec<HealthProblem> {
-        let [rejected, times, _, _, missing, ..] = DATA_PROBLEMS;
         let alert = self.status.alert;
         let problem = |name| {
             let sums = self.status.drift.iter().filter(|sum| sum.problem() == name);
             let counted_by_alert = match alert {
-                Some(alert) if name == rejected => Some(alert.rejected),
-                Some(alert) if name == times => Some(alert.bad_times),
+                Some(alert) if name == "records-rejected" => Some(alert.rejected),
+                Some(alert) if name == "times-wrong" => Some(alert.bad_times),
                 _ => None,
             };
             let count = counted_by_alert.unwrap_or_else(|| sums.clone().map(|sum| sum.count).sum());
@@ -413,17 +401,17 @@ impl Judge<'_> {
             );
             Some(problem.critical_if(is_alerted))
         };
-        let mut found = Vec::from_iter(DATA_PROBLEMS.into_iter().filter_map(problem));
+        let mut found = Vec::from_iter(DriftSum::PROBLEMS.into_iter().filter_map(problem));
 
         // The sums are gone once the job has lost `drift.alert`, but its alert stays open.
         let has_cause = |problem: &HealthProblem| {
-            problem.is_critical() && ![rejected, times].contains(&problem.name)
+            problem.is_critical() && !["records-rejected", "times-wrong"].contains(&problem.name)
         };
         if let Some(alert) =
             alert.filter(|alert| alert.missed_values > 0 && !found.iter().any(has_cause))
         {
             found.push(self.data_problem(
-                missing,
+                "column-missing",
                 alert.missed_values,
                 "",
                 &alert.first_run.directory(),
@@ -432,7 +420,7 @@ impl Judge<'_> {
         found
     }
 
-    /// Describes one of the [`DATA_PROBLEMS`]. `fields` lists the affected fields, and is empty if they are unknown.
+    /// Describes one of the [`DriftSum::PROBLEMS`]. `fields` lists the affected fields, and is empty if they are unknown.
     fn data_problem(
         &self,
         name: &'static str,
@@ -472,9 +460,8 @@ impl Judge<'_> {
                 ),
                 match self.job.allows_rewrite() {
                     true => format!(
-                        "change the lines that {} shows, then run {}",
-                        self.command("status", ""),
-                        self.command("fix", "")
+                        "change the lines that {} shows, then run `logferry fix JOB`",
+                        self.command("status", "")
                     ),
                     false => format!("{} shows the repair", self.command("status", "")),
                 },

@@ -12,8 +12,9 @@ use loader_pipeline::job::MetricsConfig;
 use loader_pipeline::joined;
 
 use super::report::LoadSummary;
+use crate::DriftSum;
 use crate::failure::Failure;
-use crate::health::verdict::{self, DATA_PROBLEMS};
+use crate::health::verdict;
 use crate::textfile::{Gauge, Textfile, series};
 use crate::{DatasetHealth, HealthConfig, HealthProblem, JobConfig, atomic_write};
 
@@ -193,7 +194,7 @@ pub(crate) fn update_alert(file: &Path, job: &str, dataset: &str, alert: Option<
     let prefix = problem_prefix(job, dataset);
     let has_ended = |line: &str| {
         let is_named = |name| line.contains(&format!(r#"name="{name}""#));
-        alert.is_none() && line.starts_with(&prefix) && DATA_PROBLEMS.into_iter().any(is_named)
+        alert.is_none() && line.starts_with(&prefix) && DriftSum::PROBLEMS.into_iter().any(is_named)
     };
     if let Ok(before) = std::fs::read_to_string(file)
         && let Err(error) = atomic_write::file(

@@ -422,6 +422,10 @@ impl<'a> Conversion<'a> {
                 "rows were erased from the old dataset since the conversion began",
                 START_OVER,
             )),
+            Some(origin) if origin.last_rewrite != old.newest.last_rewrite() => Err(refused(
+                "`logferry fix` has rewritten the old dataset since the conversion began",
+                START_OVER,
+            )),
             Some(origin) => Ok(Some(origin.through.number)),
         }
     }
@@ -610,6 +614,7 @@ impl<'a> Conversion<'a> {
             .rejected
             .saturating_sub(rows_in(&manifest.files, FileKind::Rejected));
         origin.reshaped = self.reshapes;
+        origin.last_rewrite = old.newest.last_rewrite();
         manifest.converted = Some(origin);
         manifest.schema = plan.schema;
         manifest.grouping = plan.grouping;

@@ -30,7 +30,7 @@ impl Lock {
 
     const fn holder(self) -> &'static str {
         match self {
-            Self::Replacing => "another erasure, or the last step of a fix,",
+            Self::Replacing => "an erasure, or the last step of a fix,",
             Self::Rewriting => "another fix",
         }
     }

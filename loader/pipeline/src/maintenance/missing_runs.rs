@@ -130,7 +130,7 @@ impl RunLoss {
         if !self.allow_erased {
             refuse_erased(place, history).await?;
         }
-        let rewind = history.manifest(newest, false);
+        let rewind = history.manifest(newest, session.job(), false);
         if let Some(table) = table.filter(|_| !self.accept_gap) {
             self.check_sources(session, history, &rewind, table).await?;
         }

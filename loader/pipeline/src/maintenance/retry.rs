@@ -35,7 +35,7 @@ use self::rejected_files::{RejectedFile, RejectedFiles};
 use self::task::RetryTask;
 use super::locks::Lock;
 use crate::dataset::OpenDataset;
-use crate::error::{Error, Exit};
+use crate::error::Error;
 use crate::followers::{Access, DatasetHead};
 use crate::now_ms;
 use crate::run::limits::check_untaken;
@@ -51,7 +51,7 @@ pub struct RetryOptions {
     pub topic: Option<String>,
     /// Only closes the alert. The records stay for a later retry.
     pub acknowledge: bool,
-    /// The names of the problems whose part of the alert that closes. Empty means all.
+    /// The problems to acknowledge. An empty list means all.
     #[doc(hidden)]
     pub problems: Vec<String>,
     /// Decodes the records, and changes nothing.
@@ -176,16 +176,12 @@ async fn announce(dataset: &OpenDataset, staging: &Staging) -> Result<(), Error>
     staging
         .write_plan(&Plan::new(NO_JOB, PlannedSource::default(), now_ms()))
         .await?;
-    let erasures = Lock::Replacing
+    let holders = Lock::Replacing
         .holders_beside(&dataset.place, staging)
         .await?;
-    match !erasures.is_empty() {
-        true => Err(Error::Table {
-            exit: Exit::Fenced,
-            problem: "an erasure is at work on the dataset".to_owned(),
-            remedy: "retry again when it has ended; nothing was changed".to_owned(),
-        }),
-        false => Ok(()),
+    match holders.is_empty() {
+        true => Ok(()),
+        false => Err(Lock::Replacing.taken()),
     }
 }
 

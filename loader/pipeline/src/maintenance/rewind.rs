@@ -181,7 +181,7 @@ impl Rewind {
         if !self.dry_run {
             commit::finish(place, newest).await?;
         }
-        let mut manifest = history.manifest(newest, self.forget);
+        let mut manifest = history.manifest(newest, &self.job, self.forget);
         (manifest.job, manifest.planned_at_ms) = (self.job.name.clone(), self.now_ms);
         let mut report = report(&history, newest, &manifest);
         if report.partitions.is_empty()

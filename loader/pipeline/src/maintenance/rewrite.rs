@@ -16,12 +16,12 @@ use loader_dataset::commit::admission::{require_owner, require_usable};
 use loader_dataset::commit::compose::CompletedTasks;
 use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number};
-use loader_dataset::commit::run_log::publish_as;
+use loader_dataset::commit::run_log::{publish_as, rewrite_switch};
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::commit::{self, markers, rewrite_switch};
+use loader_dataset::commit::{self, markers};
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, rows_in};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::rewrites::RewriteNote;
 pub use loader_rows::column_change::ColumnChange;
 use loader_store::ops;
@@ -107,7 +107,10 @@ pub fn plan(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Error>
             Some(_) if !survey.changes.is_empty() => {
                 Box::pin(table::count(dataset, &survey)).await?
             }
-            _ => survey.totals.clone(),
+            _ => Totals {
+                leftovers: Untaken::default(),
+                ..survey.totals
+            },
         });
         report.columns = survey.changes;
         report.left_alone = survey.left_alone;
@@ -129,6 +132,7 @@ pub fn rewrite(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Err
             dataset,
             report: RewriteReport::default(),
             runs: RunPreparation::default(),
+            former_leftovers: Untaken::default(),
         };
         rewrite.report.was_interrupted = is_interrupted(dataset).await?;
 
@@ -142,22 +146,6 @@ pub fn rewrite(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Err
                 Ok(()) => return Ok(rewrite.report),
             }
         }
-    })
-}
-
-/// Deletes what killed prunes and rewinds have left, unless it is a `dry_run`. Returns the number of stored rejected records.
-#[must_use]
-pub fn tidy_runs(dataset: &OpenDataset, dry_run: bool) -> BoxFuture<'_, Result<u64, Error>> {
-    Box::pin(async move {
-        let mut snapshot = dataset.snapshot().await?;
-        let mut rejected = 0;
-        while let Some(run) = snapshot.next_after(RunNumber(0)).await? {
-            rejected += rows_in(&run.files, FileKind::Rejected);
-            if !dry_run && !snapshot.is_table {
-                snapshot.finish_removal(&run).await?;
-            }
-        }
-        Ok(rejected)
     })
 }
 
@@ -183,13 +171,15 @@ async fn is_interrupted(dataset: &OpenDataset) -> Result<bool, Error> {
 /// Adds to the advice of a store's error that the work so far is not lost.
 fn with_way_on(error: Error) -> Error {
     let Error::Store(_) = error else { return error };
+    let first_step = error
+        .remedy()
+        .unwrap_or_else(|| "remove the cause".to_owned());
     Error::Table {
         exit: error.exit(),
         problem: chain(&error),
         remedy: format!(
-            "{}; then run `logferry fix JOB --execute` again, which keeps the files that it has prepared. To give up and free \
-             their space, undo the edit of the job, and run that command",
-            error.remedy().unwrap_or_default()
+            "{first_step}; then run `logferry fix JOB --execute` again, which keeps the files that it has prepared. To give up and free \
+             their space, undo the edit of the job, and run that command"
         ),
     }
 }
@@ -198,6 +188,8 @@ struct Rewrite<'a> {
     dataset: &'a OpenDataset,
     report: RewriteReport,
     runs: RunPreparation,
+    /// The values that the rest column had before.
+    former_leftovers: Untaken,
 }
 
 impl Rewrite<'_> {
@@ -255,6 +247,7 @@ impl Rewrite<'_> {
 
         require_owner(&dataset.place, staging.paths()).await?;
         let note = Box::pin(note::resume_or_begin(dataset, &survey, staging)).await?;
+        self.former_leftovers.clone_from(&survey.totals.leftovers);
         failpoint!("fix.begun");
 
         // The second pass takes the runs that were loaded during the first, so that loads wait for little.
@@ -331,7 +324,9 @@ impl Rewrite<'_> {
         rewrite.leftovers.clone_from(&totals.leftovers);
         run.take_columns(&rewrite);
         if let Some(mut drift) = run.drift.take() {
-            drift.follow(&rewrite, &job.drift_rules().limits);
+            let limits = job.drift_rules().limits;
+            drift.follow(&rewrite, &limits);
+            drift.add_displaced(&rewrite, totals.rows, &self.former_leftovers, &limits);
             run.set_drift(drift);
         }
 

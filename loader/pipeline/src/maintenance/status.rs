@@ -26,7 +26,7 @@ use self::backlog::Backlog;
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
 pub use self::loads::RecentLoad;
 use crate::dataset::OpenDataset;
-use crate::error::{Error, Exit, chain};
+use crate::error::{Error, RUN_FIX, chain};
 pub use crate::followers::iceberg::CurrentStatus;
 use crate::job::{Isolation, JobConfig};
 use crate::run::completeness;
@@ -197,7 +197,7 @@ impl OpenDataset {
 
         // A load refuses a new type until a rewrite has given it to the stored rows.
         let is_repaired = |failure: &LoadFailure| {
-            failure.exit == Exit::Usage.code() && Some(failure.at_ms) < rewritten_ms
+            failure.error.contains(RUN_FIX) && Some(failure.at_ms) < rewritten_ms
         };
         let failure = LoadFailure::read(&self.place)
             .await

@@ -94,8 +94,8 @@ async fn status_reads_one_manifest_and_looks_at_few_runs() {
     let lists = calls.iter().filter(|c| c.operation == Operation::List);
     assert_eq!(
         lists.count(),
-        3,
-        "the dataset, removals and staging: {calls:?}"
+        4,
+        "the dataset, removals, rewrites and staging: {calls:?}"
     );
 }
 

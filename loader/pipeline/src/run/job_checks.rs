@@ -7,7 +7,7 @@ use loader_dataset::plan::Plan;
 use loader_rows::field_counts::is_within;
 
 use crate::columns::{SchemaProblem, TableSchema, check_change_ignoring_case};
-use crate::error::{Error, require_no_problems};
+use crate::error::{Error, RUN_FIX, require_no_problems};
 use crate::followers::hive;
 use crate::followers::iceberg::file_layout::sortable_id;
 use crate::job::JobConfig;
@@ -174,18 +174,24 @@ pub(crate) fn contradictions(
     if let (Some(declared), Some((columns, _))) = (&job.schema, pins)
         && let Err(refused) = check_change_ignoring_case(columns, declared)
     {
-        let with_advice = |problem: &SchemaProblem| match problem {
-            SchemaProblem::Retyped { column, .. } => format!(
+        // The advice is long, so only the last retyped column gets it.
+        let is_retyped = |problem: &SchemaProblem| matches!(problem, SchemaProblem::Retyped { .. });
+        let last = refused.0.iter().rposition(is_retyped);
+        let describe = |(position, problem): (usize, &SchemaProblem)| match problem {
+            SchemaProblem::Retyped { column, .. } if Some(position) == last => format!(
                 "{}; to change it in all runs, {}",
                 with_own_field(&problem.to_string(), column, declared),
                 match job.allows_rewrite() {
-                    true => "run `logferry fix JOB`",
+                    true => RUN_FIX,
                     false => "see `logferry docs when-the-data-changes`",
                 }
             ),
+            SchemaProblem::Retyped { column, from, to } => {
+                format!("column `{column}` changes from {from} to {to}")
+            }
             _ => problem.to_string(),
         };
-        problems.extend(refused.0.iter().map(with_advice));
+        problems.extend(refused.0.iter().enumerate().map(describe));
     }
     if dataset.layout != LAYOUT {
         problems.push(format!(

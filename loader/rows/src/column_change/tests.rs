@@ -37,6 +37,11 @@ fn rows_need_a_change_only_if_a_type_differs_or_a_value_would_move() {
     assert_eq!(found(&a, None, &["a|float64"]), "a(int64){}");
     assert_eq!(found(&a, misfit, &["a|float64"]), r#"a(int64){"a"}"#);
     assert_eq!(found(&a, misfit, &a), "");
+    for (container, differs) in [("list", false), ("map", true)] {
+        let old = format!("a|{container}<struct<x: int64, z: int64>>");
+        let new = format!("a|{container}<struct<y: int64, z: int64>>");
+        assert_eq!(!found(&[&old], None, &[&new]).is_empty(), differs);
+    }
     assert_eq!(found(&a, None, &[]), "");
 
     assert_eq!(found(&a, None, &["a|int64|b"]), "");
@@ -75,4 +80,65 @@ fn a_change_to_one_field_of_a_struct_does_not_alter_the_others() {
 
     assert!(alters(change, &old, &target, "s.n"));
     assert!(!alters(change, &old, &target, "s.ts"));
+}
+
+#[test]
+fn a_struct_and_the_column_of_one_of_its_paths_give_each_other_their_values() {
+    let with_path = |outer: &[&str], inner: &str| {
+        let mut both = schema(&[outer, &[inner]].concat());
+        both.columns.last_mut().unwrap().field = Some("u.age".to_owned());
+        both.paths.insert("u.age".to_owned());
+        both
+    };
+    let outcome = |old: &TableSchema, target: &TableSchema| {
+        let [change] = &changes(old, &Untaken::default(), target)[..] else {
+            panic!("{old:?} needs one change");
+        };
+        let new = overlaid(old, target, target);
+        assert!(PathLayout::of(&new).is_ok());
+        format!(
+            "{:?} {:?} {}",
+            change.takes,
+            change.replaces,
+            new.columns.len()
+        )
+    };
+
+    let old = with_path(&["u|struct<id: int64>"], "u_age|int64");
+    for (column, expected) in [
+        ("u|struct<id: int64, age: int64>", r#"{"u"} {} 2"#),
+        ("u|struct<id: int64, age: string>", r#"{"u"} {"u_age"} 1"#),
+        ("u|json", r#"{"u"} {"u_age"} 1"#),
+    ] {
+        assert_eq!(outcome(&old, &schema(&[column])), expected);
+    }
+
+    let target = with_path(&[], "age|string");
+    for column in ["u|json", "u|struct<age: int64>"] {
+        assert_eq!(outcome(&schema(&[column]), &target), r#"{"u.age"} {"u"} 1"#);
+    }
+}
+
+#[test]
+fn a_column_for_a_former_alias_takes_nothing_from_the_column_that_had_it() {
+    let old = ["zip|string|postal"];
+    assert_eq!(found(&old, None, &["zip|string", "postal|string"]), "");
+    assert_eq!(
+        found(&old, None, &["postal|string"]),
+        r#"postal(){"postal"}"#
+    );
+}
+
+#[test]
+fn bytes_unions_and_numbers_in_times_need_the_topics_schema() {
+    for (old, new, expected) in [
+        ("binary", "string", true),
+        ("struct<at: int64>", "struct<at: timestamp_us>", true),
+        ("date", "int32", true),
+        ("string", "timestamp_us", false),
+        ("list<int64>", "list<float64>", false),
+    ] {
+        let found = needs_schema(&old.parse().unwrap(), &new.parse().unwrap());
+        assert_eq!(found, expected, "{old} to {new}");
+    }
 }

@@ -43,7 +43,7 @@ pub use grow::{MAX_INFERRED_COLUMNS, REST};
 pub use infer::{Inferred, Sampler, infer};
 pub use lines::LineSampler;
 pub use paths::{KEY_FIELD, is_of_key, with_key};
-pub(crate) use paths::{PathLayout, Positions, nested_array};
+pub(crate) use paths::{PathLayout, Positions, Shadowed, nested_array};
 pub use text::InvalidColumnType;
 pub use units::NumberUnit;
 

@@ -12,7 +12,6 @@ use arrow_schema::ArrowError;
 use arrow_select::zip::zip;
 
 use super::{Column, ColumnType, TableSchema, struct_fields};
-use crate::untaken::{Kind, Untaken};
 
 /// The field that stands for a record's decoded key.
 pub const KEY_FIELD: &str = "@key";
@@ -44,6 +43,17 @@ struct Place {
     /// The decoded fields by their names, of which the first that is not null counts.
     sources: Vec<(String, Positions)>,
     column_type: ColumnType,
+}
+
+/// The values of an alias that differ from those of an earlier field of its column.
+#[derive(Debug)]
+pub(crate) struct Shadowed<'a> {
+    pub(crate) path: &'a str,
+    /// The number of keys in the path.
+    pub(crate) depth: usize,
+    pub(crate) column_type: &'a ColumnType,
+    pub(crate) values: ArrayRef,
+    pub(crate) rows: Vec<usize>,
 }
 
 impl TableSchema {
@@ -205,15 +215,15 @@ impl PathLayout {
             .collect()
     }
 
-    /// Turns the decoded columns into the schema's. Arrays after them stay. A value that loses to a different one is counted in
-    /// `dropped`.
-    pub(crate) fn project(
-        &self,
+    /// Turns the decoded columns into the schema's. Arrays after them stay. A value that loses to a different one is added to
+    /// `shadowed`.
+    pub(crate) fn project<'a>(
+        &'a self,
         arrays: &[ArrayRef],
-        dropped: &mut Untaken,
+        shadowed: &mut Vec<Shadowed<'a>>,
     ) -> Result<Vec<ArrayRef>, ArrowError> {
         let lacking = || ArrowError::SchemaError("a path has no array".to_owned());
-        let column = |place: &Place| {
+        let column = |place: &'a Place| {
             let mut joined: Option<ArrayRef> = None;
             for (name, positions) in &place.sources {
                 let next = nested_array(arrays, positions).ok_or_else(lacking)?;
@@ -228,9 +238,17 @@ impl PathLayout {
                                     && next.is_valid(*row)
                                     && *first.slice(*row, 1) != *next.slice(*row, 1)
                             };
-                            if let count @ 1.. = (0..first.len()).filter(differs).count() {
-                                dropped.add(Kind::DroppedFields, name, count as u64, || None);
+                            let rows = Vec::from_iter((0..first.len()).filter(differs));
+                            if !rows.is_empty() {
+                                shadowed.push(Shadowed {
+                                    path: name,
+                                    depth: positions.len(),
+                                    column_type: &place.column_type,
+                                    values: Arc::clone(&next),
+                                    rows,
+                                });
                             }
+
                             let has_first: BooleanArray =
                                 (0..first.len()).map(|row| first.is_valid(row)).collect();
                             zip(&has_first, &first, &next)?

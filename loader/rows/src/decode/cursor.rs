@@ -66,6 +66,19 @@ pub(crate) struct NumberText<'a> {
 }
 
 impl NumberText<'_> {
+    /// Returns true unless the float gives this number again when it is printed with as many digits.
+    pub(crate) fn loses_digits_as(&self, float: impl std::fmt::LowerExp) -> bool {
+        let digits = |text: &str| {
+            let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
+            let all = mantissa.replace(['-', '.'], "");
+            all.trim_matches('0').to_owned()
+        };
+
+        let own = digits(self.text);
+        let decimals = own.len().saturating_sub(1);
+        own != digits(&format!("{float:e}")) && own != digits(&format!("{float:.decimals$e}"))
+    }
+
     /// Returns true if this is an integer that changes when it becomes a double.
     #[inline]
     pub(crate) fn is_rounded_as_double(&self) -> bool {

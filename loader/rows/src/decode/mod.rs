@@ -31,6 +31,7 @@ mod plain_members;
 mod protobuf;
 mod rows;
 mod scanning;
+mod shadowed;
 pub(crate) mod time;
 pub(crate) mod time_spellings;
 mod validity;
@@ -224,6 +225,13 @@ impl Decoder {
 
     pub(crate) const fn reading_any_unit(mut self, reads_any_unit: bool) -> Self {
         self.rows.scratch.reads_any_unit = reads_any_unit;
+        self
+    }
+
+    /// Also gives the rest column a fraction that a float rounds, and the value of an alias that loses to another field.
+    /// Stored rows need that, because their topic may have expired.
+    pub(crate) const fn keeping_everything(mut self) -> Self {
+        self.rows.scratch.keeps_everything = true;
         self
     }
 
@@ -597,10 +605,23 @@ impl Decoder {
     /// Fails if Arrow rejects the buffers, which indicates a bug.
     pub fn finish(&mut self) -> Result<Vec<ArrayRef>, ArrowError> {
         let arrays = self.rows.finish()?;
-        match &self.layout {
-            Some(layout) => layout.project(&arrays, &mut self.shadowed),
-            None => Ok(arrays),
+        let Some(layout) = &self.layout else {
+            return Ok(arrays);
+        };
+        let mut losers = Vec::new();
+        let mut arrays = layout.project(&arrays, &mut losers)?;
+
+        let scratch = &self.rows.scratch;
+        let is_kept = scratch.keeps_everything && scratch.rest.is_kept;
+        for lost in &losers {
+            let kind = leftovers::leftover_kind(is_kept);
+            self.shadowed
+                .add(kind, lost.path, lost.rows.len() as u64, || None);
         }
+        if let Some(rest) = arrays.last_mut().filter(|_| is_kept && !losers.is_empty()) {
+            *rest = shadowed::added_to_rest(rest, &losers)?;
+        }
+        Ok(arrays)
     }
 }
 

@@ -90,6 +90,8 @@ pub(super) struct Scratch {
     pub(super) reads_infinity: bool,
     /// The units of the number columns that hold times, by path.
     pub(super) units: HashMap<String, NumberUnit>,
+    /// See [`super::Decoder::keeping_everything`].
+    pub(super) keeps_everything: bool,
     /// See [`super::Decoder::withholding`].
     pub(super) withholds_data: bool,
 }
@@ -130,6 +132,7 @@ impl Scratch {
             reads_any_unit: false,
             reads_infinity: false,
             units: HashMap::new(),
+            keeps_everything: false,
             withholds_data: false,
         }
     }

@@ -387,7 +387,11 @@ fn float32(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Res
     let kind = FaultKind::OutOfRange(FLOAT32);
     let value = value.ok_or(Fault { at, kind })?;
     // A float holds every integer of 7 digits.
-    if number.integer && number.text.len() > 7 && format!("{value:.0}") != number.text {
+    let is_rounded = match number.integer {
+        true => number.text.len() > 7 && format!("{value:.0}") != number.text,
+        false => scratch.keeps_everything && number.loses_digits_as(value),
+    };
+    if is_rounded {
         scratch.rounded += 1;
         scratch.rest.push(number.text);
     }
@@ -406,14 +410,18 @@ fn float64(cursor: &mut JsonCursor<'_>, scratch: &mut Scratch, at: usize) -> Res
         return non_finite(cursor, scratch, FLOAT64);
     }
     let number = cursor.number()?;
-    if number.is_rounded_as_double() {
+    let value = match number.text.parse::<f64>() {
+        Ok(value) if value.is_finite() => value,
+        Ok(_) | Err(_) => return Err(FaultKind::OutOfRange(FLOAT64).at(at)),
+    };
+
+    if number.is_rounded_as_double()
+        || (scratch.keeps_everything && !number.integer && number.loses_digits_as(value))
+    {
         scratch.rounded += 1;
         scratch.rest.push(number.text);
     }
-    match number.text.parse::<f64>() {
-        Ok(value) if value.is_finite() => Ok(value),
-        Ok(_) | Err(_) => Err(FaultKind::OutOfRange(FLOAT64).at(at)),
-    }
+    Ok(value)
 }
 
 #[cold]

@@ -229,6 +229,17 @@ impl GroupKey {
 }
 
 impl Grouping {
+    /// Lists the columns and the paths that give a directory or the event time.
+    #[doc(hidden)]
+    pub fn source_columns(&self) -> impl Iterator<Item = &String> {
+        let keys = self.keys.iter().filter_map(|key| key.column.as_ref());
+        let times = self.event_time.iter().filter_map(|source| match source {
+            EventTimeSource::Column { column, .. } => Some(column),
+            EventTimeSource::RecordTimestamp => None,
+        });
+        keys.chain(times)
+    }
+
     /// No grouping: all rows in one directory.
     #[must_use]
     pub fn none() -> Self {

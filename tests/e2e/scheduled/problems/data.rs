@@ -29,7 +29,7 @@ fn raises(problem: &str, changed: &[impl ToString]) {
     let (_broker, job) = changed_to(changed);
     job.watch().shows(76, &[problem]);
 
-    job.watch().follow("--acknowledge").expect(0);
+    job.watch().follow("--accept").expect(0);
     job.watch().shows(0, &[]);
 }
 

@@ -3,7 +3,7 @@
 //! A new kind of event also brings new fields and thins out the old ones, so counts alone never justify an alias. The names
 //! must be alike too, and the less alike they are, the more the counts must show.
 
-use loader_rows::columns::Column;
+use loader_rows::columns::{Column, ColumnType as C};
 use loader_rows::field_counts::is_within;
 use loader_rows::field_names::FieldName;
 
@@ -306,6 +306,13 @@ impl<'a> Comparison<'a> {
             .cloned()
             .unwrap_or_else(|| Column::promoted(path, column_type.clone()));
         column.aliases.push(new.path.clone());
+
+        // Otherwise the alias would move the new field's values from their own column into the rest column.
+        if let (C::Int32 | C::Int64 | C::Float32, Some(wider @ C::Float64))
+        | (C::Int32, Some(wider @ C::Int64)) = (column_type, new.column_type)
+        {
+            column.column_type = wider.clone();
+        }
         sum.edit = Some(column);
     }
 }

@@ -46,7 +46,9 @@ pub(crate) fn check(
         return Ok(warnings);
     }
     let remedy = match is_declared {
-        true => "give the changed column another `name`, and keep its `field`",
+        true => {
+            "run `logferry fix JOB`, or give the changed column another `name` and keep its `field`"
+        }
         false => {
             "set `records.subject_version` to an earlier version, or declare the columns in `[schema]` and give the \
              changed one another `name`"

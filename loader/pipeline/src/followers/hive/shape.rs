@@ -31,8 +31,9 @@ pub struct Shape {
     pub(super) storage: Storage,
     /// The settings of the next run's files.
     pub(super) output: OutputConfig,
-    /// The columns that rewrites have changed or taken out of all files, in lower case.
+    /// The columns that rewrites have changed, in lower case.
     rewritten: BTreeSet<String>,
+    /// The columns that rewrites have taken out of all files, in lower case.
     absorbed: BTreeSet<String>,
 }
 

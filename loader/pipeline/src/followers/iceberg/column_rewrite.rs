@@ -82,7 +82,8 @@ impl<'a> TableRewrite<'a> {
 
     /// Returns the new columns for rows that have the former ones.
     fn reshape(&self, reshaping: &mut Reshaping, rows: &RecordBatch) -> Result<RecordBatch, Error> {
-        let former = conformed(rows, &self.former)?;
+        // The coordinates of the stored rows serve for the examples among the leftovers.
+        let former = joined(&conformed(rows, &self.former)?, rows).map_err(cannot_convert)?;
         conformed(
             &reshaping.reshape(&former).map_err(unfit_value)?,
             &self.columns,

@@ -83,7 +83,7 @@ pub(super) async fn publish_all(
     }
     for number in &missing.runs {
         let mut run = match references.targets.get(number) {
-            Some(target) => rewind_to(place, *number, *target).await?,
+            Some(target) => rewind_to(dataset, *number, *target).await?,
             None => without_data(place, *number, references.oldest).await?,
         };
         run.uuid = references
@@ -97,7 +97,7 @@ pub(super) async fn publish_all(
     }
     if let Some(number) = rewind {
         // A rewind to a placeholder goes back to the newest run that counts.
-        let mut run = rewind_to(place, number, RunNumber(number.0 - 1)).await?;
+        let mut run = rewind_to(dataset, number, RunNumber(number.0 - 1)).await?;
         (run.uuid, run.planned_at_ms) = (Uuid::new_v4(), now_ms());
         publish(dataset, run).await?;
     }
@@ -133,14 +133,15 @@ async fn without_data(
 }
 
 async fn rewind_to(
-    place: &DatasetLocation,
+    dataset: &OpenDataset,
     number: RunNumber,
     target: RunNumber,
 ) -> Result<Manifest, Error> {
+    let place = &dataset.place;
     let before = read_manifest(place, RunNumber(number.0 - 1)).await?;
     let mut run = RewindHistory::read(place, before.number, target)
         .await?
-        .manifest(&before, false);
+        .manifest(&before, dataset.session.job(), false);
     run.planned_at_ms = before.planned_at_ms;
     Ok(run)
 }

@@ -3,10 +3,11 @@
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{Manifest, PartitionState, QuarantineConfig, Rewound, RunRef};
+use loader_dataset::manifest::{Manifest, PartitionState, Rewound, RunRef};
 use uuid::Uuid;
 
 use crate::error::{Error, refused};
+use crate::job::JobConfig;
 
 /// The part of a dataset's history that a rewind concerns.
 #[derive(Debug, Default)]
@@ -91,7 +92,7 @@ impl RewindHistory {
     }
 
     /// Builds the manifest of the rewind after `newest`, except for its uuid, job and time.
-    pub(crate) fn manifest(&self, newest: &Manifest, forget: bool) -> Manifest {
+    pub(crate) fn manifest(&self, newest: &Manifest, job: &JobConfig, forget: bool) -> Manifest {
         let target = self.target.as_ref();
         let mut manifest = target.unwrap_or(newest).without_data(RunRef {
             number: newest.number.next(),
@@ -104,7 +105,7 @@ impl RewindHistory {
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);
         manifest.alert = target.and_then(|run| run.alert);
         manifest.drift = target.and_then(|run| run.drift.clone());
-        keep_rewritten_columns(&mut manifest, newest, target);
+        keep_rewritten_columns(&mut manifest, newest, target, job);
         manifest.rewind = Some(Rewound {
             to: target.map_or(RunNumber(0), |run| run.number),
             taken_back: self.runs(),
@@ -151,7 +152,12 @@ impl RewindHistory {
 }
 
 /// A rewind does not undo a rewrite, so it neither restores the columns that were replaced, nor the alert on them.
-fn keep_rewritten_columns(rewind: &mut Manifest, newest: &Manifest, target: Option<&Manifest>) {
+fn keep_rewritten_columns(
+    rewind: &mut Manifest,
+    newest: &Manifest,
+    target: Option<&Manifest>,
+    job: &JobConfig,
+) {
     rewind.rewrites.clone_from(&newest.rewrites);
     let Some(target) = target.filter(|run| newest.has_rewrite_after(run.number)) else {
         return;
@@ -161,7 +167,7 @@ fn keep_rewritten_columns(rewind: &mut Manifest, newest: &Manifest, target: Opti
     rewind.table.clone_from(&newest.table);
     if let Some(mut drift) = rewind.drift.take() {
         for rewrite in newest.rewrites.iter().filter(|one| one.run > target.number) {
-            drift.follow(rewrite, &QuarantineConfig::default());
+            drift.follow(rewrite, &job.drift_rules().limits);
         }
         rewind.set_drift(drift);
     }

@@ -9,7 +9,9 @@ use loader_dataset::manifest::{ColumnRewrite, Manifest, NumberedColumns};
 use loader_dataset::rewrites::{RewriteDirectory, RewriteNote};
 use loader_iceberg::metadata::TableMetadata;
 use loader_iceberg::schema::Schema;
-use loader_rows::column_change::{hold_types, namesake, overlaid, part_with_roots, roots};
+use loader_rows::column_change::{
+    hold_types, namesake, overlaid, part_with_roots, roots, with_newest_fields,
+};
 use loader_rows::decode::ValueFormat;
 use uuid::Uuid;
 
@@ -141,6 +143,7 @@ pub(super) fn draft(
 ) -> Result<RewriteNote, Error> {
     let target = &survey.target;
     let mut stored = survey.stored.clone();
+    stored.schema = with_newest_fields(stored.schema, target);
     stored.schema.rest_column.clone_from(&target.rest_column);
     for (name, ids) in added.iter().flat_map(|added| &added.ids) {
         stored

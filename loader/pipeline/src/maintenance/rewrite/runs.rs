@@ -12,8 +12,10 @@ use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
 use loader_dataset::removals::{Removal, Removals};
-use loader_dataset::rewrites::{BATCH, PreparedFile, RewriteDirectory, RewriteNote, RunBatch};
-use loader_rows::column_change::{is_leftover, overlaid, with_newest_fields};
+use loader_dataset::rewrites::{
+    BATCH_BYTES, BATCH_FILES, PreparedFile, RewriteDirectory, RewriteNote, RunBatch,
+};
+use loader_rows::column_change::{is_leftover, namesake, overlaid, with_newest_fields};
 use loader_rows::conform::{Matching, conform};
 use loader_rows::field_counts::root;
 use loader_rows::reshape::{Reshaping, changed_roots};
@@ -21,18 +23,14 @@ use loader_rows::transform::TransformSettings;
 use loader_store::{StorePath, ops};
 use uuid::Uuid;
 
-use super::survey::{changes_in, has_rows};
+use super::survey::{changes_in, has_rows, rest_of};
 use super::{Totals, outdated};
 use crate::columns::TableSchema;
 use crate::dataset::{OpenDataset, Snapshot};
-use crate::error::{Error, Exit, require_no_problems, unfit_value};
+use crate::error::{Error, Exit, refused, require_no_problems, unfit_value};
 use crate::now_ms;
 use crate::run::job_checks::shape_problems;
 use crate::untaken::{Kind, Untaken};
-
-/// The files, and their bytes, that enter the rewrite's directory together. A kill loses no more than this.
-const BATCH_FILES: usize = 100;
-const BATCH_BYTES: u64 = 256 << 20;
 
 /// The runs of one rewrite, as far as this process has seen them.
 #[derive(Debug, Default)]
@@ -51,6 +49,8 @@ struct CompleteRun {
     totals: Totals,
     /// The replacements of the files from which rows were erased.
     versions: Vec<PublishedFile>,
+    /// True if an erasure has recorded a version of one of its files, but has not put it in place.
+    lacks_erasure: bool,
 }
 
 impl RunPreparation {
@@ -138,6 +138,13 @@ impl RunPreparation {
         let mut removal = Removal::default();
         removal.at_ms = now_ms();
         for (number, run) in &self.complete {
+            // The replacement would pass for the erased version, although it has the rows.
+            if run.lacks_erasure {
+                return Err(refused(
+                    format!("an erasure has not finished with {}", number.directory()),
+                    "run `logferry erase` again, and then `logferry fix JOB --execute`",
+                ));
+            }
             removal
                 .replaced
                 .extend(run.versions.iter().map(|file| (*number, file.clone())));
@@ -173,8 +180,15 @@ impl<'a> RunRewrite<'a> {
         removals: &'a Removals,
         run: &'a Manifest,
     ) -> Result<Self, Error> {
-        let old = with_newest_fields(run.schema.clone(), &note.target);
-        let new = overlaid(&old, &note.target, &note.target);
+        // The run gains the columns that it lacks, but those of its own that the plan does not name stay as they are.
+        let mut target = note.target.clone();
+        target.columns.retain(|column| {
+            namesake(&note.rewrite.columns.schema, column).is_some()
+                || namesake(&run.schema, column).is_none()
+        });
+
+        let old = with_newest_fields(run.schema.clone(), &target);
+        let new = overlaid(&old, &target, &note.target);
         require_no_problems(shape_problems(dataset.session.job(), &new))?;
 
         let mut settings = TransformSettings::new(new, run.grouping.clone(), run.planned_at_ms);
@@ -272,10 +286,7 @@ impl<'a> RunRewrite<'a> {
         }
         batch.leftovers = reshaping.leftovers();
 
-        let record = loader_dataset::envelope::encode(&batch)?;
-        store.put(&directory.join(BATCH), record).await?;
-        failpoint!("fix.written");
-        ops::rename_idempotent(store, &directory, target).await?;
+        batch.store(&self.dataset.place, &directory, target).await?;
         failpoint!("fix.stored");
         Ok(batch)
     }
@@ -347,6 +358,7 @@ impl<'a> RunRewrite<'a> {
     /// erased, because a removal describes that.
     fn describe(&self, batches: Vec<RunBatch>) -> (Manifest, CompleteRun) {
         let mut manifest = self.run.clone();
+        manifest.untaken = rest_of(self.run).into_owned();
         let mut complete = CompleteRun::default();
         let totals = &mut complete.totals;
 
@@ -360,11 +372,8 @@ impl<'a> RunRewrite<'a> {
                 totals.rows += prepared.rows;
                 totals.bytes += entry.bytes;
 
-                if !self
-                    .removals
-                    .versions(self.run.number, &entry.path)
-                    .is_empty()
-                {
+                if let Some(erased) = self.removals.versions(self.run.number, &entry.path).last() {
+                    complete.lacks_erasure |= erased.checksum != prepared.original;
                     entry = complete.versions.push_mut(entry.clone());
                 }
                 entry.rows = prepared.rows;
@@ -381,11 +390,12 @@ impl<'a> RunRewrite<'a> {
         });
         manifest.untaken.merge(&totals.leftovers);
 
-        let in_rest = totals
-            .leftovers
-            .kinds()
-            .map(|kind| totals.leftovers.total(kind));
-        manifest.unknown_fields = manifest.unknown_fields.max(in_rest.sum());
+        let leftovers = &totals.leftovers;
+        let in_rest: u64 = leftovers.kinds().map(|kind| leftovers.total(kind)).sum();
+        manifest.unknown_fields = match manifest.untaken.is_empty() {
+            true => 0,
+            false => manifest.unknown_fields.max(in_rest),
+        };
         manifest.schema = new.clone();
         manifest.rewritten = true;
         (manifest, complete)

@@ -1,11 +1,12 @@
 //! Compares the job's columns with the manifests of all runs.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::{FileKind, Manifest, NumberedColumns};
+use loader_dataset::manifest::{FileKind, Manifest, NumberedColumns, leftovers_of};
 use loader_dataset::plan::Plan;
 use loader_rows::column_change::{ColumnChange, changes, hold_types, namesake};
 use loader_rows::reshape::changed_unit;
@@ -33,7 +34,7 @@ pub(super) struct Survey {
     pub(super) left_alone: Vec<String>,
     /// The columns of all runs, each as the newest run with its name has it.
     pub(super) stored: NumberedColumns,
-    /// The data files of the runs that differ.
+    /// The data files of the runs that differ, and the values in their rest column.
     pub(super) totals: Totals,
 }
 
@@ -58,7 +59,10 @@ impl Survey {
             hold_types(schema, &newest.schema, |_| true);
         }
         check_job(&identity, &with_old_types, Some(&newest))?;
-        if !job.allows_rewrite() {
+
+        // Declared columns are compared all the same, so that an edit which cannot be carried out is named.
+        let may_be_edited = job.current.is_some() && job.declares_columns();
+        if !job.allows_rewrite() && !may_be_edited {
             return Ok(None);
         }
 
@@ -92,6 +96,11 @@ impl Survey {
         self.stored = columns_of(&self.newest);
         self.totals = Totals::default();
 
+        // The manifests of a table do not count what its rewrites have left.
+        if self.newest.table.is_some() {
+            self.totals.leftovers = leftovers_of(&self.newest.rewrites);
+        }
+
         while !snapshot.runs.are_all_pruned()
             && let Some(mut run) = snapshot.next_after(RunNumber(0)).await?
         {
@@ -108,7 +117,9 @@ impl Survey {
                 self.count(&run);
             }
             for change in own {
-                if let Some(obstacle) = obstacles::of(&change, &run.manifest, &self.plan) {
+                if let Some(obstacle) =
+                    obstacles::of(&change, &run.manifest, &self.plan, dataset.session.job())
+                {
                     obstacles.entry(change.column.clone()).or_insert(obstacle);
                 }
                 let known = found.entry(change.column.clone());
@@ -146,6 +157,7 @@ impl Survey {
     }
 
     fn count(&mut self, run: &LiveRun) {
+        self.totals.leftovers.merge(&run.manifest.untaken);
         for file in run.files.iter().filter(|file| file.kind == FileKind::Data) {
             self.totals.files += 1;
             self.totals.rows += file.rows;
@@ -164,11 +176,11 @@ impl Survey {
                 "column `{name}` cannot be rewritten, because {}",
                 obstacle.cause
             );
-            let removed = self
-                .target
-                .columns
-                .extract_if(.., |column| column.name == name);
-            let is_loaded = { removed }.all(|column| self.newest.schema.columns.contains(&column));
+            let columns = &mut self.target.columns;
+            let position = columns.iter().position(|column| column.name == name);
+            let removed = position.map(|position| columns.remove(position));
+            let is_loaded =
+                removed.is_none_or(|column| self.newest.schema.columns.contains(&column));
             if !is_loaded {
                 return Err(refused(
                     problem,
@@ -194,13 +206,17 @@ pub(super) fn has_rows(run: &LiveRun) -> bool {
 
 /// Lists the changes that a run's rows need.
 pub(super) fn changes_in(run: &Manifest, target: &TableSchema) -> Vec<ColumnChange> {
-    // Manifests of version 1 count the fields in the rest column, but do not name them.
-    if run.unknown_fields > 0 && run.untaken.is_empty() && !run.rewritten && run.table.is_none() {
-        let mut unnamed = Untaken::default();
-        unnamed.add(Kind::RestFields, OTHERS, run.unknown_fields, || None);
-        return changes(&run.schema, &unnamed, target);
+    changes(&run.schema, &rest_of(run), target)
+}
+
+/// Returns the account of a run's rest column. Manifests of version 1 count its fields, but do not name them.
+pub(super) fn rest_of(run: &Manifest) -> Cow<'_, Untaken> {
+    let mut untaken = Cow::Borrowed(&run.untaken);
+    if run.unknown_fields > 0 && untaken.is_empty() && run.table.is_none() {
+        let named = untaken.to_mut();
+        named.add(Kind::RestFields, OTHERS, run.unknown_fields, || None);
     }
-    changes(&run.schema, &run.untaken, target)
+    untaken
 }
 
 /// Returns the plan that a load would make if the topic had no new records.
@@ -238,7 +254,7 @@ async fn plan_of_job(
         None => Ok(plan),
         Some(path) => Err(refused(
             format!("the numbers in `{path}` have a unit that the new column would not keep"),
-            "keep its type and `schema.units`; nothing was changed",
+            "keep its type and `schema.units`, or load the field into a column with another `name`; nothing was changed",
         )),
     }
 }

@@ -3,7 +3,7 @@
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::failpoint;
 use loader_dataset::manifest::{ColumnRewrite, Manifest};
-use loader_dataset::rewrites::{RewriteDirectory, RewriteNote};
+use loader_dataset::rewrites::{BATCH_BYTES, BATCH_FILES, RewriteDirectory, RewriteNote};
 use loader_iceberg::listing::LiveFiles;
 use loader_iceberg::metadata::TableMetadata;
 use uuid::Uuid;
@@ -15,10 +15,6 @@ use crate::error::{Error, Exit};
 use crate::followers::Access;
 use crate::followers::iceberg::column_rewrite::TableRewrite;
 use crate::followers::iceberg::prepared_files::PreparedFiles;
-
-/// The files, and their bytes, after which their outcomes are recorded. A kill loses no more than this.
-const BATCH_FILES: usize = 100;
-const BATCH_BYTES: u64 = 256 << 20;
 
 /// Counts the files that need a replacement, and writes nothing.
 pub(super) async fn count(dataset: &OpenDataset, survey: &Survey) -> Result<Totals, Error> {
@@ -109,13 +105,14 @@ fn has_lost_its_ids(rewrite: &ColumnRewrite, table: &TableMetadata) -> bool {
     successors.flatten().any(|id| *id <= table.last_column_id)
 }
 
+/// Completes the advice for a damaged file.
 fn with_fix_as_last_step(error: Error) -> Error {
     match error {
         Error::Table {
             exit: Exit::Data,
             problem,
             remedy,
-        } if !remedy.contains("logferry fix") => Error::Table {
+        } => Error::Table {
             exit: Exit::Data,
             problem,
             remedy: format!("{remedy}; then run `logferry fix JOB --execute` again"),

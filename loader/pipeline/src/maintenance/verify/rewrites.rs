@@ -1,7 +1,7 @@
 //! Tells the effects of a rewrite from damage.
 
 use loader_dataset::commit::latest::{latest_manifest, read_manifest};
-use loader_dataset::commit::rewrite_switch;
+use loader_dataset::commit::run_log::rewrite_switch;
 use loader_dataset::manifest::Manifest;
 
 use super::Verifier;

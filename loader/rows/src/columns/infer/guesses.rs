@@ -402,7 +402,7 @@ mod tests {
         assert_eq!(grown(&second, [record, r#"{"u":7}"#]), second);
 
         let third = grown(&second, [r#"{"u":{"n":{"d":1}}}"#]);
-        assert_eq!(described(&third.columns[4..]), "u_n_d int64");
+        assert_eq!(described(&third.columns[4..]), "u_n_d float64");
     }
 
     #[test]

@@ -6,9 +6,9 @@
 use loader_store::Error::{AlreadyExists, NotFound, ParentMissing};
 use loader_store::{StorePath, ops};
 
-use super::latest::exists;
-use super::rewind_cleanup::confirm_durable;
-use super::run_removal;
+use crate::commit::latest::exists;
+use crate::commit::rewind_cleanup::confirm_durable;
+use crate::commit::run_removal;
 use crate::layout::RunNumber;
 use crate::manifest::Manifest;
 use crate::removals::Removals;
@@ -33,7 +33,10 @@ pub async fn pending<'a>(
 }
 
 /// Puts the files of the rewrite that `newest` commits in place. Does nothing for any other run.
-pub(super) async fn finish(location: &DatasetLocation, newest: &Manifest) -> Result<(), Error> {
+pub(in crate::commit) async fn finish(
+    location: &DatasetLocation,
+    newest: &Manifest,
+) -> Result<(), Error> {
     let Some(directory) = pending(location, newest).await? else {
         return Ok(());
     };
