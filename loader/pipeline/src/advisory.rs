@@ -48,7 +48,11 @@ pub(crate) async fn withhold_message<T: Serialize + DeserializeOwned>(
     match read(place, file).await {
         Some(mut note) => {
             WITHHELD_MESSAGE.clone_into(message_of(&mut note));
-            ops::overwrite(store, file, encode(&note).into()).await?;
+            match ops::overwrite(store, file, encode(&note).into()).await {
+                // A failing load has written its own note at the same moment, and the file may have parts of both.
+                Err(Error::WriteFailed { .. }) => ops::delete(store, file).await?,
+                written => written?,
+            }
         }
         None if store.stat(file).await?.is_some() => ops::delete(store, file).await?,
         None => {}
