@@ -120,11 +120,7 @@ impl fmt::Display for Alert {
         };
         write!(f, "{cause} since {}: ", self.first_run.directory())?;
         if self.missed_values > 0 {
-            write!(
-                f,
-                "{} values are affected (`logferry status JOB` shows the repair); ",
-                self.missed_values
-            )?;
+            write!(f, "{} values are affected; ", self.missed_values)?;
         }
         if self.rejected > 0 {
             write!(
@@ -140,6 +136,6 @@ impl fmt::Display for Alert {
                 self.bad_times
             )?;
         }
-        f.write_str("`logferry status JOB` also shows how to accept them")
+        f.write_str("`logferry status JOB` shows how to repair or accept them")
     }
 }
