@@ -413,7 +413,8 @@ fn a_reshaped_dataset_with_sums_of_drift_opens() {
 
 #[test]
 fn a_rewritten_dataset_opens_and_its_interrupted_rewrite_is_finished() {
-    let job = copy_of("rewrite-1", &OurBroker::holding(&["{}"]));
+    let broker = OurBroker::holding(&["{}"]);
+    let job = copy_of("rewrite-1", &broker);
     assert_eq!(job.verify_report().0, 65);
     job.fix().expect(0);
 

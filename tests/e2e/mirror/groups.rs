@@ -95,7 +95,8 @@ fn groups_without_members_follow_their_source_and_never_go_back() {
 }
 
 #[test]
-fn in_kafka_clusters_groups_miss_nothing_though_offsets_are_others() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_in_kafka_clusters_groups_miss_nothing_though_offsets_are_others() {
     let source = OurBroker::start();
     source.create_topic("events", 2, &[]);
     let target = kafka().bootstrap();

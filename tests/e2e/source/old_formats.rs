@@ -52,7 +52,8 @@ fn begin_with_old(kafka: &mut Kafka, topic: &str, lines: &[String]) {
 }
 
 #[test]
-fn messages_of_old_formats_are_read_copied_and_loaded() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_messages_of_old_formats_are_read_copied_and_loaded() {
     let mut kafka = Kafka::start(&KafkaOptions::default()).unwrap();
     let lines = events(0, 400, 100);
     begin_with_old(&mut kafka, "old", &lines);

@@ -132,7 +132,8 @@ fn every_command_works(server: &S3Server, fixture: Fixture, keys: Option<&[Strin
 }
 
 #[test]
-fn every_command_works_by_path_on_seaweedfs() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_every_command_works_by_path_on_seaweedfs() {
     every_command_works(
         &S3Server::start(S3Kind::SeaweedFs).unwrap(),
         Fixture::new(&[SHORT_LEASE, TABLE, SEARCHABLE].concat()),

@@ -91,7 +91,8 @@ fn the_newest_runs_are_loaded_again_after_a_kill_at_any_step() {
 }
 
 #[test]
-fn a_lost_rewind_and_a_lost_rewound_run_keep_their_effect() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_lost_rewind_and_a_lost_rewound_run_keep_their_effect() {
     for (lost, later_runs) in [
         (&[4][..], 0),
         (&[4], 1),

@@ -77,7 +77,8 @@ fn add_large(fixture: &mut Fixture) {
 }
 
 #[test]
-fn a_multipart_upload_survives_each_failure_of_its_completion() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_multipart_upload_survives_each_failure_of_its_completion() {
     for kind in [S3Kind::Minio, S3Kind::SeaweedFs] {
         let (server, completions) = (S3Server::start(kind).unwrap(), AtomicUsize::new(0));
         let mut fixture = Fixture::new(SEARCHABLE).in_bucket(&server, "views");
