@@ -109,8 +109,8 @@ fn gives_values(
     })
 }
 
-/// Returns true for a stored column that cannot stay beside those of `target`, because they read its field too, or read a
-/// part of it in another way. Its values then go to those columns, and to the rest column.
+/// Returns true if a stored column must go, because `target` reads its field too, or reads a part of it in another way. Its
+/// values then move to the target's columns and to the rest column.
 fn is_absorbed(column: &Column, old: &TableSchema, target: &TableSchema) -> bool {
     if namesake(target, column).is_some() {
         return false;
@@ -189,6 +189,13 @@ pub const fn is_leftover(kind: Kind) -> bool {
             | Kind::RoundedIntegers
             | Kind::RoundedTimes
     )
+}
+
+/// Removes the counts that no longer hold once these top-level fields are decoded again.
+pub fn strike_roots(untaken: &mut Untaken, roots: &BTreeSet<&str>) {
+    untaken.retain(|kind, path| {
+        !((is_leftover(kind) || kind == Kind::EmptyColumns) && roots.contains(root(path)))
+    });
 }
 
 /// Returns true if a change gives other values to the column or the struct's field at this path.

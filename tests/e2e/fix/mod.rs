@@ -18,7 +18,7 @@ use crate::harness::{Job, Loaded, OurBroker, files_below, list};
 use crate::tables::clients::pyiceberg;
 use crate::tables::table_name;
 
-/// The fail-points of a rewrite, in their order: those of both kinds, of a plain dataset, and of a table.
+/// The fail-points of a rewrite, in their order. Every rewrite passes the shared ones.
 const SHARED_STEPS: &[&str] = &["fix.begun", "fix.stored", "fix.prepared", "fix.checked"];
 const PLAIN_STEPS: &[&str] = &["fix.written", "fix.confirmed", "fix.replaced"];
 const TABLE_STEPS: &[&str] = &["fix.exchanged"];

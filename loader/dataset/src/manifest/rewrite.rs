@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef};
-use loader_rows::column_change::{is_leftover, namesake, overlaid, roots};
+use loader_rows::column_change::{namesake, overlaid, roots, strike_roots};
 use loader_rows::columns::{Column, TableSchema};
 use loader_rows::conform::field_id;
 use loader_rows::decode::Leniency;
-use loader_rows::field_counts::root;
-use loader_rows::untaken::{Kind, Untaken};
+use loader_rows::untaken::Untaken;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -135,10 +134,7 @@ impl ColumnRewrite {
 
     /// Takes the values that it has decoded again out of an earlier account.
     pub fn strike_from(&self, untaken: &mut Untaken) {
-        let roots = self.roots();
-        untaken.retain(|kind, path| {
-            !((is_leftover(kind) || kind == Kind::EmptyColumns) && roots.contains(root(path)))
-        });
+        strike_roots(untaken, &self.roots());
     }
 }
 

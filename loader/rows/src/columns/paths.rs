@@ -45,7 +45,7 @@ struct Place {
     column_type: ColumnType,
 }
 
-/// The values of an alias that differ from those of an earlier field of its column.
+/// The rows in which an alias loses to an earlier field with a different value.
 #[derive(Debug)]
 pub(crate) struct Shadowed<'a> {
     pub(crate) path: &'a str,

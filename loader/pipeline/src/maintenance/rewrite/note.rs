@@ -21,7 +21,7 @@ use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::{Access, DatasetHead, Planning};
 
-/// The ids that are left free below those of a rewrite, for the columns that loads and other writers add until its switch.
+/// A rewrite skips so many field ids, because loads and other writers may add columns until its switch.
 const SPARE_IDS: i32 = 1_000;
 
 /// Returns the stored note if it describes the same change, and otherwise stores a new one.
@@ -98,10 +98,7 @@ pub(super) fn fits(note: &RewriteNote, newest: &Manifest) -> bool {
         && newest.rewrites.iter().all(|done| done.id != rewrite.id)
 }
 
-pub(super) async fn table_of(
-    dataset: &OpenDataset,
-    survey: &Survey,
-) -> Result<Option<TableMetadata>, Error> {
+async fn table_of(dataset: &OpenDataset, survey: &Survey) -> Result<Option<TableMetadata>, Error> {
     match dataset.table(&survey.newest, Access::Read).await? {
         Some(follower) => Ok(Some(follower.open().await?.metadata().clone())),
         None => Ok(None),
@@ -180,7 +177,7 @@ pub(super) fn draft(
     Ok(RewriteNote { rewrite, target })
 }
 
-/// Loads may fill a new column before the commit, so its values must be read like those of the former ones.
+/// Loads may fill a new column before the commit, so the rewrite must read that column too.
 fn add_new_columns_to_former(rewrite: &mut ColumnRewrite) {
     let ColumnRewrite {
         former, columns, ..

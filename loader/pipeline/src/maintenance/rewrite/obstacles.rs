@@ -23,6 +23,7 @@ pub(super) fn of(
     plan: &Plan,
     job: &JobConfig,
 ) -> Option<Obstacle> {
+    // These two hold for every column of the job, so their remedies come first.
     if !job.allows_rewrite() {
         return Some(Obstacle {
             cause: "the job has `[current]`, whose table is computed from the rows as they were loaded",
@@ -35,6 +36,8 @@ pub(super) fn of(
             remedy: "set `schema.rest_column = \"_rest\"`",
         });
     }
+
+    // The others depend on what the column holds in this run.
     if decides_directories(change, run, plan) {
         return Some(Obstacle {
             cause: "it decides the directories of the rows",

@@ -15,9 +15,8 @@ use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::rewrites::{
     BATCH_BYTES, BATCH_FILES, PreparedFile, RewriteDirectory, RewriteNote, RunBatch,
 };
-use loader_rows::column_change::{is_leftover, namesake, overlaid, with_newest_fields};
+use loader_rows::column_change::{namesake, overlaid, strike_roots, with_newest_fields};
 use loader_rows::conform::{Matching, conform};
-use loader_rows::field_counts::root;
 use loader_rows::reshape::{Reshaping, changed_roots};
 use loader_rows::transform::TransformSettings;
 use loader_store::{StorePath, ops};
@@ -30,7 +29,7 @@ use crate::dataset::{OpenDataset, Snapshot};
 use crate::error::{Error, Exit, refused, require_no_problems, unfit_value};
 use crate::now_ms;
 use crate::run::job_checks::shape_problems;
-use crate::untaken::{Kind, Untaken};
+use crate::untaken::Untaken;
 
 /// The runs of one rewrite, as far as this process has seen them.
 #[derive(Debug, Default)]
@@ -180,7 +179,7 @@ impl<'a> RunRewrite<'a> {
         removals: &'a Removals,
         run: &'a Manifest,
     ) -> Result<Self, Error> {
-        // The run gains the columns that it lacks, but those of its own that the plan does not name stay as they are.
+        // The run gains the columns that it lacks. A column that it has changes only if the plan names it.
         let mut target = note.target.clone();
         target.columns.retain(|column| {
             namesake(&note.rewrite.columns.schema, column).is_some()
@@ -385,9 +384,7 @@ impl<'a> RunRewrite<'a> {
         let new = &self.settings.schema;
         let nothing = Untaken::default();
         let roots = changed_roots(&self.old, new, &nothing);
-        manifest.untaken.retain(|kind, path| {
-            !((is_leftover(kind) || kind == Kind::EmptyColumns) && roots.contains(root(path)))
-        });
+        strike_roots(&mut manifest.untaken, &roots);
         manifest.untaken.merge(&totals.leftovers);
 
         let leftovers = &totals.leftovers;
