@@ -139,6 +139,7 @@ fn print_plan(job: &JobConfig, location: &str, report: &FixReport) -> io::Result
 
     out::lines(steps.iter().chain(&rewrite.left_alone))?;
     out::line(match steps.is_empty() {
+        true if !rewrite.left_alone.is_empty() => "no file can be rewritten",
         true => {
             "the stored rows match the job; --execute would only finish interrupted work, and bring the tables up to date"
         }

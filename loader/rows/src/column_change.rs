@@ -152,6 +152,37 @@ pub fn is_time(column_type: &ColumnType) -> bool {
     column_type.to_arrow().is_temporal()
 }
 
+/// Returns true if a type, or one inside it, is among the `wanted` ones.
+#[must_use]
+pub fn has_type(outer: &ColumnType, wanted: &[ColumnType]) -> bool {
+    use ColumnType::{List, Map, Struct, Union};
+    match outer {
+        List(inner) | Map(inner) => has_type(&inner.column_type, wanted),
+        Struct(fields) | Union(fields) => fields
+            .iter()
+            .any(|field| has_type(&field.column_type, wanted)),
+        other => wanted.contains(other),
+    }
+}
+
+/// Lists the aliases that a stored column has read and its namesake in `target` does not, each after the column's name.
+pub fn removed_aliases<'a>(
+    old: &'a TableSchema,
+    target: &'a TableSchema,
+) -> impl Iterator<Item = (&'a String, &'a String)> {
+    old.columns.iter().flat_map(move |stored| {
+        let is_removed = move |alias: &&String| {
+            namesake(target, stored)
+                .is_some_and(|column| column.fields().all(|field| field != *alias))
+        };
+        stored
+            .aliases
+            .iter()
+            .filter(is_removed)
+            .map(|alias| (&stored.name, alias))
+    })
+}
+
 /// Returns true if a stored value would get another type. A struct may gain and lose fields without that.
 fn changes_type(old: &ColumnType, new: &ColumnType) -> bool {
     use ColumnType::{List, Struct, Union};

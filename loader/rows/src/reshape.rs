@@ -6,6 +6,7 @@
 //! ```
 //! Columns are compared by their *root*, the top-level field that they read.
 
+mod misread;
 mod source_column;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ use arrow_array::{Array as _, ArrayRef, RecordBatch, RecordBatchOptions, new_nul
 use arrow_schema::{ArrowError, Field, Schema};
 use jiff::tz::TimeZone;
 
+use self::misread::with_seconds_as_times;
+pub use self::misread::{narrow_floats, with_digits_of_floats};
 use self::source_column::SourceColumn;
 use crate::column_change::{is_leftover, roots};
 use crate::columns::iceberg::{EVENT_TIME, KAFKA_PARTITION};
@@ -41,6 +44,8 @@ pub struct Reshaping {
     /// The other old columns.
     sources: Vec<SourceColumn>,
     old_rest: Option<String>,
+    /// The new columns, if they find the unit of a time by its size.
+    with_any_unit: Option<TableSchema>,
     decoder: Decoder,
     /// The names of the decoder's columns.
     decoded: Vec<String>,
@@ -184,6 +189,7 @@ impl Reshaping {
             changed_roots: changed.iter().copied().map(str::to_owned).collect(),
             sources,
             old_rest: old.rest_column.clone(),
+            with_any_unit: settings.leniency.coerces.then_some(part),
             decoder,
             decoded,
             inherited,
@@ -240,10 +246,13 @@ impl Reshaping {
             .and_then(|name| rows.column_by_name(name)?.as_string_opt::<i32>());
         let mut sources = Vec::new();
         for source in &self.sources {
-            sources.push((
-                source,
-                rows.column(rows.schema_ref().index_of(&source.column.name)?),
-            ));
+            let at = rows.schema_ref().index_of(&source.column.name)?;
+            let field = (rows.schema_ref().field(at), source.column.json_key());
+            let values = match &self.with_any_unit {
+                Some(new) => with_seconds_as_times(field, rows.column(at), new)?,
+                None => Arc::clone(rows.column(at)),
+            };
+            sources.push((source, values));
         }
 
         let mut object = String::new();

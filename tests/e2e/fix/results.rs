@@ -359,3 +359,76 @@ fn a_struct_takes_the_values_of_the_column_that_a_load_has_added_for_its_field()
         assert_eq!(row, json!({"user": {"id": 2, "age": 30}, "_rest": null}));
     }
 }
+
+/// Returns a shop whose `amount` has this type, and one run with these amounts.
+fn with_amounts(more: &str, column_type: &str, amounts: &[Value]) -> Shop {
+    let shop = Shop::new(more);
+    shop.job.edit(
+        "'amount', type='int64'",
+        &format!("'amount', type='{column_type}'"),
+    );
+    let records = (0..)
+        .zip(amounts)
+        .map(|(id, amount)| json!({"id": id, "amount": amount}));
+    shop.broker.add(&Vec::from_iter(records));
+    shop.job.load().expect(0);
+    shop
+}
+
+#[test]
+fn epoch_seconds_that_were_loaded_as_milliseconds_leave_1970() {
+    for more in [PLAIN, TABLE] {
+        let times = [json!(1_790_000_000_u64), json!(1_790_000_000_000_u64)];
+        let shop = with_amounts(more, "timestamp_ms", &times);
+        shop.job.edit("'timestamp_ms'", "'timestamp_us'");
+        shop.broker.add(&[json!({"id": 2, "amount": times[0]})]);
+        assert_eq!(shop.job.load().code, 2, "{more}");
+
+        shop.job.fix().expect(0);
+        shop.job.load().expect(0);
+        let stored = shop.select(&["amount"]);
+        assert_has(&stored[0].to_string(), "2026-09-21");
+        assert_eq!([&stored[1], &stored[2]], [&stored[0]; 2]);
+    }
+}
+
+#[test]
+fn floats_keep_their_digits_in_a_table_that_a_load_has_widened() {
+    let shop = with_amounts(TABLE, "float32", &[json!(19.99)]);
+    shop.job.edit("'float32'", "'float64'");
+    shop.broker
+        .add(&[json!({"id": 1, "amount": 19.989_999_771_118_164})]);
+    shop.job.load().expect(0);
+
+    assert_eq!(shop.job.fix().expect(0).json["rewrite"]["files"], 1);
+    assert_eq!(
+        shop.select(&["amount"]),
+        json!([[19.99], [19.989_999_771_118_164]])
+    );
+    assert_eq!(
+        shop.job.fix().expect(0).json["rewrite"]["published"],
+        Value::Null
+    );
+    shop.job.verify();
+}
+
+#[test]
+fn a_wrong_alias_is_named_and_a_rewind_takes_it_back() {
+    for more in [PLAIN, TABLE] {
+        let shop = with_amounts(more, "int64", &[json!(10)]);
+        shop.job.edit("'amount',", "'amount', aliases=['tip'],");
+        shop.broker.add(&[json!({"id": 1, "tip": 2})]);
+        shop.job.load().expect(0);
+
+        shop.job.edit(" aliases=['tip'],", "");
+        let plan = shop.job.prints("fix", &[]);
+        assert_has(&plan, "its former alias `tip`");
+        assert_has(&plan, "--to 1`");
+        assert!(!plan.contains("match the job"), "{plan}");
+
+        shop.job.run("rewind", &["--to=1"]).expect(0);
+        shop.job.load().expect(0);
+        assert_eq!(shop.select(&["amount"]), json!([[10], [null]]));
+        assert!(!shop.job.prints("fix", &[]).contains("alias"));
+    }
+}

@@ -48,7 +48,7 @@ pub struct RewriteReport {
     pub was_interrupted: bool,
     /// The columns that change.
     pub columns: Vec<ColumnChange>,
-    /// Describes each column that loads use already, and that cannot be changed in the earlier rows.
+    /// Describes each difference from the job that cannot be mended in the earlier rows.
     pub left_alone: Vec<String>,
     /// The files that are replaced.
     pub files: u64,

@@ -16,8 +16,10 @@ use loader_iceberg::listing::{LiveFile, LiveFiles};
 use loader_iceberg::manifest::DataFile;
 use loader_iceberg::schema::Schema;
 use loader_iceberg::snapshot::SnapshotChange;
+use loader_rows::column_change::has_type;
+use loader_rows::columns::ColumnType;
 use loader_rows::conform::{Matching, conform, position_of};
-use loader_rows::reshape::Reshaping;
+use loader_rows::reshape::{Reshaping, narrow_floats, with_digits_of_floats};
 use loader_rows::transform::TransformSettings;
 use uuid::Uuid;
 
@@ -80,10 +82,31 @@ impl<'a> TableRewrite<'a> {
         Reshaping::of_all_columns(&self.rewrite.former.schema, &self.settings)
     }
 
+    /// Returns the ids of the former fields that the table has widened to doubles since it got this file.
+    async fn widened_floats(&self, file: &TableFile) -> Result<BTreeSet<i32>, Error> {
+        let columns = self.rewrite.former.schema.columns.iter();
+        let mut types = columns.map(|column| &column.column_type);
+        Ok(
+            match types.any(|stored| has_type(stored, &[ColumnType::Float64])) {
+                true => narrow_floats(file.own_columns().await?.fields()),
+                false => BTreeSet::new(),
+            },
+        )
+    }
+
     /// Returns the new columns for rows that have the former ones.
-    fn reshape(&self, reshaping: &mut Reshaping, rows: &RecordBatch) -> Result<RecordBatch, Error> {
+    fn reshape(
+        &self,
+        reshaping: &mut Reshaping,
+        rows: &RecordBatch,
+        widened: &BTreeSet<i32>,
+    ) -> Result<RecordBatch, Error> {
+        let former = with_digits_of_floats(&conformed(rows, &self.former)?, widened);
+
         // The coordinates of the stored rows serve for the examples among the leftovers.
-        let former = joined(&conformed(rows, &self.former)?, rows).map_err(cannot_convert)?;
+        let former = former
+            .and_then(|former| joined(&former, rows))
+            .map_err(cannot_convert)?;
         conformed(
             &reshaping.reshape(&former).map_err(unfit_value)?,
             &self.columns,
@@ -97,6 +120,7 @@ impl<'a> TableRewrite<'a> {
         live: &Arc<LiveFile>,
     ) -> Result<Option<ExaminedFile>, Error> {
         let file = TableFile::of(self.follower, files, live).await?;
+        let widened = self.widened_floats(&file).await?;
         let mut reshaping = self.reshaping();
 
         let mut batches = file.rows(&self.former).await?;
@@ -104,7 +128,8 @@ impl<'a> TableRewrite<'a> {
             let mut columns = rows.columns().iter();
             let has_values = columns.any(|values| values.null_count() < values.len());
             if has_values
-                && self.reshape(&mut reshaping, &rows)? != conformed(&rows, &self.columns)?
+                && self.reshape(&mut reshaping, &rows, &widened)?
+                    != conformed(&rows, &self.columns)?
             {
                 return Ok(None);
             }
@@ -135,6 +160,7 @@ impl<'a> TableRewrite<'a> {
 
         let hidden = file.deleted().await?;
         let rows = live.rows.saturating_sub(hidden.len());
+        let widened = self.widened_floats(&file).await?;
         let mut reshaping = self.reshaping();
         let mut batches = file.rows_without(&self.stored, hidden).await?;
         let mut output = self
@@ -142,7 +168,7 @@ impl<'a> TableRewrite<'a> {
             .create_for(&[file], live.sort_order_id)
             .await?;
         while let Some(stored) = batches.try_next().await? {
-            let new = self.reshape(&mut reshaping, &stored)?;
+            let new = self.reshape(&mut reshaping, &stored, &widened)?;
             let all = joined(&new, &stored).map_err(cannot_convert)?;
             output
                 .write(&conformed(&all, &self.rewriter.schema)?)

@@ -186,6 +186,14 @@ impl TableFile {
         Ok(batches)
     }
 
+    /// Returns the columns with the types that they have in the file.
+    pub(crate) async fn own_columns(&self) -> Result<SchemaRef, DatasetError> {
+        let opened = ParquetFile::open(self.stored.clone()).await?;
+        let parquet = opened.footer().file_metadata().schema_descr();
+        let columns = self.projection.of_file(&self.live, parquet);
+        Ok(columns.map_err(|error| self.stored.invalid(error))?.stored)
+    }
+
     /// Opens the file and returns its own columns, unless it cannot be read, or its partition may supply a `wanted` column.
     pub(crate) async fn open_if_complete(
         &self,

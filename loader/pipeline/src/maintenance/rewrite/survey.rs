@@ -8,11 +8,13 @@ use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, NumberedColumns, leftovers_of};
 use loader_dataset::plan::Plan;
-use loader_rows::column_change::{ColumnChange, changes, hold_types, namesake};
+use loader_rows::column_change::{
+    ColumnChange, changes, has_type, hold_types, namesake, removed_aliases,
+};
 use loader_rows::reshape::changed_unit;
 
 use super::{Totals, obstacles};
-use crate::columns::TableSchema;
+use crate::columns::{ColumnType, TableSchema};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::error::{Error, refused};
 use crate::maintenance::stored_records::source_of;
@@ -32,6 +34,8 @@ pub(super) struct Survey {
     pub(super) target: TableSchema,
     pub(super) changes: Vec<ColumnChange>,
     pub(super) left_alone: Vec<String>,
+    /// The oldest run in which a column has read an alias that the job has removed, by that column and that alias.
+    removed_aliases: BTreeMap<(String, String), RunNumber>,
     /// The columns of all runs, each as the newest run with its name has it.
     pub(super) stored: NumberedColumns,
     /// The data files of the runs that differ, and the values in their rest column.
@@ -73,6 +77,7 @@ impl Survey {
             newest,
             changes: Vec::new(),
             left_alone: Vec::new(),
+            removed_aliases: BTreeMap::new(),
             stored: NumberedColumns::default(),
             totals: Totals::default(),
         };
@@ -82,6 +87,8 @@ impl Survey {
             survey.leave_alone(obstacles)?;
             survey.compare_runs(dataset).await?;
         }
+
+        survey.name_removed_aliases();
         Ok(Some(survey))
     }
 
@@ -110,9 +117,12 @@ impl Survey {
             }
             run.manifest.follow_rewrites(snapshot.rewrites(), true);
             self.add_stored(&run.manifest);
+            if has_rows(&run) {
+                self.add_removed_aliases(&run.manifest);
+            }
 
             let mut own = changes_in(&run.manifest, &self.target);
-            own.retain(|change| !self.is_promoted_by_table(change));
+            own.retain(|change| !self.is_promoted_by_table(change, &run.manifest));
             if !own.is_empty() {
                 self.count(&run);
             }
@@ -147,11 +157,35 @@ impl Survey {
         self.stored.schema.paths.append(&mut own.schema.paths);
     }
 
+    /// The runs come newest first, so the oldest one stays.
+    fn add_removed_aliases(&mut self, run: &Manifest) {
+        for (column, alias) in removed_aliases(&run.schema, &self.target) {
+            self.removed_aliases
+                .insert((column.clone(), alias.clone()), run.number);
+        }
+    }
+
+    fn name_removed_aliases(&mut self) {
+        for ((column, alias), first) in &self.removed_aliases {
+            self.left_alone.push(format!(
+                "column `{column}` keeps the values that it has taken from its former alias `{alias}`, because rows do not record \
+                 where a value came from; if that alias was a mistake, run `logferry rewind JOB --to {}` and load the records again",
+                first.0 - 1
+            ));
+        }
+    }
+
     /// Returns true for a widening that a load has already given the table, whose readers convert the older files.
-    fn is_promoted_by_table(&self, change: &ColumnChange) -> bool {
+    fn is_promoted_by_table(&self, change: &ColumnChange, run: &Manifest) -> bool {
+        // Readers turn the float 19.99 into the double 19.989999771118164.
+        let has_floats = run.schema.columns.iter().any(|stored| {
+            stored.name == change.column && has_type(&stored.column_type, &[ColumnType::Float32])
+        });
+
         let mut pinned = self.newest.schema.columns.iter();
         self.newest.table.is_some()
             && change.takes.is_empty()
+            && !has_floats
             && pinned
                 .any(|column| column.name == change.column && self.target.columns.contains(column))
     }
