@@ -77,7 +77,8 @@ fn a_full_disk_is_named_with_its_topics_and_writers_and_relieved_by_a_rebalance(
 }
 
 #[test]
-fn a_drain_needs_room_reports_a_stall_and_skips_a_deleted_topic() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_drain_needs_room_reports_a_stall_and_skips_a_deleted_topic() {
     let (site, cluster) = (Site::new(2), new_cluster() + "replication_factor = 1\n");
     let _first = start(&site.file(1, &cluster));
     site.wait_for(|| site.run("topics create a").status.success());

@@ -71,7 +71,8 @@ fn a_standby_takes_over_at_our_broker() {
 }
 
 #[test]
-fn the_elected_mirror_goes_on_while_the_targets_zookeeper_is_down() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_the_elected_mirror_goes_on_while_the_targets_zookeeper_is_down() {
     let mut zookeeper = ZooKeeper::start(&ZooKeeperOptions::default()).unwrap();
     let (source, target) = (Site::new(1), Site::new(1));
     let cluster = format!(

@@ -19,7 +19,8 @@ const CLIENTS: [Client; 3] = [Client::Java, Client::ConfluentKafka, Client::Fran
 static TURN: Mutex<()> = Mutex::new(());
 
 #[test]
-fn members_of_three_clients_move_to_the_new_protocol_and_back() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_members_of_three_clients_move_to_the_new_protocol_and_back() {
     let target = Target::ours_with("[broker.groups]\nconsumer_heartbeat_interval = '500ms'\n");
     let mut group = Group::start(&target, 0, 12, &CLIENTS);
     group.step("3 join", |group| group.join(3, Protocol::Classic));

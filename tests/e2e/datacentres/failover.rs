@@ -110,7 +110,8 @@ fn the_drill_of_the_manual_loses_and_doubles_no_committed_record() {
 }
 
 #[test]
-fn promoting_a_paused_copy_says_what_is_missing() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_promoting_a_paused_copy_says_what_is_missing() {
     let (dc1, offline) = (OurBroker::start(), OurBroker::start());
     dc1.create_topic("t", 2, &[]);
     fill(&dc1.address, "t", 0..10);

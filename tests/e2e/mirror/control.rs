@@ -84,7 +84,8 @@ fn a_deleted_copy_is_recreated_while_its_mirror_runs() {
 }
 
 #[test]
-fn a_topic_that_is_in_the_way_is_copied_once_it_is_gone() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_topic_that_is_in_the_way_is_copied_once_it_is_gone() {
     let kafka = kafka();
     let (topic, other) = (random_topic("mirrored"), topic_of_ten(kafka));
     let broker = mirror_of(kafka, &[&topic, &other]);

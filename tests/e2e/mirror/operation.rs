@@ -107,7 +107,8 @@ fn a_paused_copy_stays_as_it_is_until_it_is_resumed() {
 }
 
 #[test]
-fn a_process_reports_its_progress_and_pauses_too() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_process_reports_its_progress_and_pauses_too() {
     let (source, mut target) = (source(), OurBroker::start());
     let port = test_support::free_ports(1).unwrap()[0];
     let text = file(&source.address, &target.address, &["*"], "");
@@ -128,7 +129,8 @@ fn a_process_reports_its_progress_and_pauses_too() {
 }
 
 #[test]
-fn a_copy_that_comes_too_late_continues_after_the_gap_if_it_may() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_a_copy_that_comes_too_late_continues_after_the_gap_if_it_may() {
     let (kafka, port) = (kafka(), test_support::free_ports(1).unwrap()[0]);
     let topic = topic_of_ten(kafka);
     let section = format!(

@@ -42,7 +42,8 @@ fn loads_and_expiry_work(server: &S3Server, bucket: &str, fixture: Fixture) {
 }
 
 #[test]
-fn loads_and_expiry_work_in_the_catalog_of_seaweedfs() {
+#[ignore = "further cases: tests/long further"]
+fn long_further_loads_and_expiry_work_in_the_catalog_of_seaweedfs() {
     let server = S3Server::start(S3Kind::SeaweedFs).unwrap();
     let catalog = server.create_catalog().unwrap();
     let fixture = Fixture::in_catalog(&catalog, "db.t", "signing_name = 's3'\n");
