@@ -90,6 +90,13 @@ impl Erase {
             counted(report.rejected, "rejected record"),
             counted(report.files, "file")
         ))?;
+        if report.exported_rows > 0 {
+            out::line(&format!(
+                "  and in its export, {} in {}",
+                counted(report.exported_rows, "row"),
+                counted(report.exported_files, "file")
+            ))?;
+        }
         if report.unmatched_values > 0 {
             out::line(&format!(
                 "  found nowhere: {} of {}",

@@ -11,7 +11,7 @@ use loader_pipeline::job::JobConfig;
 use loader_pipeline::untaken::Kind;
 
 use super::dataset::TopicFlag;
-use super::{drift, job_bar, out, retry};
+use super::{drift, export, job_bar, out, retry};
 use crate::failure::Outcome;
 use crate::text::counted;
 
@@ -71,6 +71,13 @@ impl Fix {
             None => {}
         }
         out::lines(&rewrite.left_alone)?;
+        if let Some(exported) = report
+            .export
+            .as_ref()
+            .filter(|exported| !exported.steps.is_empty())
+        {
+            export::print_exported(exported)?;
+        }
 
         if let Some(retried) = &report.retry {
             retry::print_retried(location, retried)?;
@@ -123,7 +130,7 @@ fn print_plan(job: &JobConfig, location: &str, report: &FixReport) -> io::Result
         steps.push(format!(
             "would rewrite {}, and needs about {} of free space for that",
             files_and_rows(rewrite),
-            ByteSize(rewrite.bytes)
+            ByteSize(rewrite.bytes + rewrite.export.as_ref().map_or(0, |exported| exported.bytes))
         ));
         steps.extend(rewrite.columns.iter().map(describe));
     }
@@ -151,11 +158,16 @@ fn print_rewritten(run: &str, rewrite: &RewriteReport) -> io::Result<()> {
     out::line(&format!("{run}: rewrote {}", files_and_rows(rewrite)))?;
     out::lines(rewrite.columns.iter().map(describe))?;
 
-    let kinds = rewrite
-        .leftovers
-        .kinds()
-        .filter(|kind| *kind != Kind::EmptyFields);
-    out::lines(kinds.map(|kind| rewrite.leftovers.line(kind)))
+    // The export has the rows of the runs too, so their counts must not be added up.
+    let exported = rewrite
+        .export
+        .iter()
+        .map(|exported| ("in the export, ", &exported.leftovers));
+    for (place, leftovers) in [("", &rewrite.leftovers)].into_iter().chain(exported) {
+        let kinds = leftovers.kinds().filter(|kind| *kind != Kind::EmptyFields);
+        out::lines(kinds.map(|kind| format!("{place}{}", leftovers.line(kind))))?;
+    }
+    Ok(())
 }
 
 fn print_problems(job: &JobConfig, location: &str, report: &FixReport) -> io::Result<()> {
@@ -165,11 +177,16 @@ fn print_problems(job: &JobConfig, location: &str, report: &FixReport) -> io::Re
 }
 
 fn files_and_rows(rewrite: &RewriteReport) -> String {
-    format!(
-        "{} with {}",
-        counted(rewrite.files, "file"),
-        counted(rewrite.rows, "row")
-    )
+    let text =
+        |files, noun, rows| format!("{} with {}", counted(files, noun), counted(rows, "row"));
+    let own = text(rewrite.files, "file", rewrite.rows);
+    match &rewrite.export {
+        Some(exported) => format!(
+            "{own} and {}",
+            text(exported.files, "exported file", exported.rows)
+        ),
+        None => own,
+    }
 }
 
 fn describe(change: &ColumnChange) -> String {

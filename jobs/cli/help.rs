@@ -7,7 +7,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Run services", &["broker", "registry", "mirror"]),
     (
         "Load topics into datasets",
-        &["demo", "init", "check", "load", "bench"],
+        &["demo", "init", "check", "load", "export", "bench"],
     ),
     (
         "Inspect and maintain datasets",

@@ -4,12 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use loader_job::{Failure, Job, JobProgress, MaintenanceReport};
+use loader_job::{ExportReport, Failure, Job, JobProgress, MaintenanceReport};
 use loader_pipeline::columns::SchemaChange;
 use loader_pipeline::dataset::StepProgress;
 use loader_pipeline::error::{Error, chain};
 use loader_pipeline::scan::progress::Progress;
 
+use super::export::print_exported;
 use super::out;
 use crate::progress::on_stderr;
 use crate::stderr;
@@ -69,6 +70,10 @@ impl JobProgress for JobBar {
 
     fn maintained(&self, location: &str, report: &MaintenanceReport) {
         print_maintained(location, report);
+    }
+
+    fn exported(&self, report: &ExportReport) {
+        drop(print_exported(report));
     }
 }
 

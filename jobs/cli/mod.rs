@@ -17,6 +17,7 @@ mod demo;
 mod docs;
 mod drift;
 mod erase;
+mod export;
 mod files;
 mod fix;
 mod groups;
@@ -84,6 +85,7 @@ enum Command {
     Init(init::Init),
     Check(check::Check),
     Load(Box<load::LoadCommand>),
+    Export(export::Export),
     Fix(fix::Fix),
     Retry(retry::Retry),
     Verify(verify::Verify),
@@ -144,6 +146,7 @@ pub fn main() -> ExitCode {
             | Command::Maintain(_)
             | Command::Convert(_)
             | Command::Erase(_)
+            | Command::Export(_)
             | Command::Fix(_)
             | Command::Retry(_)
             | Command::Restore(_)
@@ -180,6 +183,7 @@ async fn run(command: Command) -> Outcome {
         Command::Schema(command) => command.run().await,
         Command::Splits(command) => command.run().await,
         Command::Load(command) => command.run().await,
+        Command::Export(command) => command.run().await,
         Command::Fix(command) => command.run().await,
         Command::Retry(command) => command.run().await,
         Command::Verify(command) => command.run().await,

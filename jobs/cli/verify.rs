@@ -2,7 +2,9 @@
 
 use clap::Args;
 use loader_dataset::manifest::{AcceptedGap, GapReason};
-use loader_pipeline::maintenance::verify::{RunGap, TableReport, VerifyOptions, VerifyReport};
+use loader_pipeline::maintenance::verify::{
+    RunGap, TableReport, VerifiedExport, VerifyOptions, VerifyReport,
+};
 
 use super::dataset::DatasetArgs;
 use super::{columns, out};
@@ -75,6 +77,7 @@ fn print(location: &str, report: &VerifyReport, newest_only: bool) -> std::io::R
         .iter()
         .filter(|table| table.error.is_none())
         .try_for_each(super::status::print_current)?;
+    out::lines(report.export.iter().map(export_line))?;
     out::lines(report.gaps.iter().map(gap_line))?;
     columns::print_untaken(&report.untaken)?;
     for problem in &report.problems {
@@ -106,6 +109,18 @@ fn gap_line(accepted: &RunGap) -> String {
     format!(
         "{} accepted a gap in {topic}-{partition}: {what}",
         accepted.run.directory()
+    )
+}
+
+fn export_line(export: &VerifiedExport) -> String {
+    let deleted = (export.missing_files > 0)
+        .then(|| format!("; {} deleted since", counted(export.missing_files, "file")));
+    format!(
+        "export {}: {} in {}{}",
+        export.root,
+        counted(export.rows, "row"),
+        counted(export.files, "file"),
+        deleted.unwrap_or_default()
     )
 }
 

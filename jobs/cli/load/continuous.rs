@@ -14,6 +14,7 @@ use loader_pipeline::scan::progress::Progress;
 
 use super::{print, standby};
 use crate::cli::broker::broker_failure;
+use crate::cli::export::print_exported;
 use crate::cli::job_bar::{print_maintained, unusual_events};
 use crate::failure::{Failure, Outcome};
 use crate::shutdown;
@@ -100,6 +101,12 @@ impl JobProgress for TurnPrinter {
     fn maintained(&self, location: &str, report: &MaintenanceReport) {
         if !self.json {
             print_maintained(location, report);
+        }
+    }
+
+    fn exported(&self, report: &loader_job::ExportReport) {
+        if !self.json {
+            drop(print_exported(report));
         }
     }
 }

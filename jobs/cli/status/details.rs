@@ -3,7 +3,7 @@
 use loader_dataset::layout::RunNumber;
 use loader_job::CurrentStatus;
 use loader_pipeline::job::JobConfig;
-use loader_pipeline::maintenance::status::{Status, TableStatus};
+use loader_pipeline::maintenance::status::{ExportStatus, Status, TableStatus};
 
 use crate::cli::{columns, drift, out};
 use crate::text::{counted, time};
@@ -33,6 +33,13 @@ pub(super) fn print(
 
     print_history(status)?;
 
+    out::lines(
+        status
+            .export
+            .iter()
+            .filter(|export| export.error.is_none())
+            .map(export_line),
+    )?;
     status.table.iter().try_for_each(print_table)?;
     if let Some(mut table) = status.current.clone() {
         // The verdict has already shown the findings.
@@ -88,6 +95,17 @@ fn print_history(status: &Status) -> std::io::Result<()> {
         out::line(&format!("complete up to and including {}", hour.directory))?;
     }
     Ok(())
+}
+
+fn export_line(export: &ExportStatus) -> String {
+    let state = match &export.next_directory {
+        Some(next) => format!("has the rows before {next}"),
+        None => "has no rows yet".to_owned(),
+    };
+    let lag = export
+        .pending_since_ms
+        .map(|ms| format!(", and has been behind since {}", time(Some(ms))));
+    format!("export {} {state}{}", export.root, lag.unwrap_or_default())
 }
 
 pub(in crate::cli) fn print_current(table: &CurrentStatus) -> std::io::Result<()> {

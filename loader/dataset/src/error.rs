@@ -48,6 +48,14 @@ pub enum Error {
         /// The dataset.
         location: String,
     },
+    /// The dataset's export forbids the command, or does not fit the dataset.
+    #[error("{problem}")]
+    Export {
+        /// The reason.
+        problem: String,
+        /// The suggested fix.
+        remedy: String,
+    },
     /// A document cannot be trusted.
     #[error("{path} cannot be trusted")]
     Damaged {

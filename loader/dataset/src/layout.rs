@@ -167,6 +167,18 @@ impl Layout {
         self.hidden().join("conversion.json")
     }
 
+    /// `<dataset>/.logferry/export.json`: the settings of the dataset's export
+    #[must_use]
+    pub fn export(&self) -> StorePath {
+        self.hidden().join("export.json")
+    }
+
+    /// `<dataset>/.logferry/export-floors`: the steps of that export which can no longer be undone
+    #[must_use]
+    pub fn export_floors(&self) -> StorePath {
+        self.hidden().join("export-floors")
+    }
+
     /// `<dataset>/.logferry/last`
     #[must_use]
     pub fn last(&self) -> StorePath {

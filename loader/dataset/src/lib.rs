@@ -32,6 +32,8 @@ pub mod data_file;
 pub mod envelope;
 mod error;
 #[cfg_attr(doc, doc(hidden))]
+pub mod exports;
+#[cfg_attr(doc, doc(hidden))]
 pub mod failpoint;
 pub mod history;
 pub mod layout;

@@ -495,6 +495,9 @@ pub struct Manifest {
     /// True if `logferry fix` has replaced the run's data files, and this manifest with them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rewritten: bool,
+    /// True if the job of this run or of an earlier one has `[export]`. Older releases, which would ignore the export, refuse it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exported: bool,
 }
 
 impl Manifest {
@@ -535,6 +538,7 @@ impl Manifest {
             packing: None,
             rewrites: Vec::new(),
             rewritten: false,
+            exported: false,
         }
     }
 
@@ -548,6 +552,7 @@ impl Manifest {
             table: self.table.clone(),
             packing: self.packing,
             rewrites: self.rewrites.clone(),
+            exported: self.exported,
             ..Self::new(run, self.schema.clone(), self.grouping.clone())
         }
     }

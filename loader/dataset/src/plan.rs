@@ -104,6 +104,9 @@ pub struct Plan {
     /// Set if the job has `[current]`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<PlannedCurrent>,
+    /// True if the job has `[export]`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exported: bool,
 }
 
 impl Document for Plan {
@@ -142,6 +145,7 @@ impl Document for Plan {
             ("current", |plan| {
                 plan.current.is_some() || plan.schema.operation
             }),
+            ("export", |plan| plan.exported),
             ("copies", |plan| !plan.copies.is_empty()),
             ("bloom-filters", |plan| {
                 !plan.parquet.bloom_filters.is_empty()
@@ -405,6 +409,7 @@ impl Plan {
             keeps_bad_times: false,
             copies: BTreeMap::new(),
             current: None,
+            exported: false,
         }
     }
 

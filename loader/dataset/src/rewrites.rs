@@ -260,10 +260,7 @@ impl<'a> RewriteDirectory<'a> {
             return Ok(());
         }
 
-        let aside = staging
-            .paths()
-            .directory()
-            .join(&Uuid::new_v4().to_string());
+        let aside = staging.unique_path();
         hand_over(store, path, &aside).await?;
         Ok(ops::delete(store, &aside).await?)
     }

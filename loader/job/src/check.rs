@@ -252,6 +252,7 @@ async fn plan(
             findings.add(kind, Ok(CheckResult::Doubtful(warning)));
         }
     }
+    Box::pin(store::export(&dataset, &plan, findings)).await;
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use self::layers::OverrideEntry;
 use crate::failure::Failure;
 
 /// The tables and keys that may differ between the datasets of a job.
-const OVERRIDABLE: [&str; 12] = [
+const OVERRIDABLE: [&str; 13] = [
     "records",
     "schema",
     "grouping",
@@ -30,6 +30,7 @@ const OVERRIDABLE: [&str; 12] = [
     "drift",
     "current",
     "completeness",
+    "export",
     "health",
     "iceberg.table",
     "source.registry",

@@ -129,7 +129,7 @@ fn matches_of(target: &Target, report: &Result<ErasureReport, Error>) -> Option<
     let count = report
         .as_ref()
         .ok()
-        .map(|found| found.rows + found.rejected);
+        .map(|found| found.rows.max(found.exported_rows) + found.rejected);
     (count != Some(0)).then(|| (target.location.clone(), count))
 }
 

@@ -1,7 +1,8 @@
 //! `logferry fix`: runs the repairs that make a dataset match its job.
 
+use loader_dataset::exports::ExportSettings;
 use loader_pipeline::dataset::OpenDataset;
-use loader_pipeline::error::Exit;
+use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::maintenance::rewrite::{self, RewriteReport};
 use loader_pipeline::run::conversion::require_finished;
 use loader_pipeline::run::targets::Target;
@@ -12,8 +13,8 @@ use crate::health::read_status;
 use crate::load::metrics;
 use crate::operation::{Operation, Report};
 use crate::{
-    Alert, DatasetHealth, DriftSum, HealthConfig, HealthProblem, Job, Maintenance,
-    MaintenanceReport, RetryOptions, RetryReport,
+    Alert, DatasetHealth, DriftSum, ExportOptions, ExportReport, HealthConfig, HealthProblem, Job,
+    Maintenance, MaintenanceReport, RetryOptions, RetryReport,
 };
 
 /// The options of `logferry fix`.
@@ -38,6 +39,9 @@ pub struct FixReport {
     pub accepted: Option<Alert>,
     /// The change of the stored rows' columns.
     pub rewrite: RewriteReport,
+    /// The export of the hours that were due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<ExportReport>,
     /// The stored rejected records before the retry.
     pub rejected: u64,
     /// Their retry.
@@ -87,6 +91,14 @@ impl Job {
         // A refusal of the rewrite comes before any change, so the alert is dismissed after it.
         if options.execute {
             report.rewrite = rewrite::rewrite(dataset).await?;
+            // This also gives the export's Hive table the new types.
+            if ExportSettings::read(&dataset.place)
+                .await
+                .map_err(Error::from)?
+                .is_some()
+            {
+                report.export = Some(ExportOptions::default().run(dataset).await?);
+            }
         } else if options.accept.is_empty() {
             report.rewrite = rewrite::plan(dataset).await?;
         }

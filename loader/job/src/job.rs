@@ -13,10 +13,10 @@ use loader_pipeline::run::targets::{self, Target};
 use loader_pipeline::scan::progress::{Progress, Quiet};
 use loader_store::Patience;
 
-use crate::MaintenanceReport;
 use crate::failure::{Failure, Outcome, Worst};
 use crate::operation::{Operation, Report, Results};
 use crate::selection::{ALL_TOPICS, select_topics, shared_dataset};
+use crate::{ExportReport, MaintenanceReport};
 
 /// Receives the progress of a job's operations.
 #[doc(hidden)]
@@ -29,6 +29,8 @@ pub trait JobProgress: StepProgress {
     fn end_steps(&self) {}
     /// A load has maintained a table.
     fn maintained(&self, _location: &str, _report: &MaintenanceReport) {}
+    /// A load has exported some hours.
+    fn exported(&self, _report: &ExportReport) {}
 }
 
 impl JobProgress for Quiet {}

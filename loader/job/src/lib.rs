@@ -13,6 +13,7 @@ mod check;
 #[doc(hidden)]
 pub mod config;
 mod erase;
+mod export;
 pub mod failure;
 mod fix;
 mod health;
@@ -49,12 +50,13 @@ pub use loader_dataset::{
 pub use loader_pipeline::maintenance::{
     convert::ConversionReport,
     erase::{Erasure, ErasureReport},
+    export::{ExportOptions, ExportReport, ExportStatus},
     maintain::{Maintenance, MaintenanceReport},
     missing_runs::{MissingRuns, RunLoss},
     prune_days::PrunedFiles,
     retry::{ReasonGroup, RetryOptions, RetryReport, UntriedRecords},
     rewind::RewindReport,
-    rewrite::{ColumnChange, RewriteReport},
+    rewrite::{ColumnChange, RewriteReport, RewrittenFiles},
     status::{CurrentStatus, RecentLoad, Status},
     verify::{VerifyOptions, VerifyReport},
 };

@@ -1,4 +1,4 @@
-//! Loads a job's datasets side by side, then maintains the tables that are due, writes the metrics and runs the hook.
+//! Loads a job's datasets side by side, then exports them or maintains their tables, writes the metrics and runs the hook.
 
 pub(crate) mod continuous;
 mod hooks;
@@ -135,8 +135,8 @@ impl Job {
             self.progress.end_steps();
 
             let mut worst = results.worst;
-            let maintenance = Box::pin(self.maintain_due(&session, &summary, &mut worst));
-            options.stop.run_until_cancelled(maintenance).await;
+            let follow_up = Box::pin(self.follow_up(&session, &summary, &mut worst));
+            options.stop.run_until_cancelled(follow_up).await;
 
             if job.metrics.is_some() {
                 let observation =
@@ -258,8 +258,16 @@ impl Job {
         summary
     }
 
-    async fn maintain_due(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
+    /// Exports the complete hours of plain datasets, and maintains the tables that are due.
+    async fn follow_up(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
         for loaded in &summary.datasets {
+            if self.has_export(loaded) {
+                worst.add_aside(
+                    self.export_after_load(session, &loaded.dataset)
+                        .await
+                        .map(drop),
+                );
+            }
             if let Some((maintenance, dataset)) = self.due_maintenance(session, loaded).await {
                 worst.add_aside(
                     self.maintain_after_load(maintenance, &dataset, &loaded.dataset)

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::latest::latest_if_any;
 use loader_dataset::commit::run_log::rewrite_switch;
+use loader_dataset::exports::ExportSettings;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, rows_in};
 use loader_dataset::plan::Plan;
@@ -120,7 +121,11 @@ impl OpenDataset {
                 "to make the log smaller, merge its files with `logferry maintain`; to shorten it, load a new snapshot into a new dataset",
             ));
         }
-        let reason = self.reason_to_keep_all().await?;
+        let mut reason = self.reason_to_keep_all().await?;
+        if self.session.job().export.is_some() && ExportSettings::read(&self.place).await?.is_none()
+        {
+            reason = Some("its first export has not begun".to_owned());
+        }
         if let Some(reason) = &reason {
             tracing::warn!("{} is not pruned, because {reason}", self.place.uri());
         }

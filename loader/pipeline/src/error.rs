@@ -325,6 +325,7 @@ impl From<loader_dataset::Error> for Error {
             Dataset::IsTable { .. } => {
                 refused(error, "set `iceberg.keep`, and run `logferry maintain`")
             }
+            Dataset::Export { problem, remedy } => Self::Refused { problem, remedy },
             Dataset::NoDataset { location } => Self::NoDataset { location },
             Dataset::Damaged { path, damage } => Self::Damaged { path, damage },
             Dataset::Inconsistent { path, problem } => Self::Inconsistent { path, problem },

@@ -7,6 +7,7 @@ mod backup;
 pub mod clients;
 mod current;
 mod drift;
+mod export;
 mod health;
 mod iceberg;
 mod overrides;
@@ -42,6 +43,8 @@ pub use self::audit::{AuditConfig, OWN_TIERS, UpstreamConfig};
 pub use self::backup::BackupConfig;
 pub use self::current::CurrentConfig;
 pub use self::drift::DriftConfig;
+pub use self::export::ExportConfig;
+pub(crate) use self::export::TimePattern;
 pub use self::health::HealthConfig;
 pub use self::iceberg::{IcebergConfig, OAuthConfig};
 pub use self::privacy::{MaskSecret, PrivacyConfig};
@@ -114,6 +117,9 @@ pub struct JobConfig {
     /// The table that shows the dataset. Without it no Metastore is contacted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hive: Option<HiveConfig>,
+    /// The directories into which complete hours are copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub export: Option<ExportConfig>,
     /// The Iceberg table that the files belong to. Without it the dataset is plain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iceberg: Option<IcebergConfig>,
@@ -464,6 +470,7 @@ impl JobConfig {
             engine: EngineConfig::default(),
             yarn: None,
             hive: None,
+            export: None,
             iceberg: None,
             current: None,
             s3: None,
@@ -546,6 +553,7 @@ impl JobConfig {
         problems.extend(privacy::problems(self));
         problems.extend(iceberg::problems(self));
         problems.extend(current::problems(self));
+        problems.extend(export::problems(self));
         problems.extend(self.schema_problem());
         problems.extend(quarantine::problem(self).map(str::to_owned));
         problems.extend(backup::problem(self).map(str::to_owned));

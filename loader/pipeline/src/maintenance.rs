@@ -1,6 +1,6 @@
 //! The commands that work on a dataset between its loads.
 //!
-//! [`convert`], [`erase`], [`maintain`], [`missing_runs`], [`prune_days`] and [`rewrite`] are internal to logferry and
+//! [`convert`], [`erase`], [`export`], [`maintain`], [`missing_runs`], [`prune_days`] and [`rewrite`] are internal to logferry and
 //! may change in any release.
 
 #[cfg_attr(doc, doc(hidden))]
@@ -8,11 +8,15 @@ pub mod convert;
 #[cfg_attr(doc, doc(hidden))]
 pub mod erase;
 mod erased_offsets;
+#[cfg_attr(doc, doc(hidden))]
+pub mod export;
+mod external_sort;
 mod locks;
 #[cfg_attr(doc, doc(hidden))]
 pub mod maintain;
 #[cfg_attr(doc, doc(hidden))]
 pub mod missing_runs;
+mod new_file;
 #[cfg_attr(doc, doc(hidden))]
 pub mod prune_days;
 #[doc(hidden)]

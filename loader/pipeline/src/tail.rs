@@ -77,7 +77,9 @@ pub fn session(job: &JobConfig) -> Session {
     let mut job = job.clone();
     let unlimit = |job: &mut JobConfig| {
         job.limits.max_offsets_per_partition = None;
-        (job.completeness, job.hive) = (None, None);
+        job.completeness = None;
+        job.hive = None;
+        job.export = None;
     };
     unlimit(&mut job);
     job.overrides.values_mut().for_each(unlimit);

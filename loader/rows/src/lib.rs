@@ -39,6 +39,8 @@ pub mod field_names;
 pub mod filter;
 mod headers;
 #[doc(hidden)]
+pub mod identity;
+#[doc(hidden)]
 pub mod merge;
 pub mod partitioner;
 mod prefetch;

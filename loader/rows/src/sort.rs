@@ -27,6 +27,16 @@ pub struct SortColumn {
 }
 
 impl SortColumn {
+    /// Sorts by the values of the column at this position, in ascending order.
+    #[must_use]
+    pub fn at(position: usize) -> Self {
+        Self {
+            path: vec![position],
+            transform: Transform::Identity,
+            options: SortOptions::default(),
+        }
+    }
+
     /// Returns `None` if `columns` lack the field with this id, or the transform does not apply to it.
     #[must_use]
     pub fn new(columns: &Fields, id: i32, transform: &str, options: SortOptions) -> Option<Self> {

@@ -185,6 +185,7 @@ pub fn compose(
         packing: base.and_then(|run| run.packing),
         rewrites: base.map(|run| run.rewrites.clone()).unwrap_or_default(),
         rewritten: false,
+        exported: plan.exported || base.is_some_and(|run| run.exported),
         current: plan
             .current
             .as_ref()

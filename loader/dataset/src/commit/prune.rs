@@ -25,6 +25,7 @@ use super::run_removal::RemovableRun;
 use crate::DatasetLocation;
 use crate::envelope::{self, Document};
 use crate::error::Error;
+use crate::exports::PruneGuard;
 use crate::layout::{MANIFEST, PRUNED, REWOUND, RunNumber};
 use crate::manifest::{BUILD, Manifest, RunRef};
 
@@ -177,6 +178,7 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             Keep::Runs(count) => oldest_kept(location, &numbers, &newest, count).await?,
             Keep::Younger(_) => oldest_kept(location, &numbers, &newest, 1).await?,
         };
+        let mut guard = Box::pin(PruneGuard::of(location)).await?;
         for number in old {
             let run = RemovableRun::look(location, *number).await?;
             let is_marked = run.entry(PRUNED).is_some();
@@ -192,6 +194,11 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             if !is_marked && is_young(&run, &manifest, options.keep, now_ms) {
                 break;
             }
+            if !is_marked && guard.first_needed().is_some_and(|needed| *number >= needed) {
+                guard.warn_of_kept();
+                break;
+            }
+
             let gone = PrunedRun::of(&manifest);
             report.runs.push(*number);
             newest.warn_of_deleting(&manifest);
@@ -202,16 +209,13 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
             if !options.dry_run {
                 // An existing marker must be valid and belong to this run.
                 PrunedRun::read(location, &manifest).await?;
+                if !is_marked {
+                    Box::pin(guard.secure(*number)).await?;
+                }
                 if let Some(catalog) = &mut catalog {
                     catalog.hide(*number).await?;
                 }
-                match run.mark(PRUNED, envelope::encode(&gone)?).await {
-                    // An empty file needs no block.
-                    Err(Error::Store(Quota { .. } | NoSpace { .. })) => {
-                        run.mark(PRUNED, "".into()).await?;
-                    }
-                    marked => marked?,
-                }
+                mark_even_if_full(&run, &gone).await?;
                 run.delete_data().await?;
                 tracing::info!(%number, "pruned a run");
             }
@@ -219,6 +223,14 @@ pub fn prune_listed<'a, E: From<Error> + Send>(
         report.kept = numbers.len() - report.runs.len() - report.pruned_before;
         Ok(report)
     })
+}
+
+async fn mark_even_if_full(run: &RemovableRun<'_>, marker: &PrunedRun) -> Result<(), Error> {
+    match run.mark(PRUNED, envelope::encode(marker)?).await {
+        // An empty file needs no block.
+        Err(Error::Store(Quota { .. } | NoSpace { .. })) => run.mark(PRUNED, "".into()).await,
+        marked => marked,
+    }
 }
 
 /// Marks a run without data as pruned.

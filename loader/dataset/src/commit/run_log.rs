@@ -62,7 +62,7 @@ pub(super) async fn take_over(location: &DatasetLocation, dead: &StorePath) -> R
     Ok(run)
 }
 
-/// Moves an entry between a staging directory and that of a rewrite. It fails for a writer that has lost its staging directory.
+/// Moves an entry between a staging directory and that of a rewrite or an export. It fails for a writer that has lost its staging directory.
 pub(crate) async fn hand_over(store: &dyn Store, from: &StorePath, to: &StorePath) -> Result<()> {
     ops::rename_idempotent(store, from, to).await
 }

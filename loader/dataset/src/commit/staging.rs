@@ -140,6 +140,12 @@ impl Staging {
         &self.paths
     }
 
+    /// Returns a path in the directory that nothing has.
+    #[must_use]
+    pub fn unique_path(&self) -> StorePath {
+        self.paths.directory().join(&Uuid::new_v4().to_string())
+    }
+
     /// Starts the heartbeat if it is not running. The token is cancelled if the directory disappears.
     pub fn keep_lease(&mut self) -> CancellationToken {
         let start = || Lease::keep(&self.location, self.paths.lease(), self.lease_timeout);

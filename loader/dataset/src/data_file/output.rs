@@ -5,7 +5,7 @@ use std::sync::Arc;
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use loader_rows::encode::avro::{AvroEncoder, AvroSettings};
-use loader_rows::encode::parquet::{ParquetEncoder, ParquetSettings};
+use loader_rows::encode::parquet::{EncodedGroup, ParquetEncoder, ParquetSettings};
 use loader_rows::encode::{EncodeError, RowGroupCut};
 use loader_store::{FileWriter, Store, StorePath};
 use parquet::arrow::arrow_writer::{InMemoryPageStoreFactory, PageStoreFactory};
@@ -98,7 +98,7 @@ impl FileOutput {
         match &mut self.encoder {
             Encoder::Parquet(encoder, cut, open) => {
                 for piece in cut.split(rows, 0..rows.num_rows()) {
-                    if piece.starts_group {
+                    if piece.starts_group && !open.is_empty() {
                         let full = std::mem::take(open);
                         let pages: Arc<dyn PageStoreFactory> = Arc::new(InMemoryPageStoreFactory);
                         if !encoder
@@ -115,6 +115,31 @@ impl FileOutput {
                 .write(rows, bytes.push_mut(Vec::new()))
                 .map_err(failed)?,
         }
+        self.append(bytes).await
+    }
+
+    /// Ends the open row group of a Parquet file, and appends one of another file that has the same columns.
+    pub async fn copy_group(&mut self, group: &EncodedGroup<'_>) -> Result<(), Error> {
+        let Encoder::Parquet(encoder, _, open) = &mut self.encoder else {
+            return Err(Error::Internal {
+                what: "cannot copy a row group into an Avro file".to_owned(),
+                source: None,
+            });
+        };
+
+        let mut bytes = Vec::new();
+        if !open.is_empty() {
+            bytes.push(
+                encoder
+                    .write_batches(&std::mem::take(open))
+                    .map_err(failed)?,
+            );
+        }
+        bytes.push(encoder.copy_group(group).map_err(failed)?);
+        self.append(bytes).await
+    }
+
+    async fn append(&mut self, bytes: Vec<Vec<u8>>) -> Result<(), Error> {
         for part in bytes.into_iter().filter(|part| !part.is_empty()) {
             self.crc = crc32c::crc32c_append(self.crc, &part);
             self.written_bytes += part.len() as u64;

@@ -8,6 +8,7 @@ use arrow_schema::SchemaRef;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::try_unfold;
+use loader_rows::encode::parquet::EncodedGroup;
 use loader_store::ops::with_retries;
 use parquet::DecodeResult;
 use parquet::arrow::ProjectionMask;
@@ -51,8 +52,39 @@ impl ParquetFile {
         };
         source.suffix = source.read(suffix_start..source.file.bytes).await?;
         source.suffix_start = suffix_start;
-        let footer = Arc::new(with_counted_rows(source.footer().await?));
+        let footer = Arc::new(with_counted_rows(
+            source.footer(PageIndexPolicy::Skip).await?,
+        ));
         Ok(Self { source, footer })
+    }
+
+    /// Reads the footer again, together with the page indexes.
+    pub async fn with_page_indexes(self) -> Result<Self, Error> {
+        let footer = Arc::new(self.source.footer(PageIndexPolicy::Optional).await?);
+        Ok(Self { footer, ..self })
+    }
+
+    /// Reads the bytes of one row group.
+    pub async fn encoded_group(&self, number: usize) -> Result<EncodedGroup<'_>, Error> {
+        let chunks = self
+            .footer
+            .row_groups()
+            .get(number)
+            .into_iter()
+            .flat_map(|group| group.columns());
+        let ranges = chunks.map(|chunk| chunk.byte_range());
+        let start = ranges.clone().map(|(start, _)| start).min().unwrap_or(0);
+        let end = ranges
+            .map(|(start, length)| start + length)
+            .max()
+            .unwrap_or(0);
+
+        Ok(EncodedGroup {
+            footer: &self.footer,
+            number,
+            start,
+            bytes: self.source.read(start..end).await?,
+        })
     }
 
     /// The footer.
@@ -169,10 +201,10 @@ impl FileBytes {
         }
     }
 
-    async fn footer(&self) -> Result<ParquetMetaData, Error> {
+    async fn footer(&self, page_indexes: PageIndexPolicy) -> Result<ParquetMetaData, Error> {
         let invalid = |error| self.file.invalid(error);
         let decoder = ParquetMetaDataPushDecoder::try_new(self.file.bytes).map_err(invalid)?;
-        let mut decoder = decoder.with_page_index_policy(PageIndexPolicy::Skip);
+        let mut decoder = decoder.with_page_index_policy(page_indexes);
         loop {
             match decoder.try_decode().map_err(invalid)? {
                 DecodeResult::Data(footer) => return Ok(footer),

@@ -46,6 +46,7 @@ impl Document for Manifest {
                     || !run.rewrites.is_empty()
                     || origin.is_some_and(|origin| origin.last_rewrite.is_some())
             }),
+            ("export", |run| run.exported),
             ("bad-times", |run| run.untaken.total(Kind::BadTimes) > 0),
             ("column-aliases", |run| run.schema.has_column_aliases()),
             ("source-table", |run| run.schema.source_table.is_some()),

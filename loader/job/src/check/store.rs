@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use loader_dataset::DatasetLocation;
 use loader_dataset::commit::{admission, run_log};
+use loader_dataset::plan::Plan;
+use loader_pipeline::dataset::OpenDataset;
 use loader_pipeline::error::{Error, Exit};
 use loader_pipeline::job::JobConfig;
 use loader_pipeline::job::placeholders::{TOPIC, placeholder};
+use loader_pipeline::maintenance::export;
 use loader_pipeline::run::session::Session;
 use loader_pipeline::run::targets::Target;
 use loader_store::s3::S3Store;
@@ -33,10 +36,7 @@ pub(super) async fn connection(session: &Session, findings: &mut Findings<'_>) -
         Ok(hdfs) => hdfs,
         Err(error) => return findings.add("store", Err(error.into())),
     };
-    let has_secure_hive = job
-        .hive
-        .as_ref()
-        .is_some_and(|hive| hive.principal.is_some());
+    let has_secure_hive = job.hive_tables().any(|hive| hive.principal.is_some());
     let needs_ticket = hdfs.as_ref().is_some_and(HdfsStore::uses_kerberos);
     if needs_ticket || has_secure_hive {
         let has_ticket = findings.add("ticket", ticket(job.hadoop.clone()).await);
@@ -151,6 +151,28 @@ pub(super) async fn directories(
         if let Err(failure) = checked.await {
             findings.add("write", Err(failure));
         }
+    }
+}
+
+/// Probes the root of a dataset's export, and compares the planned columns with its Hive table.
+pub(super) async fn export(dataset: &OpenDataset, plan: &Plan, findings: &mut Findings<'_>) {
+    let checked = async {
+        let inside = nearest(&dataset.place).await?;
+        Ok::<_, Failure>(export::check(dataset, plan, &inside).await?)
+    };
+
+    match checked.await {
+        Ok(found) => {
+            for (text, is_warning) in found {
+                let result = if is_warning {
+                    CheckResult::Doubtful(text)
+                } else {
+                    CheckResult::Fine(text)
+                };
+                findings.add("export", Ok(result));
+            }
+        }
+        Err(failure) => drop(findings.add("export", Err(failure))),
     }
 }
 

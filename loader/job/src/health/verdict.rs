@@ -38,6 +38,7 @@ pub(crate) fn problems(
     let is_loading = found.is_empty();
     if is_loading {
         found.extend(judge.late_tables());
+        found.extend(judge.late_export());
     }
     found.extend(
         judge
@@ -282,6 +283,32 @@ impl Judge<'_> {
         )
     }
 
+    /// An outage passes by itself, so the age decides how long it may last. Any other failure needs a person.
+    fn late_export(&self) -> Option<HealthProblem> {
+        let export = self.status.export.as_ref()?;
+        let remedy = format!("run {}, and follow its advice", self.command("export", ""));
+        let problem = |summary: String| HealthProblem::critical("export-behind", summary, remedy);
+        if let Some(error) = &export.error {
+            return Some(problem("its export cannot go on".to_owned()).because(error.clone()));
+        }
+
+        // Every load that completes an hour passes through a moment in which the export lacks it.
+        let failure = self.failed(Step::Export);
+        let since_ms = export
+            .pending_since_ms?
+            .min(failure.map_or(i64::MAX, |note| note.since_ms));
+        let is_critical = self.is_late(since_ms)
+            || failure.is_some_and(|note| note.exit != Exit::Unavailable.code());
+        (is_critical || failure.is_some()).then(|| {
+            problem(format!(
+                "its export has lacked complete hours since {}",
+                time(Some(since_ms))
+            ))
+            .because(failure.map(|note| note.error.clone()))
+            .critical_if(is_critical)
+        })
+    }
+
     fn source(&self, is_loading: bool) -> Option<HealthProblem> {
         if let Some(problem) = self.left_out_partition() {
             return Some(problem);
@@ -523,7 +550,8 @@ impl Judge<'_> {
             found.push(problem.because(text.clone()));
         }
 
-        if status.unfinished_rewrite {
+        if status.unfinished_rewrite || status.export.iter().any(|export| export.unfinished_rewrite)
+        {
             let summary = "a rewrite of its files is at work, or was interrupted";
             let remedy = format!(
                 "let it finish, or run {}",
@@ -539,7 +567,12 @@ impl Judge<'_> {
                 "about {} files of {size} on average make queries slow",
                 small.files
             );
-            let remedy = "`logferry convert` copies them into a table that merges them";
+            let remedy = match status.export {
+                Some(_) => {
+                    "query the export instead, and delete the old runs with `logferry prune`"
+                }
+                None => "`logferry convert` copies them into a table that merges them",
+            };
             found.push(HealthProblem::warning("small-files", summary, remedy));
         }
         if status.table.iter().any(|table| table.needs_maintenance) {

@@ -6,6 +6,7 @@
 
 mod backoff;
 mod context;
+mod export;
 mod health;
 mod maintenance;
 mod turn;

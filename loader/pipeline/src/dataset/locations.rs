@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::BoxFuture;
+use loader_dataset::exports::ExportSettings;
 use serde::Serialize;
 
 use super::OpenDataset;
@@ -29,11 +30,16 @@ pub struct TableLocation {
 }
 
 impl OpenDataset {
-    /// Lists the directories that hold the dataset and its tables.
+    /// Lists the directories that hold the dataset, its tables and its export.
     pub fn locations(&self) -> BoxFuture<'_, Result<Locations, Error>> {
         Box::pin(async move {
             let mut found = Locations::default();
             found.directories.push(self.place.uri());
+            if let Some(export) = ExportSettings::read(&self.place).await? {
+                found
+                    .directories
+                    .push(self.place.store.uri(&export.root_path(&self.place)?));
+            }
 
             if let Some(table) = self.snapshot().await?.table().await? {
                 found.add_table(&table).await?;

@@ -11,6 +11,7 @@ mod avro_schema;
 mod columns;
 pub mod ddl;
 pub(crate) mod evolution;
+mod export_table;
 mod hive3;
 mod shape;
 
@@ -30,6 +31,7 @@ use loader_dataset::{DatasetLocation, failpoint};
 use loader_hive::{Metastore, Partition, Table, partition_values};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::export_table::{ExportPartitions, ExportTable};
 pub use self::shape::Shape;
 use self::shape::is_same_location;
 use super::{DatasetHead, Follower, Planning, TableCheck, TableUpdates};

@@ -67,6 +67,7 @@ impl JobConfig {
             }),
             is_for_one_topic: own.is_for_one_topic,
             completeness: own.completeness,
+            export: own.export,
             health: own.health,
             overrides: BTreeMap::new(),
             ..self.clone()

@@ -91,6 +91,33 @@ impl HiveConfig {
             timeout: two_minutes(),
         }
     }
+
+    /// Returns the mistakes in the table, whose name in the job file is `key`.
+    pub(super) fn problems(&self, key: &str, job: &JobConfig) -> Vec<String> {
+        let placeholder = placeholder(job).unwrap_or(TOPIC);
+        let mut problems = Vec::new();
+        if self.timeout.as_ms() <= 0 {
+            problems.push(format!("`{key}.timeout` is 0"));
+        }
+        if self.table.contains(placeholder) != job.output.dataset.contains(placeholder) {
+            problems.push(format!(
+                "`{key}.table` must contain {placeholder} if `output.dataset` does, and only then"
+            ));
+        }
+
+        let table = self
+            .table
+            .replace(placeholder, "t")
+            .parse::<loader_hive::TableName>();
+        problems.extend(table.err().map(|why| format!("`{key}.table` {why}")));
+        let addresses = loader_hive::addresses(&self.metastore);
+        problems.extend(
+            addresses
+                .err()
+                .map(|why| format!("`{key}.metastore` {why}")),
+        );
+        problems
+    }
 }
 
 impl Default for HooksConfig {
@@ -126,7 +153,7 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
             "`yarn.memory` is less than 512MiB",
         );
     }
-    let (dataset, placeholder) = (&job.output.dataset, placeholder(job).unwrap_or(TOPIC));
+    let dataset = &job.output.dataset;
     check(
         !(dataset.contains(TOPIC) && dataset.contains(ORIGINAL)),
         "`output.dataset` may have {topic} or {original}, but not both",
@@ -148,21 +175,6 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
     if let Some(hooks) = &job.hooks {
         check(hooks.timeout.as_ms() > 0, "`hooks.timeout` is 0");
     }
-    if let Some(hive) = &job.hive {
-        check(hive.timeout.as_ms() > 0, "`hive.timeout` is 0");
-        check(
-            hive.table.contains(placeholder) == dataset.contains(placeholder),
-            &format!(
-                "`hive.table` must contain {placeholder} if `output.dataset` does, and only then"
-            ),
-        );
-        let table = hive
-            .table
-            .replace(placeholder, "t")
-            .parse::<loader_hive::TableName>();
-        problems.extend(table.err().map(|why| format!("`hive.table` {why}")));
-        let addresses = loader_hive::addresses(&hive.metastore);
-        problems.extend(addresses.err().map(|why| format!("`hive.metastore` {why}")));
-    }
+    problems.extend(job.hive.iter().flat_map(|hive| hive.problems("hive", job)));
     problems
 }

@@ -5,6 +5,7 @@
 //! ```
 //! The offsets of the rows are recorded before any file changes. The values are never stored.
 
+mod export;
 mod field_places;
 mod keys;
 mod runs;
@@ -23,6 +24,7 @@ use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{self, packer, staging};
+use loader_dataset::exports::Export;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{Manifest, Rewound};
 use loader_dataset::rewrites::RewriteDirectory;
@@ -30,7 +32,8 @@ use loader_store::ops;
 use serde::Serialize;
 
 use self::search::Search;
-use super::locks::Lock;
+use super::export::prepared;
+use super::locks::{Lock, release};
 use super::stray_rejects;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
@@ -77,6 +80,10 @@ pub struct ErasureReport {
     pub rejected: u64,
     /// The files that held them.
     pub files: usize,
+    /// The rows with one of the values in the dataset's export.
+    pub exported_rows: u64,
+    /// The exported files that held them.
+    pub exported_files: usize,
     /// The rows and rejected records that stay because they cannot be judged.
     pub unjudged: u64,
     /// The first few of those, as `topic-partition@offset`, or else by their files.
@@ -163,12 +170,8 @@ impl Erasure {
                 Box::pin(remove_outdated_replacements(&dataset.place, &staging)).await?;
                 Ok::<_, Error>(report)
             };
-            let erased = match steps.await {
-                Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
-                erased => erased,
-            };
-            staging.discard().await;
-            erased
+            let erased = steps.await;
+            release(staging, erased).await
         })
     }
 
@@ -209,7 +212,7 @@ impl Erasure {
         let Some(follower) = &dataset.table(&newest, access).await? else {
             let mut search = Search::new(self, dataset, &newest, Fields::empty()).await?;
             search.report.unfinished_loads = unfinished_loads;
-            Box::pin(runs::erase(dataset, RunNumber(0), &mut search, staging)).await?;
+            Box::pin(erase_plain(dataset, &newest, &mut search, staging)).await?;
             return Ok(search.into_report(&self.values));
         };
         let columns = follower.open().await?.metadata().schema()?.to_arrow();
@@ -256,6 +259,31 @@ impl Erasure {
         }
         Ok(report)
     }
+}
+
+/// The runs come first, so that no later step of the export can copy the rows again.
+async fn erase_plain(
+    dataset: &OpenDataset,
+    newest: &Manifest,
+    search: &mut Search,
+    staging: Option<&Staging>,
+) -> Result<(), Error> {
+    // An export that cannot be opened must not keep the rows in the runs.
+    let opened = async {
+        let Some(export) = Export::open(&dataset.place).await? else {
+            return Ok(None);
+        };
+        let bytes = export::read_columns(&export, &newest.grouping, search).await?;
+        Ok::<_, Error>(Some((export, bytes)))
+    };
+    let opened = Box::pin(opened).await;
+    Box::pin(runs::erase(dataset, RunNumber(0), search, staging)).await?;
+
+    let Some((export, bytes)) = opened? else {
+        return Ok(());
+    };
+    dataset.progress.begin("searching the export", bytes);
+    export::erase(dataset, &export, &newest.grouping, search, staging).await
 }
 
 /// Publishes an empty run if loads have written files in place for the next number. Only that lets the sweep take them.
@@ -317,7 +345,10 @@ async fn remove_outdated_replacements(
     for directory in RewriteDirectory::all(place).await? {
         directory.remove_outdated(staging).await?;
     }
-    Ok(())
+    match Export::open(place).await? {
+        Some(export) => prepared::remove_outdated(place, &export, staging).await,
+        None => Ok(()),
+    }
 }
 
 async fn warn_of_abandoned_current(dataset: &OpenDataset, log: &TableFollower, newest: &Manifest) {

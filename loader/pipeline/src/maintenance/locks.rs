@@ -1,4 +1,4 @@
-//! Lets only one erasure and one rewrite work on a dataset at a time.
+//! Lets only one command at a time change published files, and only one prepare a rewrite.
 //!
 //! A lock is a marker in a staging directory. Whoever removes that directory fences its holder, as for a dead run.
 
@@ -8,13 +8,14 @@ use loader_dataset::commit::run_log::trash::trash;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::{DatasetLocation, failpoint};
 use loader_store::{StorePath, ops};
+use uuid::Uuid;
 
 use crate::error::{Error, Exit};
 
 /// The right that a marker stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lock {
-    /// To replace published files. An erasure has it throughout, and a rewrite for its commit.
+    /// To replace published files, and to change an export. A rewrite has it only for its commit.
     Replacing,
     /// To prepare a rewrite.
     Rewriting,
@@ -30,7 +31,7 @@ impl Lock {
 
     const fn holder(self) -> &'static str {
         match self {
-            Self::Replacing => "an erasure, or the last step of a fix,",
+            Self::Replacing => "an erasure, an export, a rewind or the last step of a fix",
             Self::Rewriting => "another fix",
         }
     }
@@ -66,6 +67,25 @@ impl Lock {
         Ok(self.holders_beside(place, staging).await?.is_empty())
     }
 
+    /// Returns a staging directory that has the lock, unless another has it.
+    pub(super) async fn try_take(
+        self,
+        place: &DatasetLocation,
+        lease_timeout: Duration,
+    ) -> Result<Option<Staging>, Error> {
+        let staging = Staging::without_plan(place, lease_timeout).await?;
+        match self.try_in(place, &staging).await {
+            Ok(true) => {
+                failpoint!("erase.alone");
+                Ok(Some(staging))
+            }
+            other => {
+                staging.discard().await;
+                other.map(|_| None)
+            }
+        }
+    }
+
     /// Returns a staging directory that has the lock. It waits until the lease of a dead holder has expired.
     pub(super) async fn take(
         self,
@@ -75,16 +95,13 @@ impl Lock {
         let started = tokio::time::Instant::now();
         let mut has_warned = false;
         loop {
-            let staging = Staging::without_plan(place, lease_timeout).await?;
-            if self.try_in(place, &staging).await? {
-                failpoint!("erase.alone");
+            if let Some(staging) = self.try_take(place, lease_timeout).await? {
                 return Ok(staging);
             }
 
             // Two commands that have seen each other must not come back at the same time.
             let pause = lease_timeout.min(Duration::from_secs(10)) / 1_000
-                * u32::from(staging.run().as_bytes()[0]);
-            staging.discard().await;
+                * u32::from(Uuid::new_v4().as_bytes()[0]);
             if started.elapsed() > lease_timeout.saturating_mul(2) {
                 return Err(self.taken());
             }
@@ -117,4 +134,14 @@ impl Lock {
         }
         Ok(())
     }
+}
+
+/// Gives a lock up. An error that comes from having lost it says so.
+pub(super) async fn release<T>(staging: Staging, outcome: Result<T, Error>) -> Result<T, Error> {
+    let outcome = match outcome {
+        Err(_) if matches!(staging.exists().await, Ok(false)) => Err(staging.gone().into()),
+        outcome => outcome,
+    };
+    staging.discard().await;
+    outcome
 }

@@ -7,7 +7,6 @@
 
 mod current;
 mod expiry;
-mod external_sort;
 mod merge;
 mod selection;
 mod sort;

@@ -9,9 +9,10 @@ use jiff::civil::Date;
 use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::dataset::make_directories;
 use loader_dataset::commit::prune::refuse_table;
+use loader_dataset::exports::PruneGuard;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, bytes_in, rows_in};
-use loader_dataset::removals::PrunedDays;
+use loader_dataset::removals::{PrunedDays, is_before};
 use loader_dataset::{commit, failpoint};
 use serde::Serialize;
 
@@ -64,12 +65,24 @@ pub fn prune_days(
                 "name another date",
             )
         })?;
-        let days = PrunedDays::new(newest.number, midnight_ms);
+
+        // Only the runs whose rows are all exported may lose any.
+        let mut guard = Box::pin(PruneGuard::of(place)).await?;
+        let exported = guard.first_needed().map(|needed| RunNumber(needed.0 - 1));
+        let days = PrunedDays::new(
+            exported.map_or(newest.number, |last| last.min(newest.number)),
+            midnight_ms,
+        );
+        let mut keeps_old_rows = false;
+
         let (earlier, mut affected) = (snapshot.removals.clone(), Vec::new());
         snapshot.removals.add_prune(days);
         while !snapshot.runs.are_all_pruned()
             && let Some(mut run) = snapshot.next_after(RunNumber(0)).await?
         {
+            keeps_old_rows |= run.files.iter().any(|file| {
+                file.kind == FileKind::Data && is_before(file.max_event_time_ms, Some(midnight_ms))
+            });
             affected.extend(run.pruned.first().map(|_| run.manifest.number));
             run.pruned
                 .retain(|file| !earlier.is_file_pruned(&run.manifest, file));
@@ -77,13 +90,17 @@ pub fn prune_days(
             report.rows += rows_in(&run.pruned, FileKind::Data);
             report.bytes += bytes_in(&run.pruned);
         }
+        if keeps_old_rows {
+            guard.warn_of_kept();
+        }
         if dry_run {
             return Ok(report);
         }
         make_directories(place).await?;
         require_usable(place).await?;
         commit::finish(place, &newest).await?;
-        if report.files > 0 {
+        if let Some(last) = affected.first().filter(|_| report.files > 0) {
+            Box::pin(guard.secure(*last)).await?;
             days.record(place, now_ms()).await?;
             failpoint!("prune.days_recorded");
         }

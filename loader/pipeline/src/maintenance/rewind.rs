@@ -16,6 +16,7 @@ use loader_dataset::commit::dataset::{Dataset, make_directories};
 use loader_dataset::commit::latest::{latest_manifest, latest_number};
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
+use loader_dataset::exports::{Export, ExportSettings};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{Manifest, PartitionKey};
 use loader_dataset::{DatasetLocation, failpoint};
@@ -24,6 +25,8 @@ use serde::Serialize;
 use self::history::RewindHistory;
 pub(super) use self::removed_rows::refuse_erased;
 pub(super) use self::source::{RewindSource, prove_reloadable};
+use super::export::undo_after;
+use super::locks::Lock;
 use crate::dataset::OpenDataset;
 use crate::error::Error;
 use crate::followers::{Access, DatasetHead};
@@ -127,9 +130,15 @@ impl Rewind {
                 return Box::pin(self.steps(dataset, None)).await;
             }
             make_directories(place).await?;
-            let mut staging =
-                Staging::create(place, &self.job.name, lease_timeout(&self.job)).await?;
-            drop(staging.keep_lease());
+            let lease_timeout = lease_timeout(&self.job);
+            let staging =
+                if self.job.export.is_some() || ExportSettings::read(place).await?.is_some() {
+                    Lock::Replacing.take(place, lease_timeout).await?
+                } else {
+                    let mut staging = Staging::create(place, &self.job.name, lease_timeout).await?;
+                    drop(staging.keep_lease());
+                    staging
+                };
             let done = Box::pin(self.steps(dataset, Some(&staging))).await;
             staging.discard().await;
             done
@@ -193,6 +202,12 @@ impl Rewind {
             refuse_erased(place, &history).await?;
         }
         removed_rows::require_superseded(place, &history).await?;
+        let mut export = Export::open(place).await?;
+        let kept = manifest.rewind.as_ref().map_or(self.to, |rewind| rewind.to);
+        if let Some(export) = &export {
+            export.steps_after(kept).await?;
+        }
+
         let own = RewindSource::connect(&self.job).await?;
         let others = &self.other_jobs;
         prove_reloadable(&own, others, &history, newest, &manifest.partitions).await?;
@@ -204,6 +219,11 @@ impl Rewind {
             return Ok(report);
         };
         failpoint!("rewind.checked");
+
+        // If the rewind fails after this, the next export writes the same files again.
+        if let Some(export) = &mut export {
+            Box::pin(undo_after(export, kept, Some(staging))).await?;
+        }
         for follower in session.followers(at) {
             follower.before_removal(at, &report.taken_back).await?;
         }

@@ -5,6 +5,8 @@
 //! ```
 //! docs/internals/rewrite-protocol.md explains how each step survives kills, erasures and concurrent runs.
 
+mod export;
+mod file;
 mod note;
 mod obstacles;
 mod runs;
@@ -19,16 +21,19 @@ use loader_dataset::commit::latest::{latest_manifest, latest_number};
 use loader_dataset::commit::run_log::{publish_as, rewrite_switch};
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{self, markers};
+use loader_dataset::exports::Export;
 use loader_dataset::failpoint;
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::Manifest;
+use loader_dataset::manifest::{ColumnRewrite, Manifest};
 use loader_dataset::rewrites::RewriteNote;
 pub use loader_rows::column_change::ColumnChange;
 use loader_store::ops;
 use serde::Serialize;
 
+use self::export::ExportRewrite;
 use self::runs::RunPreparation;
 use self::survey::Survey;
+pub(super) use self::survey::rest_of;
 use super::locks::Lock;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit, chain};
@@ -58,20 +63,28 @@ pub struct RewriteReport {
     pub bytes: u64,
     /// The values of those columns that stay in the rest column. A dry run does not count them.
     pub leftovers: Untaken,
+    /// The same for the dataset's export, if some of its files are replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<RewrittenFiles>,
     /// The run that records the new columns; `None` after a dry run, or if no column changes.
     pub published: Option<RunNumber>,
 }
 
-/// The replacements of a rewrite.
-#[derive(Debug, Clone, Default)]
-struct Totals {
-    files: u64,
-    rows: u64,
-    bytes: u64,
-    leftovers: Untaken,
+/// The files that a rewrite replaces.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RewrittenFiles {
+    /// Their number.
+    pub files: u64,
+    /// Their rows.
+    pub rows: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The values of the changed columns that stay in the rest column. A dry run does not count them.
+    pub leftovers: Untaken,
 }
 
-impl Totals {
+impl RewrittenFiles {
     fn add(&mut self, other: &Self) {
         self.files += other.files;
         self.rows += other.rows;
@@ -81,7 +94,7 @@ impl Totals {
 }
 
 impl RewriteReport {
-    fn count(&mut self, totals: Totals) {
+    fn count(&mut self, totals: RewrittenFiles) {
         self.files = totals.files;
         self.rows = totals.rows;
         self.bytes = totals.bytes;
@@ -107,11 +120,12 @@ pub fn plan(dataset: &OpenDataset) -> BoxFuture<'_, Result<RewriteReport, Error>
             Some(_) if !survey.changes.is_empty() => {
                 Box::pin(table::count(dataset, &survey)).await?
             }
-            _ => Totals {
+            _ => RewrittenFiles {
                 leftovers: Untaken::default(),
                 ..survey.totals
             },
         });
+        report.export = Some(survey.exported).filter(|exported| exported.files > 0);
         report.columns = survey.changes;
         report.left_alone = survey.left_alone;
         Ok(report)
@@ -242,6 +256,9 @@ impl Rewrite<'_> {
             .collect();
         let Some(survey) = survey.filter(|survey| !survey.changes.is_empty()) else {
             note::remove_others(&dataset.place, staging, None).await?;
+            if let Some(export) = Export::open(&dataset.place).await? {
+                export.remove(staging, &export.rewritten()).await?;
+            }
             return Ok(None);
         };
 
@@ -249,6 +266,13 @@ impl Rewrite<'_> {
         let note = Box::pin(note::resume_or_begin(dataset, &survey, staging)).await?;
         self.former_leftovers.clone_from(&survey.totals.leftovers);
         failpoint!("fix.begun");
+
+        if let Some(export) = ExportRewrite::open(dataset, &survey.newest, &note, staging).await? {
+            dataset
+                .progress
+                .begin("rewriting the export", survey.exported.bytes);
+            export.prepare().await?;
+        }
 
         // The second pass takes the runs that were loaded during the first, so that loads wait for little.
         for _ in 0..2 {
@@ -262,7 +286,7 @@ impl Rewrite<'_> {
         staging: &Staging,
         note: &RewriteNote,
         newest: &Manifest,
-    ) -> Result<Totals, Error> {
+    ) -> Result<RewrittenFiles, Error> {
         match newest.table {
             Some(_) => Box::pin(table::prepare(self.dataset, newest, note, staging)).await,
             None => Box::pin(self.runs.prepare(self.dataset, note, staging)).await,
@@ -291,7 +315,12 @@ impl Rewrite<'_> {
         if newest.table.is_none() {
             self.runs.record_versions(dataset, staging).await?;
         }
-        let run = self.run_after(&newest, staging, note, &totals);
+        let export = ExportRewrite::open(dataset, &newest, &note, staging).await?;
+        if let Some(export) = &export {
+            self.report.export =
+                Some(export.prepare().await?).filter(|exported| exported.files > 0);
+        }
+        let run = self.run_after(&newest, staging, note.rewrite.clone(), &totals);
         self.report.count(totals);
         failpoint!("fix.checked");
 
@@ -303,7 +332,7 @@ impl Rewrite<'_> {
         };
         let run = published.ok_or_else(|| outdated("another run was published first"))?;
 
-        self.switch(&run).await.map(|()| run)
+        Box::pin(self.switch(&run, export)).await.map(|()| run)
     }
 
     /// Returns the manifest that commits the rewrite.
@@ -311,15 +340,14 @@ impl Rewrite<'_> {
         &self,
         newest: &Manifest,
         staging: &Staging,
-        note: RewriteNote,
-        totals: &Totals,
+        mut rewrite: ColumnRewrite,
+        totals: &RewrittenFiles,
     ) -> Manifest {
         let job = self.dataset.session.job();
         let mut run = newest.empty_successor(staging.run());
         run.job.clone_from(&job.name);
         run.planned_at_ms = now_ms();
 
-        let mut rewrite = note.rewrite;
         rewrite.run = run.number;
         rewrite.leftovers.clone_from(&totals.leftovers);
         run.take_columns(&rewrite);
@@ -334,11 +362,14 @@ impl Rewrite<'_> {
         run
     }
 
-    async fn switch(&self, run: &Manifest) -> Result<(), Error> {
+    async fn switch(&self, run: &Manifest, export: Option<ExportRewrite<'_>>) -> Result<(), Error> {
         let place = &self.dataset.place;
         self.dataset.progress.begin("switching to the new files", 0);
         let switched = async {
             commit::finish(place, run).await?;
+            if let Some(export) = export {
+                export.switch().await?;
+            }
             let at = DatasetHead::new(place, Some(run), Access::Write);
             self.dataset.session.catch_up(at).await.map(drop)
         };
@@ -349,7 +380,7 @@ impl Rewrite<'_> {
                     "{} has recorded the new columns, but readers do not have all of them yet",
                     run.number.directory()
                 ),
-                "the next load or `logferry fix JOB --execute` finishes the switch",
+                "`logferry fix JOB --execute` finishes the switch",
             )
         })
     }

@@ -25,6 +25,7 @@ use serde::Serialize;
 use self::backlog::Backlog;
 pub use self::files::{RunLimit, SmallFiles, TableStatus};
 pub use self::loads::RecentLoad;
+pub use super::export::ExportStatus;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, RUN_FIX, chain};
 pub use crate::followers::iceberg::CurrentStatus;
@@ -101,6 +102,9 @@ pub struct Status {
     /// The state of the current-state table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<CurrentStatus>,
+    /// The state of the export.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<ExportStatus>,
     /// Describes the settings and groups that a backup lacks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backup_omissions: Vec<String>,
@@ -332,6 +336,7 @@ impl OpenDataset {
                 live_rows,
                 files: run.files.len(),
                 complete: completeness::newest(&run),
+                export: Box::pin(ExportStatus::of(self, &run)).await?,
                 untaken: run.untaken,
                 rewind: run.rewind,
                 left_out: run.left_out,

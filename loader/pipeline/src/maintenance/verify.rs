@@ -12,6 +12,7 @@
 
 mod avro;
 mod chain;
+mod export;
 mod files;
 mod offsets;
 mod packed;
@@ -38,6 +39,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::chain::check_chain;
+pub use self::export::VerifiedExport;
 use self::packed::PackedRuns;
 use self::run::{RunRemovals, RunState};
 pub use self::table::TableReport;
@@ -82,6 +84,7 @@ impl Problem {
     pub fn is_unfinished_command(&self) -> bool {
         [
             crate::followers::iceberg::current::REBUILD,
+            export::NOT_REPLACED,
             offsets::NOT_ERASED,
             run::RUN_NOT_PRUNED,
             run::DAY_NOT_PRUNED,
@@ -147,6 +150,9 @@ pub struct VerifyReport {
     /// The state of the current-state table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub current: Option<CurrentStatus>,
+    /// Set if the dataset has an export.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<VerifiedExport>,
     /// All problems; empty for a healthy dataset.
     pub problems: Vec<Problem>,
 }
@@ -219,6 +225,7 @@ pub fn verify_with<'a>(
             before = Some(manifest);
         }
         Box::pin(audit.check_table(context, before.as_ref())).await?;
+        Box::pin(audit.check_export()).await?;
         let compares_rows = !options.newest_only && !options.without_data;
         let current = Box::pin(context.current_status(
             DatasetHead::new(place, before.as_ref(), Access::Read),

@@ -91,6 +91,7 @@ pub(crate) fn settings(
     plan.limits.max_rejected = job.limits.max_rejected;
     plan.limits.max_rejected_percent = job.limits.max_rejected_percent;
     plan.limits.max_untaken = job.limits.max_untaken.clone();
+    plan.exported = job.export.is_some();
     plan.quarantine = job.quarantine;
     plan.drift = job.alerts_on_drift().then(|| job.drift_rules());
     plan.leniency = job.leniency();
@@ -121,6 +122,7 @@ pub(crate) fn fingerprint(job: &JobConfig) -> Result<String, Error> {
         yarn: None,
         s3: None,
         hive: None,
+        export: None,
         iceberg: job.table().map(IcebergConfig::identity),
         hooks: None,
         metrics: None,

@@ -23,14 +23,17 @@ pub enum Step {
     SmallMerge,
     /// The hook, or the writing of the metrics file.
     Reporting,
+    /// The export of complete hours.
+    Export,
 }
 
 impl Step {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 5] = [
         Self::Hive,
         Self::Maintenance,
         Self::SmallMerge,
         Self::Reporting,
+        Self::Export,
     ];
 
     fn note(self, place: &DatasetLocation) -> StorePath {
@@ -39,6 +42,7 @@ impl Step {
             Self::Maintenance => "failed-maintenance",
             Self::SmallMerge => "failed-merge",
             Self::Reporting => "failed-reporting",
+            Self::Export => "failed-export",
         })
     }
 }

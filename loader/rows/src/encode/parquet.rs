@@ -10,6 +10,7 @@
 
 mod bloom_filter;
 mod column;
+mod copy;
 mod library;
 mod settings;
 
@@ -29,6 +30,8 @@ use parquet::file::writer::SerializedFileWriter;
 
 pub use self::bloom_filter::BloomFilter;
 use self::column::{ColumnFactory, OpenColumn};
+#[doc(hidden)]
+pub use self::copy::EncodedGroup;
 pub use self::settings::{Compatibility, Compression, DictionaryRule, ParquetSettings};
 use super::dictionary::{ColumnSample, LONG_SAMPLE_ROWS};
 use super::direct::PageBuffers;

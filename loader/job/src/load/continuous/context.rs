@@ -23,7 +23,7 @@ pub(super) struct TurnContext {
     /// One for each dataset that may be loaded at once.
     pub(super) permits: Arc<Semaphore>,
     pub(super) hook_lock: Arc<Mutex<()>>,
-    /// A maintenance may take all of `engine.memory`.
+    /// A maintenance or an export may take all of `engine.memory`.
     pub(super) maintenance_lock: Arc<Mutex<()>>,
 }
 

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::RECHECK_INTERVAL;
 use super::backoff::Backoff;
 use super::context::TurnContext;
+use super::export::BackgroundExport;
 use super::maintenance::TableMaintenance;
 use crate::Exit;
 use crate::failure::{Outcome, Worst};
@@ -33,6 +34,7 @@ pub(super) struct DatasetTurns {
     noted_failure: Option<String>,
     backoff: Backoff,
     maintenance: TableMaintenance,
+    export: BackgroundExport,
 }
 
 impl DatasetTurns {
@@ -103,6 +105,7 @@ impl DatasetTurns {
         if std::mem::replace(&mut self.generation, context.generation) != context.generation {
             self.ends = None;
             self.maintenance.end_pause();
+            self.export.reset();
         }
         let started = Instant::now();
         let Some((details, outcome)) = self.load_unless_idle(context, load).await else {
@@ -132,6 +135,7 @@ impl DatasetTurns {
             context.listener.failed(failure);
         }
 
+        self.export.after_turn(context, &report);
         report.details.manifest = None;
         self.last = Some(report.details.clone());
         let mut worst = Worst::default();

@@ -21,7 +21,7 @@ pub(crate) fn check(
     planned: &TableSchema,
 ) -> Result<Vec<String>, Error> {
     let mut warnings = Vec::from_iter(compatibility_change(job, newest));
-    if job.hive.is_none() {
+    if job.hive_tables().next().is_none() {
         return Ok(warnings);
     }
     let TypeComparison {
@@ -72,7 +72,7 @@ pub(crate) async fn earlier_misreading(
     max_runs: usize,
 ) -> Result<Option<String>, Error> {
     let decimals = count_decimals(&planned.columns);
-    if job.hive.is_none() || decimals == 0 {
+    if job.hive_tables().next().is_none() || decimals == 0 {
         return Ok(None);
     }
     let runs = Runs::of(place).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use arrow_schema::SchemaRef;
+use arrow_schema::{Schema, SchemaRef};
 use broker_client::protocol::ids::TopicName;
 use futures::future::BoxFuture;
 use loader_dataset::commit::latest::read_manifest;
@@ -35,6 +35,8 @@ pub struct Shape {
     rewritten: BTreeSet<String>,
     /// The columns that rewrites have taken out of all files, in lower case.
     absorbed: BTreeSet<String>,
+    /// True for the table of an export, which its user may have created with keys of any type.
+    is_of_export: bool,
 }
 
 impl Shape {
@@ -44,9 +46,51 @@ impl Shape {
     /// [`Error::Config`] if `hive.table` is not a name.
     pub fn of_run(job: &JobConfig, place: &DatasetLocation, run: &Manifest) -> Result<Self, Error> {
         let topic = run.partitions.first().map(|state| &state.key.topic);
-        Ok(Self {
-            name: table_name(job, place, topic)?,
-            location: place.uri(),
+        let name = table_name(job, place, topic)?;
+        Ok(Self::with_keys(
+            job,
+            name,
+            place.uri(),
+            keys(run.grouping.key_names()),
+            run,
+        ))
+    }
+
+    /// Returns the table for an export of a run's rows. It lacks the columns that have the name of a key, which Hive forbids.
+    pub(super) fn of_export(
+        job: &JobConfig,
+        name: TableName,
+        root: String,
+        keys: Vec<String>,
+        run: &Manifest,
+    ) -> Self {
+        let mut shape = Self::with_keys(job, name, root, keys, run);
+        shape.is_of_export = true;
+
+        let fields = shape.fields.fields().iter().cloned();
+        let (hidden, shown): (Vec<_>, Vec<_>) =
+            fields.partition(|field| shape.keys.contains(&field.name().to_lowercase()));
+        for field in hidden {
+            tracing::warn!(
+                "the table {} shows its partition key in place of the column `{}`",
+                shape.name,
+                field.name()
+            );
+        }
+        shape.fields = Schema::new(shown).into();
+        shape
+    }
+
+    fn with_keys(
+        job: &JobConfig,
+        name: TableName,
+        location: String,
+        keys: Vec<String>,
+        run: &Manifest,
+    ) -> Self {
+        Self {
+            name,
+            location,
             fields: run.schema.to_arrow(),
             rewritten: lower_names(
                 run.rewrites
@@ -54,14 +98,15 @@ impl Shape {
                     .flat_map(|one| &one.columns.schema.columns),
             ),
             absorbed: lower_names(run.rewrites.iter().flat_map(ColumnRewrite::absorbed)),
+            is_of_export: false,
             output: job.output.clone(),
-            keys: keys(run.grouping.key_names()),
+            keys,
             storage: if run.file_format == FileFormat::Avro {
                 Storage::Avro
             } else {
                 Storage::Parquet
             },
-        })
+        }
     }
 
     /// Returns the table for a run that is only planned.
@@ -76,6 +121,7 @@ impl Shape {
             fields: plan.schema.to_arrow(),
             rewritten: BTreeSet::new(),
             absorbed: BTreeSet::new(),
+            is_of_export: false,
             output: job.output.clone(),
             keys: keys(plan.grouping.key_names()),
             storage: if plan.avro_files.is_some() {
@@ -145,7 +191,7 @@ impl Shape {
             ));
         } else if !table.is_stored_as(self.storage) {
             format!("it is not stored as {:?}", self.storage)
-        } else if table.partition_keys() != self.partition_keys() {
+        } else if !self.has_keys_of(&table) {
             format!(
                 "it is partitioned by ({}), not ({})",
                 format_keys(&table.partition_keys()),
@@ -280,7 +326,10 @@ impl Shape {
             true => Ok(()),
             false => Err(refused(
                 format!("the Metastore has no database `{database}`"),
-                format!("correct `hive.table`, or run `create database {database}`"),
+                format!(
+                    "correct `{}hive.table`, or run `create database {database}`",
+                    if self.is_of_export { "export." } else { "" }
+                ),
             )),
         }
     }
@@ -339,7 +388,21 @@ impl Shape {
         self.keys.iter().map(key).collect()
     }
 
+    fn has_keys_of(&self, table: &Table) -> bool {
+        let present = table.partition_keys();
+        match self.is_of_export {
+            true => present.iter().map(|key| &key.name).eq(&self.keys),
+            false => present == self.partition_keys(),
+        }
+    }
+
     fn misfit(&self, problem: &str) -> Error {
+        if self.is_of_export {
+            return refused(
+                format!("the table {} does not fit the export: {problem}", self.name),
+                "give `export.path` and `[schema]` the table's directories and types, or choose another `export.hive.table`",
+            );
+        }
         Error::Refused {
             problem: format!("the table {} does not fit the dataset: {problem}", self.name),
             remedy: "choose another `hive.table`, or correct the table; `logferry schema JOB --ddl hive` prints one that fits"

@@ -11,7 +11,7 @@ use futures::TryStreamExt as _;
 use loader_dataset::commit::latest::read_manifest;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{self, run_removal};
-use loader_dataset::data_file::{FileEncoding, FileOutput, ParquetFile, StoredFile};
+use loader_dataset::data_file::{ParquetFile, StoredFile, WrittenFile};
 use loader_dataset::history::RunState;
 use loader_dataset::layout::{REJECTED, RunNumber};
 use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, bytes_in};
@@ -24,11 +24,12 @@ use roaring::RoaringTreemap;
 use uuid::Uuid;
 
 use super::search::screening::Screening;
-use super::search::{Search, SearchedFiles};
+use super::search::{Matches, Search, SearchedFiles};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::encode::parquet::Compatibility;
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::rows::without;
+use crate::maintenance::new_file;
 
 /// The replacements, and their bytes, after which they are recorded and renamed.
 const BATCH_FILES: usize = 2_000;
@@ -126,6 +127,59 @@ async fn is_removed(
         || Removals::read(place).await?.is_file_pruned(run, file))
 }
 
+/// Searches an intact file of this kind in a run.
+pub(super) async fn find_in(
+    search: &mut Search,
+    searched: &SearchedFiles,
+    (run, kind): (&Manifest, FileKind),
+    file: &StoredFile,
+) -> Result<Matches, Error> {
+    let columns = searched.columns();
+    let projection = |stored: &Fields| {
+        columns
+            .iter()
+            .filter_map(|field| position_of(stored, field))
+            .collect()
+    };
+    let projection = (kind == FileKind::Data).then_some(&projection as _);
+
+    let batches = file
+        .clone()
+        .rows(run.format_of(kind), run.file_schema(kind), projection)
+        .await?;
+    search
+        .find(searched, file, Some(searched.run), batches)
+        .await
+}
+
+/// Copies such a file without the rows at these positions.
+pub(super) async fn copy_without(
+    dataset: &OpenDataset,
+    (run, kind): (&Manifest, FileKind),
+    file: StoredFile,
+    positions: &RoaringTreemap,
+    target: &StorePath,
+) -> Result<WrittenFile, Error> {
+    let schema = run.file_schema(kind);
+    let format = run.format_of(kind);
+    let compatibility = match kind {
+        FileKind::Data => run.compatibility,
+        FileKind::Rejected => Compatibility::Standard,
+    };
+    let mut output = new_file::create(dataset, target, &schema, format, compatibility).await?;
+
+    let mut batches = file.clone().rows(format, schema, None).await?;
+    let mut start = 0;
+    while let Some(rows) = batches.try_next().await? {
+        output
+            .write(&without(&rows, positions, &mut start).map_err(|error| file.invalid(error))?)
+            .await?;
+    }
+    let written = output.close().await?;
+    failpoint!("erase.written");
+    Ok(written)
+}
+
 struct RunEraser<'a> {
     dataset: &'a OpenDataset,
     removals: Removals,
@@ -171,22 +225,7 @@ impl RunEraser<'_> {
             return Ok(());
         }
         let file = StoredFile::new(Arc::clone(&place.store), path, bytes);
-        let (format, columns) = (run.format_of(published.kind), searched.columns());
-        let projection = |stored: &Fields| {
-            columns
-                .iter()
-                .filter_map(|field| position_of(stored, field))
-                .collect()
-        };
-        let projection = (published.kind == FileKind::Data).then_some(&projection as _);
-        let batches = file
-            .clone()
-            .rows(format, run.file_schema(published.kind), projection)
-            .await?;
-        let matches = self
-            .search
-            .find(searched, &file, Some(searched.run), batches)
-            .await?;
+        let matches = find_in(self.search, searched, (run, published.kind), &file).await?;
         if matches.positions.is_empty() {
             return Ok(());
         }
@@ -208,14 +247,20 @@ impl RunEraser<'_> {
         });
         let temporary = match &stored_as {
             Some(listed) => place.run_files(run.number, None).locate(listed)?,
-            None => staging
-                .paths()
-                .directory()
-                .join(&format!("{}.part", Uuid::new_v4())),
+            None => staging.unique_path(),
         };
-        let mut replacement = self
-            .copy_without((run, published), file, &matches.positions, &temporary)
-            .await?;
+        let written = copy_without(
+            self.dataset,
+            (run, published.kind),
+            file,
+            &matches.positions,
+            &temporary,
+        )
+        .await?;
+        let mut replacement = published.clone();
+        replacement.rows = written.rows;
+        replacement.bytes = written.bytes;
+        replacement.checksum = written.checksum;
         replacement.stored_as = stored_as;
         self.removal.replaced.push((run.number, replacement));
         self.removal.erased.extend(matches.erased());
@@ -256,43 +301,6 @@ impl RunEraser<'_> {
             .intact(&self.dataset.place, run, published)
             .await?;
         Ok(version.map(|version| version.bytes))
-    }
-
-    async fn copy_without(
-        &self,
-        (run, published): (&Manifest, &PublishedFile),
-        file: StoredFile,
-        positions: &RoaringTreemap,
-        target: &StorePath,
-    ) -> Result<PublishedFile, Error> {
-        let job = self.dataset.session.job();
-        let schema = run.file_schema(published.kind);
-        let format = run.format_of(published.kind);
-        let mut parquet = job.output.parquet.clone();
-        parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
-        parquet.compatibility = if published.kind == FileKind::Data {
-            run.compatibility
-        } else {
-            Compatibility::Standard
-        };
-        let encoding = if format.is_parquet() {
-            FileEncoding::Parquet(&parquet)
-        } else {
-            FileEncoding::Avro(job.output.avro)
-        };
-        let mut output =
-            FileOutput::create(&*self.dataset.place.store, target, &schema, encoding).await?;
-        let (mut batches, mut start) = (file.clone().rows(format, schema, None).await?, 0);
-        while let Some(rows) = batches.try_next().await? {
-            output
-                .write(&without(&rows, positions, &mut start).map_err(|error| file.invalid(error))?)
-                .await?;
-        }
-        let (written, mut replacement) = (output.close().await?, published.clone());
-        failpoint!("erase.written");
-        (replacement.rows, replacement.bytes, replacement.checksum) =
-            (written.rows, written.bytes, written.checksum);
-        Ok(replacement)
     }
 
     /// Records the replacements, then puts them in place.

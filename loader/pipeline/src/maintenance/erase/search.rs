@@ -208,22 +208,33 @@ impl Search {
             if state != RunState::Published {
                 continue;
             }
-            self.has_rows |= run.counts().rows > 0;
             if run.kind().is_lost() {
                 self.lost_runs.insert(run.number, false);
             }
 
-            run.follow_rewrites(&rewrites, run.counts().rows > 0);
-            let columns = RunColumns::of(&run);
-            if self.columns.contains(&columns) {
-                continue;
-            }
-            for (field, _) in &self.named {
-                add_names_in_run(&mut self.filter, field, &columns, &self.table_columns);
-            }
-            self.columns.push(columns);
+            let has_rows = run.counts().rows > 0;
+            run.follow_rewrites(&rewrites, has_rows);
+            self.add_columns(&run, has_rows);
+        }
+        self.find_places()
+    }
+
+    /// Learns the names that a run has for the fields. [`Self::find_places`] must follow.
+    pub(super) fn add_columns(&mut self, run: &Manifest, has_rows: bool) {
+        self.has_rows |= has_rows;
+        let columns = RunColumns::of(run);
+        if self.columns.contains(&columns) {
+            return;
         }
 
+        for (field, _) in &self.named {
+            add_names_in_run(&mut self.filter, field, &columns, &self.table_columns);
+        }
+        self.columns.push(columns);
+    }
+
+    /// Finds each field among all columns that it has learnt.
+    pub(super) fn find_places(&mut self) -> Result<(), Error> {
         for (field, places) in &mut self.named {
             *places = places_of_field(field, &self.columns, &self.table_columns)?;
         }

@@ -12,12 +12,12 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use super::external_sort::ExternalSort;
 use crate::encode::Leaf;
 use crate::error::{Error, internal, spill_or_encode_error};
 use crate::followers::iceberg::TableFile;
 use crate::followers::iceberg::rewrite::Rewriter;
 use crate::job::EngineConfig;
+use crate::maintenance::external_sort::ExternalSort;
 
 /// The batches that may wait between two threads.
 const QUEUED_BATCHES: usize = 2;

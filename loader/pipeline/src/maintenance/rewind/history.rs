@@ -100,6 +100,7 @@ impl RewindHistory {
         });
         manifest.previous = Some(newest.run_ref());
         manifest.packing = newest.packing;
+        manifest.exported = newest.exported;
         manifest.partitions = self.positions(forget);
         manifest.cluster_id.clone_from(&newest.cluster_id);
         manifest.complete_before_ms = target.and_then(|run| run.complete_before_ms);

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use loader_dataset::commit::run_removal::is_removed;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::data_file::{FileEncoding, FileOutput, StoredFile};
+use loader_dataset::data_file::StoredFile;
 use loader_dataset::failpoint;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
@@ -15,21 +14,16 @@ use loader_dataset::removals::{Removal, Removals};
 use loader_dataset::rewrites::{
     BATCH_BYTES, BATCH_FILES, PreparedFile, RewriteDirectory, RewriteNote, RunBatch,
 };
-use loader_rows::column_change::{namesake, overlaid, strike_roots, with_newest_fields};
-use loader_rows::conform::{Matching, conform};
-use loader_rows::reshape::{Reshaping, changed_roots};
-use loader_rows::transform::TransformSettings;
+use loader_rows::reshape::Reshaping;
 use loader_store::{StorePath, ops};
 use uuid::Uuid;
 
-use super::survey::{changes_in, has_rows, rest_of};
-use super::{Totals, outdated};
-use crate::columns::TableSchema;
+use super::file::FileRewrite;
+use super::survey::{changes_in, has_rows};
+use super::{RewrittenFiles, outdated};
 use crate::dataset::{OpenDataset, Snapshot};
-use crate::error::{Error, Exit, refused, require_no_problems, unfit_value};
+use crate::error::{Error, Exit, refused};
 use crate::now_ms;
-use crate::run::job_checks::shape_problems;
-use crate::untaken::Untaken;
 
 /// The runs of one rewrite, as far as this process has seen them.
 #[derive(Debug, Default)]
@@ -45,7 +39,7 @@ pub(super) struct RunPreparation {
 
 #[derive(Debug, Default)]
 struct CompleteRun {
-    totals: Totals,
+    totals: RewrittenFiles,
     /// The replacements of the files from which rows were erased.
     versions: Vec<PublishedFile>,
     /// True if an erasure has recorded a version of one of its files, but has not put it in place.
@@ -59,7 +53,7 @@ impl RunPreparation {
         dataset: &OpenDataset,
         note: &RewriteNote,
         staging: &Staging,
-    ) -> Result<Totals, Error> {
+    ) -> Result<RewrittenFiles, Error> {
         if self.rewrite != note.rewrite.id {
             *self = Self::default();
             self.rewrite = note.rewrite.id;
@@ -94,7 +88,7 @@ impl RunPreparation {
             }
         }
 
-        let mut totals = Totals::default();
+        let mut totals = RewrittenFiles::default();
         self.complete
             .values()
             .for_each(|run| totals.add(&run.totals));
@@ -165,10 +159,7 @@ struct RunRewrite<'a> {
     staging: &'a Staging,
     removals: &'a Removals,
     run: &'a Manifest,
-    /// The run's columns, each with the field that it stands for now.
-    old: TableSchema,
-    /// Its new columns.
-    settings: TransformSettings,
+    files: FileRewrite<'a>,
 }
 
 impl<'a> RunRewrite<'a> {
@@ -179,26 +170,12 @@ impl<'a> RunRewrite<'a> {
         removals: &'a Removals,
         run: &'a Manifest,
     ) -> Result<Self, Error> {
-        // The run gains the columns that it lacks. A column that it has changes only if the plan names it.
-        let mut target = note.target.clone();
-        target.columns.retain(|column| {
-            namesake(&note.rewrite.columns.schema, column).is_some()
-                || namesake(&run.schema, column).is_none()
-        });
-
-        let old = with_newest_fields(run.schema.clone(), &target);
-        let new = overlaid(&old, &target, &note.target);
-        require_no_problems(shape_problems(dataset.session.job(), &new))?;
-
-        let mut settings = TransformSettings::new(new, run.grouping.clone(), run.planned_at_ms);
-        settings.leniency = note.rewrite.leniency;
         Ok(Self {
             dataset,
             staging,
             removals,
             run,
-            old,
-            settings,
+            files: FileRewrite::new(dataset, note, run)?,
         })
     }
 
@@ -264,15 +241,11 @@ impl<'a> RunRewrite<'a> {
         target: &StorePath,
     ) -> Result<RunBatch, Error> {
         let store = &*self.dataset.place.store;
-        let directory = self
-            .staging
-            .paths()
-            .directory()
-            .join(&Uuid::new_v4().to_string());
+        let directory = self.staging.unique_path();
         ops::make_directory(store, &directory).await?;
 
         let mut batch = RunBatch::default();
-        let mut reshaping = Reshaping::new(&self.old, &Untaken::default(), &self.settings);
+        let mut reshaping = self.files.reshaping();
         for (position, file) in files {
             if !self.removals.is_file_pruned(self.run, file) {
                 let path = directory.join(&RunBatch::file_name(*position));
@@ -316,35 +289,11 @@ impl<'a> RunRewrite<'a> {
             });
         };
 
-        let job = self.dataset.session.job();
-        let mut parquet = job.output.parquet.clone();
-        parquet.row_group_bytes.0 = parquet.row_group_bytes.0.min(job.engine.memory.0 / 4);
-        parquet.compatibility = run.compatibility;
-        let encoding = match run.file_format.is_parquet() {
-            true => FileEncoding::Parquet(&parquet),
-            false => FileEncoding::Avro(job.output.avro),
-        };
-
-        let columns = self.settings.schema.to_arrow();
         let file = StoredFile::new(Arc::clone(&place.store), path, original.bytes);
-        let mut batches = file
-            .clone()
-            .rows(run.file_format, run.schema.to_arrow(), None)
+        let written = self
+            .files
+            .write(file, original.rows, reshaping, target)
             .await?;
-        let mut output = FileOutput::create(&*place.store, target, &columns, encoding).await?;
-        while let Some(rows) = batches.try_next().await? {
-            let rows = reshaping.reshape(&rows).map_err(unfit_value)?;
-            let rows = conform(&rows, &columns, Matching::Identity);
-            output
-                .write(&rows.map_err(|error| file.invalid(error))?)
-                .await?;
-        }
-
-        let written = output.close().await?;
-        if written.rows != original.rows {
-            let problem = format!("it has {} rows, not {}", written.rows, original.rows);
-            return Err(file.invalid(problem).into());
-        }
         Ok(PreparedFile {
             original: original.checksum.clone(),
             rows: written.rows,
@@ -357,7 +306,6 @@ impl<'a> RunRewrite<'a> {
     /// erased, because a removal describes that.
     fn describe(&self, batches: Vec<RunBatch>) -> (Manifest, CompleteRun) {
         let mut manifest = self.run.clone();
-        manifest.untaken = rest_of(self.run).into_owned();
         let mut complete = CompleteRun::default();
         let totals = &mut complete.totals;
 
@@ -381,19 +329,14 @@ impl<'a> RunRewrite<'a> {
             }
         }
 
-        let new = &self.settings.schema;
-        let nothing = Untaken::default();
-        let roots = changed_roots(&self.old, new, &nothing);
-        strike_roots(&mut manifest.untaken, &roots);
-        manifest.untaken.merge(&totals.leftovers);
-
         let leftovers = &totals.leftovers;
+        manifest.untaken = self.files.untaken_with(leftovers);
         let in_rest: u64 = leftovers.kinds().map(|kind| leftovers.total(kind)).sum();
         manifest.unknown_fields = match manifest.untaken.is_empty() {
             true => 0,
             false => manifest.unknown_fields.max(in_rest),
         };
-        manifest.schema = new.clone();
+        manifest.schema = self.files.schema().clone();
         manifest.rewritten = true;
         (manifest, complete)
     }

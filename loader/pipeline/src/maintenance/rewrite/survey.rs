@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use loader_dataset::commit::dataset::Dataset;
+use loader_dataset::exports::Export;
 use loader_dataset::history::RunState;
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::{FileKind, Manifest, NumberedColumns, leftovers_of};
@@ -13,7 +14,8 @@ use loader_rows::column_change::{
 };
 use loader_rows::reshape::changed_unit;
 
-use super::{Totals, obstacles};
+use super::export::{OutdatedFiles, outdated_in};
+use super::{RewrittenFiles, obstacles};
 use crate::columns::{ColumnType, TableSchema};
 use crate::dataset::{LiveRun, OpenDataset};
 use crate::error::{Error, refused};
@@ -39,7 +41,36 @@ pub(super) struct Survey {
     /// The columns of all runs, each as the newest run with its name has it.
     pub(super) stored: NumberedColumns,
     /// The data files of the runs that differ, and the values in their rest column.
-    pub(super) totals: Totals,
+    pub(super) totals: RewrittenFiles,
+    /// The exported files that differ.
+    pub(super) exported: RewrittenFiles,
+}
+
+/// The changes that some runs need, and the obstacles to them, by column.
+#[derive(Default)]
+struct Differences {
+    changes: BTreeMap<String, ColumnChange>,
+    obstacles: BTreeMap<String, obstacles::Obstacle>,
+}
+
+impl Differences {
+    fn add(
+        &mut self,
+        changes: Vec<ColumnChange>,
+        run: &Manifest,
+        plan: &Plan,
+        dataset: &OpenDataset,
+    ) {
+        for change in changes {
+            if let Some(obstacle) = obstacles::of(&change, run, plan, dataset.session.job()) {
+                self.obstacles
+                    .entry(change.column.clone())
+                    .or_insert(obstacle);
+            }
+            let known = self.changes.entry(change.column.clone());
+            known.or_insert_with(|| change.clone()).merge(change);
+        }
+    }
 }
 
 impl Survey {
@@ -79,7 +110,8 @@ impl Survey {
             left_alone: Vec::new(),
             removed_aliases: BTreeMap::new(),
             stored: NumberedColumns::default(),
-            totals: Totals::default(),
+            totals: RewrittenFiles::default(),
+            exported: RewrittenFiles::default(),
         };
 
         let obstacles = survey.compare_runs(dataset).await?;
@@ -98,10 +130,9 @@ impl Survey {
         dataset: &OpenDataset,
     ) -> Result<BTreeMap<String, obstacles::Obstacle>, Error> {
         let mut snapshot = dataset.snapshot().await?;
-        let mut found = BTreeMap::<_, ColumnChange>::new();
-        let mut obstacles = BTreeMap::new();
+        let mut found = Differences::default();
         self.stored = columns_of(&self.newest);
-        self.totals = Totals::default();
+        self.totals = RewrittenFiles::default();
 
         // The manifests of a table do not count what its rewrites have left.
         if self.newest.table.is_some() {
@@ -126,19 +157,40 @@ impl Survey {
             if !own.is_empty() {
                 self.count(&run);
             }
-            for change in own {
-                if let Some(obstacle) =
-                    obstacles::of(&change, &run.manifest, &self.plan, dataset.session.job())
-                {
-                    obstacles.entry(change.column.clone()).or_insert(obstacle);
+            found.add(own, &run.manifest, &self.plan, dataset);
+        }
+        self.compare_export(dataset, &mut found).await?;
+
+        self.changes = found.changes.into_values().collect();
+        Ok(found.obstacles)
+    }
+
+    /// An export keeps the rows of pruned runs, so it may need changes that no run needs.
+    async fn compare_export(
+        &mut self,
+        dataset: &OpenDataset,
+        found: &mut Differences,
+    ) -> Result<(), Error> {
+        self.exported = RewrittenFiles::default();
+        let Some(export) = Export::open(&dataset.place).await? else {
+            return Ok(());
+        };
+
+        let mut next = export.head.last;
+        while let Some(step) = export.step_back(&mut next).await? {
+            for OutdatedFiles { run, files } in
+                outdated_in(&export, &step, &self.newest.grouping, &self.target).await?
+            {
+                self.add_stored(&run);
+                found.add(changes_in(&run, &self.target), &run, &self.plan, dataset);
+                for (_, version) in files {
+                    self.exported.files += 1;
+                    self.exported.rows += version.rows;
+                    self.exported.bytes += version.bytes;
                 }
-                let known = found.entry(change.column.clone());
-                known.or_insert_with(|| change.clone()).merge(change);
             }
         }
-
-        self.changes = found.into_values().collect();
-        Ok(obstacles)
+        Ok(())
     }
 
     fn add_stored(&mut self, run: &Manifest) {
@@ -244,7 +296,7 @@ pub(super) fn changes_in(run: &Manifest, target: &TableSchema) -> Vec<ColumnChan
 }
 
 /// Returns the account of a run's rest column. Manifests of version 1 count its fields, but do not name them.
-pub(super) fn rest_of(run: &Manifest) -> Cow<'_, Untaken> {
+pub(crate) fn rest_of(run: &Manifest) -> Cow<'_, Untaken> {
     let mut untaken = Cow::Borrowed(&run.untaken);
     if run.unknown_fields > 0 && untaken.is_empty() && run.table.is_none() {
         let named = untaken.to_mut();

@@ -9,7 +9,7 @@ use loader_iceberg::metadata::TableMetadata;
 use uuid::Uuid;
 
 use super::survey::Survey;
-use super::{Totals, note, outdated};
+use super::{RewrittenFiles, note, outdated};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit};
 use crate::followers::Access;
@@ -17,8 +17,8 @@ use crate::followers::iceberg::column_rewrite::TableRewrite;
 use crate::followers::iceberg::prepared_files::PreparedFiles;
 
 /// Counts the files that need a replacement, and writes nothing.
-pub(super) async fn count(dataset: &OpenDataset, survey: &Survey) -> Result<Totals, Error> {
-    let mut totals = Totals::default();
+pub(super) async fn count(dataset: &OpenDataset, survey: &Survey) -> Result<RewrittenFiles, Error> {
+    let mut totals = RewrittenFiles::default();
     let Some(follower) = dataset.table(&survey.newest, Access::Read).await? else {
         return Ok(totals);
     };
@@ -48,11 +48,11 @@ pub(super) async fn prepare(
     newest: &Manifest,
     note: &RewriteNote,
     staging: &Staging,
-) -> Result<Totals, Error> {
+) -> Result<RewrittenFiles, Error> {
     let place = &dataset.place;
     let directory = RewriteDirectory::new(place, note.rewrite.id);
     let Some(follower) = dataset.table(newest, Access::Write).await? else {
-        return Ok(Totals::default());
+        return Ok(RewrittenFiles::default());
     };
 
     let (state, files) = follower.open_listed().await?;
@@ -121,8 +121,8 @@ fn with_fix_as_last_step(error: Error) -> Error {
     }
 }
 
-fn totals_of(done: &PreparedFiles, files: &LiveFiles) -> Totals {
-    let mut totals = Totals::default();
+fn totals_of(done: &PreparedFiles, files: &LiveFiles) -> RewrittenFiles {
+    let mut totals = RewrittenFiles::default();
     for (uri, examined) in &done.files {
         totals.leftovers.merge(&examined.leftovers);
         if let Some(replacement) = &examined.replacement {

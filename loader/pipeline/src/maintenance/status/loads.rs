@@ -60,6 +60,7 @@ impl OpenDataset {
         let job = self.session.job();
         let steps = [
             (Step::Maintenance, job.table().is_some()),
+            (Step::Export, status.export.is_some()),
             (Step::SmallMerge, job.current.is_some()),
             (
                 Step::Reporting,
