@@ -9,6 +9,7 @@
 //! | `columns` | inferred columns, the rest column, and reports of dropped data |
 //! | `commit` | the commit protocol: a load that is killed, paused or repeated loses and doubles nothing |
 //! | `datacentres` | one topic name in several clusters: renamed copies, one dataset, the audit, a failover and back |
+//! | `export` | hourly directories: their rows, their refusals, the other commands beside them, and their Hive table |
 //! | `fix` | rewrites in place: their results, their refusals, and kills beside loads and erasures |
 //! | `formats` | Protobuf, JSON Schema, change events and lines of text; paths, keys, filters, masks and `source.end` |
 //! | `hive` | the table follows loads, kills, prunes and rewinds; Spark and Hive read it |
@@ -43,6 +44,7 @@ mod campaign;
 mod columns;
 mod commit;
 mod datacentres;
+mod export;
 mod fix;
 mod formats;
 mod harness;

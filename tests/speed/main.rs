@@ -103,6 +103,8 @@ enum Part {
     File(loads::files::Options),
     /// `logferry fix` beside the load of a file of JSON lines. Runs only by name.
     Fix(loads::fix::Options),
+    /// `logferry export` beside the load of a file of JSON lines. Runs only by name.
+    Export(loads::export::Options),
     /// Flat, nested, change and sparse events to Parquet, beside three file readers. Runs only by name.
     #[command(alias = "nested")]
     Shapes(loads::shapes::Options),
@@ -209,6 +211,7 @@ fn main() -> Result<()> {
             None => loads::formats::run(records, rounds),
         },
         Part::File(options) => loads::files::run(&options, rounds),
+        Part::Export(options) => loads::export::run(&options, rounds),
         Part::Fix(options) => loads::fix::run(&options, rounds),
         Part::Threads { records } => loads::threads::run(records, rounds),
         Part::Mirror { records } => mirror::run(records, rounds),

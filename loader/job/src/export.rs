@@ -26,31 +26,26 @@ impl Job {
         })
     }
 
-    /// Returns true if a load's dataset has an export. Once a job has asked for one, the manifests say so.
-    pub(crate) fn has_export(&self, loaded: &Report<LoadReport>) -> bool {
-        let LoadReport {
-            outcome, manifest, ..
-        } = &loaded.details;
-        *outcome != LoadOutcome::Failed
-            && (self.config.of_dataset(&loaded.dataset).export.is_some()
-                || manifest.as_ref().is_some_and(|run| run.exported))
+    /// Returns true if an export should follow the load of a dataset.
+    pub(crate) fn exports_after(&self, location: &str, loaded: &LoadReport) -> bool {
+        loaded.outcome != LoadOutcome::Failed
+            && (loaded.may_be_exported || self.config.of_dataset(location).export.is_some())
     }
 
-    /// Returns false if another command has the lock.
     pub(crate) async fn export_after_load(
         &self,
         session: &Session,
         location: &str,
-    ) -> Result<bool, Failure> {
+    ) -> Result<(), Failure> {
         let report = after_load(&self.dataset(session, location).await?).await;
         self.progress.end_steps();
 
         let report = report.map_err(|error| {
             Failure::from(error).concerning(format!("cannot export {location}"))
         })?;
-        if let Some(report) = report.as_ref().filter(|report| !report.steps.is_empty()) {
-            self.progress.exported(report);
+        if !report.steps.is_empty() {
+            self.progress.exported(&report);
         }
-        Ok(report.is_some())
+        Ok(())
     }
 }

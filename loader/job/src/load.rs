@@ -261,12 +261,8 @@ impl Job {
     /// Exports the complete hours of plain datasets, and maintains the tables that are due.
     async fn follow_up(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
         for loaded in &summary.datasets {
-            if self.has_export(loaded) {
-                worst.add_aside(
-                    self.export_after_load(session, &loaded.dataset)
-                        .await
-                        .map(drop),
-                );
+            if self.exports_after(&loaded.dataset, &loaded.details) {
+                worst.add_aside(self.export_after_load(session, &loaded.dataset).await);
             }
             if let Some((maintenance, dataset)) = self.due_maintenance(session, loaded).await {
                 worst.add_aside(

@@ -166,7 +166,7 @@ impl Values {
 
         match &self.kind {
             ValueKind::Integers(values, factor) => {
-                write_number(i128::from(values.value(row)) * factor, bytes)
+                write_number(i128::from(values.value(row)) * factor, bytes);
             }
             ValueKind::Decimals(values) => write_number(values.value(row), bytes),
             ValueKind::Booleans(values) => write_number(values.value(row).into(), bytes),

@@ -84,6 +84,7 @@ fn every_step_of_the_source_is_in_the_list() {
     known.extend(crate::maintenance::rewind::STEPS);
     known.extend(crate::maintenance::retry::STEPS);
     known.extend(crate::fix::STEPS.concat());
+    known.extend(crate::export::STEPS.concat());
     known.extend(crate::hive::STEPS);
     known.extend(crate::tables::STEPS.concat());
     known.sort_unstable();

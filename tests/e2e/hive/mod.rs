@@ -400,6 +400,7 @@ fn all_scenarios(metastore: &Metastore) {
     somebody_elses_partition_is_kept_only_if_it_is_right(metastore);
     an_outage_delays_only_the_table(metastore);
     each_topic_has_its_table_and_any_value_its_partition(metastore);
+    crate::export::hive_table::the_table_follows_the_export(metastore);
     files::avro_tables_spell_names_as_their_files_do(metastore);
     files::changes_that_hive_would_misread_are_refused(metastore);
 }

@@ -13,6 +13,7 @@ use loader_dataset::report::AttemptReport;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::export::ids_below;
 use crate::harness::{Job, OurBroker, assert_success, files_below};
 
 /// Lets a job load a sample's records, whatever the date is today.
@@ -35,21 +36,28 @@ fn copy_of(sample: &str, broker: &OurBroker) -> Job {
     job
 }
 
-/// Tests a table at the path where it was written, because Iceberg stores absolute paths.
-fn with_table(sample: &str, broker: &OurBroker, test: impl FnOnce(&Job)) {
+/// Tests a sample at the path where it was written, because it stores absolute paths.
+fn with_sample_at_home(sample: &str, test: impl FnOnce(&str)) {
     let home = format!("/tmp/logferry-sample-{}", sample.replace('/', "-"));
     let lock = fs::File::create(format!("{home}.lock")).unwrap();
     lock.lock().unwrap();
     drop(fs::remove_dir_all(&home));
     copy(sample, Path::new(&home));
-    let mut job = Job::smallest(&broker.address, "t");
-    job.edit(
-        &format!("'{}'", job.dataset),
-        &format!("'{home}'\n[iceberg]\nmin_age = '0s'\n{ANY_AGE}"),
-    );
-    job.dataset = home;
-    test(&job);
-    fs::remove_dir_all(&job.dataset).unwrap();
+
+    test(&home);
+    fs::remove_dir_all(&home).unwrap();
+}
+
+fn with_table(sample: &str, broker: &OurBroker, test: impl FnOnce(&Job)) {
+    with_sample_at_home(sample, |home| {
+        let mut job = Job::smallest(&broker.address, "t");
+        job.edit(
+            &format!("'{}'", job.dataset),
+            &format!("'{home}'\n[iceberg]\nmin_age = '0s'\n{ANY_AGE}"),
+        );
+        home.clone_into(&mut job.dataset);
+        test(&job);
+    });
 }
 
 /// Starts the broker from which the samples of 0.8.0 were loaded.
@@ -434,6 +442,24 @@ fn a_rewritten_table_opens_and_takes_its_prepared_files() {
             .sql(&["--no-tail"], "select sum(amount) as sum from job")
             .output();
         assert_eq!(sum.unwrap().stdout, b"{\"sum\":20.5}\n");
+    });
+}
+
+/// The sample has a pruned run, a plan, and a fix that was killed when it had prepared one exported file.
+#[test]
+fn an_export_opens_and_its_interrupted_rewrite_is_finished() {
+    with_sample_at_home("export-1", |home| {
+        let job = Job::smallest(&OurBroker::start().address, "t");
+        fs::copy(format!("{home}/job.toml"), &job.file).unwrap();
+        assert_eq!(job.run("verify", &[]).expect(0).json["export"]["rows"], 3);
+        job.run("export", &["--back-to=0"])
+            .expect(2)
+            .says(&["only copy"]);
+
+        assert_eq!(job.fix().expect(0).json["rewrite"]["export"]["files"], 2);
+        let erased = job.run("erase", &["--field=id", "--value=1", "--execute"]);
+        assert_eq!(erased.json["exported_rows"], 1);
+        assert_eq!(ids_below(format!("{home}/export").as_ref()), [2, 3]);
     });
 }
 

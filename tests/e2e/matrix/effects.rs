@@ -8,8 +8,8 @@ use super::world::{Kind, REJECTED, World};
 use crate::harness::{Loaded, assert_has, assert_success, logferry};
 
 /// The commands that change the dataset where they work.
-const WRITERS: [&str; 7] = [
-    "load", "rewind", "retry", "fix", "maintain", "erase", "prune",
+const WRITERS: [&str; 8] = [
+    "load", "export", "rewind", "retry", "fix", "maintain", "erase", "prune",
 ];
 /// The row that `erase` removes.
 const ERASED: u64 = 4;
@@ -31,6 +31,7 @@ pub(super) fn check(world: &mut World, command: &str, cell: Cell) {
     }
 
     match cell {
+        Cell::Works if WRITERS.contains(&command) => require_change(world, command, &arguments),
         Cell::Works => require_effect(world, command, &arguments),
         Cell::Idle => assert_success(&world.run(command, &arguments)),
         Cell::Refuses(_, message) => {
@@ -40,7 +41,9 @@ pub(super) fn check(world: &mut World, command: &str, cell: Cell) {
     }
 
     let may_change = |path: &String| match cell {
-        Cell::Works if WRITERS.contains(&command) => path.starts_with("a/"),
+        Cell::Works if WRITERS.contains(&command) => {
+            path.starts_with("a/") || path.starts_with("a.days/")
+        }
         _ => world.kind == Kind::Continuous && path.starts_with("a/.logferry/"),
     };
     let mut changed = changes(&before, &world.files());
@@ -88,7 +91,7 @@ fn arguments(world: &World, command: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
-fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
+fn require_effect(world: &World, command: &str, arguments: &[&str]) {
     // A report on two datasets would be two lines, and so no JSON.
     let report = |world: &World| Loaded::from(world.run(command, arguments)).expect(0).json;
     let text = |world: &World| {
@@ -102,12 +105,6 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
 
     match command {
         "check" => assert_has(&text(world), "data/a"),
-        "load" => {
-            world.produce();
-            // Of two loads at once, one may lose.
-            let code = world.run(command, arguments).status.code();
-            assert!(code == Some(0) || (world.kind == Kind::Continuous && code == Some(75)));
-        }
         "bench" => assert_eq!(report(world)["records"], rows),
         "status" => assert_eq!(report(world)["newest_run"], 3),
         "verify" => assert_eq!(report(world)["counts"]["rows"], rows),
@@ -133,6 +130,24 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
             let output = convert.args(["--topic=a"]).args(arguments).output();
             assert_eq!(Loaded::from(output.unwrap()).expect(0).json["rows"], rows);
             world.assert_rows(&new);
+        }
+        _ => panic!("no effect is known for `{command}`"),
+    }
+}
+
+fn require_change(world: &mut World, command: &str, arguments: &[&str]) {
+    let report = |world: &World| Loaded::from(world.run(command, arguments)).expect(0).json;
+    let rows = world.expected.len();
+    match command {
+        "load" => {
+            world.produce();
+            // Of two loads at once, one may lose.
+            let code = world.run(command, arguments).status.code();
+            assert!(code == Some(0) || (world.kind == Kind::Continuous && code == Some(75)));
+        }
+        "export" => {
+            assert_success(&world.run(command, &["--back-to=2"]));
+            assert_eq!(report(world)["rows"], 3);
         }
         "rewind" => {
             assert_eq!(report(world)["rows"], 3);
@@ -169,10 +184,13 @@ fn require_effect(world: &mut World, command: &str, arguments: &[&str]) {
             };
             world.expected.retain(is_kept);
         }
-        _ => panic!("no effect is known for `{command}`"),
+        _ => panic!("no change is known for `{command}`"),
     }
-    if WRITERS.contains(&command) {
-        world.assert_rows(&world.job);
+
+    world.assert_rows(&world.job);
+    // The export keeps the rows of pruned runs.
+    if world.kind == Kind::Export && command != "prune" {
+        world.assert_exported();
     }
 }
 

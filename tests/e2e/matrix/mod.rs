@@ -28,30 +28,32 @@ const TABLE_FILES: Cell = Refuses("read the table", "belong to an Iceberg table"
 const TABLE_RUNS: Cell = Refuses("use `keep`", "set `iceberg.keep`");
 const WHOLE_LOG: Cell = Refuses("needs its log", "is rebuilt from the whole change log");
 const PLAIN: Cell = Refuses("no table", "is a plain dataset");
+const NO_EXPORT: Cell = Refuses("no export", "has no `[export]`");
 const DECODED: Cell = Refuses("decoded", "decodes its records");
 
 /// The cells are in the order of [`Kind::ALL`]. The commands run in this order, each on what the last has left.
 #[rustfmt::skip]
-const TABLE: [(&str, [Cell; Kind::ALL.len()]); 19] = [
+const TABLE: [(&str, [Cell; Kind::ALL.len()]); 20] = [
     ("check", ALL),
     ("load", ALL),
+    ("export", [NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, Works]),
     ("bench", ALL),
     ("status", ALL),
     ("verify", ALL),
     ("audit", ALL),
     ("wait", ALL),
     ("history", ALL),
-    ("files", [Works, TABLE_FILES, TABLE_FILES, TABLE_FILES, TABLE_FILES, TABLE_FILES, Works, Works]),
+    ("files", [Works, TABLE_FILES, TABLE_FILES, TABLE_FILES, TABLE_FILES, TABLE_FILES, Works, Works, Works]),
     ("locations", ALL),
     ("schema", ALL),
-    ("restore", [DECODED, DECODED, DECODED, DECODED, DECODED, DECODED, Works, DECODED]),
+    ("restore", [DECODED, DECODED, DECODED, DECODED, DECODED, DECODED, Works, DECODED, DECODED]),
     ("convert", ALL),
     ("rewind", ALL),
-    ("retry", [Works, Works, Works, Works, Idle, Idle, Idle, Works]),
-    ("fix", [Works, Works, Works, Works, Idle, Idle, Idle, Works]),
-    ("maintain", [PLAIN, Works, Works, Works, Works, Works, PLAIN, PLAIN]),
+    ("retry", [Works, Works, Works, Works, Idle, Idle, Idle, Works, Works]),
+    ("fix", [Works, Works, Works, Works, Idle, Idle, Idle, Works, Works]),
+    ("maintain", [PLAIN, Works, Works, Works, Works, Works, PLAIN, PLAIN, PLAIN]),
     ("erase", ALL),
-    ("prune", [Works, TABLE_RUNS, TABLE_RUNS, TABLE_RUNS, WHOLE_LOG, WHOLE_LOG, Works, Works]),
+    ("prune", [Works, TABLE_RUNS, TABLE_RUNS, TABLE_RUNS, WHOLE_LOG, WHOLE_LOG, Works, Works, Works]),
 ];
 
 /// The commands under the same headings of `--help` that need no job.
@@ -103,6 +105,7 @@ columns! {
     every_command_on_one_table_of_a_database: Database,
     every_command_on_one_topic_of_a_backup: Backup,
     every_command_on_one_of_many_topics: ManyTopics,
+    every_command_on_a_dataset_with_an_export: Export,
 }
 
 #[test]

@@ -10,12 +10,16 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::{Process, S3Kind, S3Server, wait_until};
 
+use crate::export::ids_below;
 use crate::harness::{Job, OurBroker, assert_success, files_below, now_ms, pause};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The record whose time is too old to be loaded, in the kinds that can set a record aside.
 pub(super) const REJECTED: u64 = 1;
+
+/// The age of an export's first records. Each three records are two days younger, and their load completes their day.
+const FIRST_AGE_DAYS: u64 = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -27,10 +31,11 @@ pub(super) enum Kind {
     Database,
     Backup,
     ManyTopics,
+    Export,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Plain,
         Self::Table,
         Self::Bucket,
@@ -39,6 +44,7 @@ impl Kind {
         Self::Database,
         Self::Backup,
         Self::ManyTopics,
+        Self::Export,
     ];
 
     pub(super) const fn heading(self) -> &'static str {
@@ -51,12 +57,16 @@ impl Kind {
             Self::Database => "Database",
             Self::Backup => "Backup",
             Self::ManyTopics => "Many topics",
+            Self::Export => "Export",
         }
     }
 
     /// Returns true if one job loads both topics. Otherwise `b` has a job of its own.
     pub(super) const fn has_pattern(self) -> bool {
-        matches!(self, Self::Database | Self::Backup | Self::ManyTopics)
+        matches!(
+            self,
+            Self::Database | Self::Backup | Self::ManyTopics | Self::Export
+        )
     }
 
     pub(super) const fn has_current(self) -> bool {
@@ -73,7 +83,11 @@ impl Kind {
         const TABLE: &str = "[iceberg]\nmin_age = '0s'\n";
         const CHANGES: &str =
             "follow_schema = true\n[records]\nenvelope = 'debezium'\nkey_format = 'json'\n";
+        let export = format!(
+            "[completeness]\ngrace = '{FIRST_AGE_DAYS}d'\n[export]\npath = '{root}/{{topic}}.days/{{year}}{{month}}{{day}}'\n"
+        );
         let tables: &[&str] = match self {
+            Self::Export => &[EVENTS, &export],
             Self::Plain | Self::ManyTopics => &[EVENTS],
             Self::Table => &[EVENTS, TABLE],
             Self::Bucket => &[EVENTS, TABLE, "[s3]\n"],
@@ -95,8 +109,12 @@ impl Kind {
 
     /// Returns a line for kcat. Each record's id is its offset.
     fn record(self, id: u64) -> String {
-        let age_ms = if id == REJECTED { 40 * 86_400_000 } else { 0 };
-        let row = json!({"id": id, "ts": now_ms() - age_ms});
+        let age_days = match self {
+            _ if id == REJECTED => 40,
+            Self::Export => FIRST_AGE_DAYS - id / 3 * 2,
+            _ => 0,
+        };
+        let row = json!({"id": id, "ts": now_ms() - age_days.cast_signed() * 86_400_000});
         match self {
             Self::Database => crate::tables::database::insert(&row),
             _ => format!("{id}|{row}"),
@@ -192,6 +210,11 @@ impl World {
             self.broker.add_keyed_to(topic, 0, &lines);
         }
         self.records = ids.end;
+        if self.kind == Kind::Export {
+            let grace = FIRST_AGE_DAYS + 1 - self.records / 3 * 2;
+            self.job
+                .set("LOGFERRY__JOB__COMPLETENESS__GRACE", &format!("{grace}d"));
+        }
         let is_row = |id: &u64| *id != REJECTED || !self.kind.rejects();
         self.expected.extend(ids.filter(is_row));
     }
@@ -237,6 +260,17 @@ impl World {
                 .args(["--topic", "a"])
                 .output()
                 .unwrap(),
+        );
+    }
+
+    /// Asserts that the export of `a` has the expected rows, but for the retried one, which waits for the end of a day.
+    #[track_caller]
+    pub(super) fn assert_exported(&self) {
+        let exported = ids_below(format!("{}/a.days", self.root).as_ref());
+        let expected = self.expected.iter().filter(|id| **id != REJECTED);
+        assert_eq!(
+            exported,
+            Vec::from_iter(expected.map(|id| id.cast_signed()))
         );
     }
 

@@ -4,6 +4,7 @@
 //! polars and `DuckDB` read a file instead of the topic. Spark is measured in a warm session, and the others
 //! as whole processes. Each topic has the name of its format.
 
+pub(crate) mod export;
 pub(crate) mod files;
 pub(crate) mod fix;
 pub(crate) mod formats;

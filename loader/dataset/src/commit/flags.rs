@@ -84,7 +84,8 @@ fn first_hour(run: &Manifest, day: &str) -> Option<String> {
     Some(names_at(run, run.grouping.midnight_ms(day.parse().ok()?)?)?.1)
 }
 
-async fn put(store: &dyn Store, flag: &StorePath) -> Result<(), StoreError> {
+/// Creates an empty file, unless it exists.
+pub(crate) async fn put(store: &dyn Store, flag: &StorePath) -> Result<(), StoreError> {
     match ops::with_retries(store, || store.put(flag, "".into())).await {
         Err(StoreError::AlreadyExists { .. } | StoreError::FileLease { .. }) => Ok(()),
         written => written,

@@ -1,11 +1,12 @@
 //! Keeps a prune from deleting rows that the export lacks, or that it might lose again.
 //!
-//! The *floor* is the newest step that has exported rows of a pruned run. It is the name of an empty directory, so that a prune
+//! The *floor* is the newest step that has exported rows of a pruned run. It is the name of an empty file, so that a prune
 //! also works on a full disk, and so that no two prunes can lower it.
 
 use loader_store::ops;
 
 use super::Export;
+use crate::commit::flags;
 use crate::commit::rewind_cleanup::is_rewound;
 use crate::layout::RunNumber;
 use crate::{DatasetLocation, Error, failpoint};
@@ -34,7 +35,8 @@ impl Export<'_> {
         let store = &*self.location.store;
         let directory = self.location.layout.export_floors();
         let path = |floor: RunNumber| directory.join(&format!("{}{floor}", self.floor_prefix()));
-        ops::make_all_directories(store, &path(step)).await?;
+        ops::make_all_directories(store, &directory).await?;
+        flags::put(store, &path(step)).await?;
 
         for lower in self
             .floors()
@@ -142,6 +144,7 @@ impl<'a> PruneGuard<'a> {
             return Ok(());
         }
 
+        failpoint!("export.guarded");
         export.raise_floor(step).await?;
         failpoint!("export.floor");
 

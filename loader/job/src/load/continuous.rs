@@ -6,7 +6,6 @@
 
 mod backoff;
 mod context;
-mod export;
 mod health;
 mod maintenance;
 mod turn;

@@ -52,6 +52,9 @@ pub struct LoadReport {
     pub alert: Option<Alert>,
     #[serde(skip)]
     pub(super) knows_alert: bool,
+    /// True if the published run says that the dataset may have an export.
+    #[serde(skip)]
+    pub(crate) may_be_exported: bool,
     /// The state of the dataset afterwards. Only for metrics.
     #[serde(skip)]
     pub(super) status: Option<Arc<Status>>,
@@ -99,6 +102,7 @@ impl LoadReport {
         });
         if let Some(run) = &report.manifest {
             (report.alert, report.knows_alert) = (run.alert, true);
+            report.may_be_exported = run.exported;
             (report.run, report.bytes) = (Some(run.number.0), bytes_in(&run.files));
             (report.rows, report.rejected) = (run.counts().rows, run.counts().rejected);
         }

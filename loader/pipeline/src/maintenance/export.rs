@@ -129,24 +129,24 @@ impl ExportOptions {
     }
 }
 
-/// Exports the hours that are due after a load. Returns `None` if another command has the lock, and leaves them to the next load.
+/// Exports the hours that are due after a load. It leaves them to the next load if another command has the lock.
 #[must_use]
-pub fn after_load(dataset: &OpenDataset) -> BoxFuture<'_, Result<Option<ExportReport>, Error>> {
+pub fn after_load(dataset: &OpenDataset) -> BoxFuture<'_, Result<ExportReport, Error>> {
     Box::pin(async move {
         let place = &dataset.place;
         let due = Box::pin(is_due(dataset)).await;
         if !noted(place, due).await? {
-            return Ok(Some(ExportReport::default()));
+            return Ok(ExportReport::default());
         }
 
         let locked = Lock::Replacing
             .try_take(place, lease_timeout(dataset.session.job()))
             .await;
         let Some(staging) = noted(place, locked).await? else {
-            return Ok(None);
+            return Ok(ExportReport::default());
         };
         let exported = Box::pin(export_all(dataset, Some(&staging))).await;
-        release(staging, exported).await.map(Some)
+        release(staging, exported).await
     })
 }
 

@@ -11,10 +11,9 @@ use tokio::time::Instant;
 use super::RECHECK_INTERVAL;
 use super::backoff::Backoff;
 use super::context::TurnContext;
-use super::export::BackgroundExport;
 use super::maintenance::TableMaintenance;
 use crate::Exit;
-use crate::failure::{Outcome, Worst};
+use crate::failure::{Failure, Outcome, Worst};
 use crate::load::{LoadOutcome, LoadReport, LoadSummary, load_dataset};
 
 const MAX_IDLE_OBSERVATION_INTERVAL: Duration = Duration::from_secs(300);
@@ -34,7 +33,6 @@ pub(super) struct DatasetTurns {
     noted_failure: Option<String>,
     backoff: Backoff,
     maintenance: TableMaintenance,
-    export: BackgroundExport,
 }
 
 impl DatasetTurns {
@@ -105,15 +103,15 @@ impl DatasetTurns {
         if std::mem::replace(&mut self.generation, context.generation) != context.generation {
             self.ends = None;
             self.maintenance.end_pause();
-            self.export.reset();
         }
         let started = Instant::now();
-        let Some((details, outcome)) = self.load_unless_idle(context, load).await else {
+        let Some((mut details, outcome)) = self.load_unless_idle(context, load).await else {
             return;
         };
         if load.stop.is_cancelled() && details.outcome != LoadOutcome::Published {
             return;
         }
+        let exported = Box::pin(export(context, load, &mut details)).await;
 
         // A load that has lost against another one is no reason to pause.
         let failure = outcome
@@ -131,15 +129,15 @@ impl DatasetTurns {
         if is_news || self.last.is_none() {
             context.listener.loaded(&context.job, &report);
         }
-        if let Some(failure) = failure {
+        for failure in failure.into_iter().chain(exported.as_ref().err()) {
             context.listener.failed(failure);
         }
 
-        self.export.after_turn(context, &report);
         report.details.manifest = None;
         self.last = Some(report.details.clone());
         let mut worst = Worst::default();
         worst.add(outcome);
+        worst.add_aside(exported);
         context
             .health
             .add_turn(report.clone(), worst.exit(), started.elapsed());
@@ -215,4 +213,32 @@ impl DatasetTurns {
             ..LoadReport::default()
         })
     }
+}
+
+/// Ends a turn with the export of its dataset, if that has one. The turns of plain datasets are minutes apart.
+async fn export(
+    context: &TurnContext,
+    load: &Load,
+    loaded: &mut LoadReport,
+) -> Result<(), Failure> {
+    if !context.job.exports_after(&load.location, loaded) {
+        return Ok(());
+    }
+
+    let export = async {
+        let _lock = context.maintenance_lock.lock().await;
+        context
+            .job
+            .export_after_load(&context.session, &load.location)
+            .await
+    };
+    let exported = load
+        .stop
+        .run_until_cancelled(export)
+        .await
+        .unwrap_or(Ok(()));
+    if exported.is_err() && loaded.exit == 0 {
+        loaded.exit = Exit::Partial.code();
+    }
+    exported
 }

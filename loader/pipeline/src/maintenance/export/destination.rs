@@ -247,6 +247,9 @@ async fn locate(dataset: &OpenDataset, location: &str) -> Result<StorePath, Erro
 
 /// Tries the export that would follow a planned load, and leaves nothing behind. `inside` is a directory of the dataset, or the
 /// one in which it would be created. Returns the findings, each with true if it is a warning.
+///
+/// # Errors
+/// Those with which the export would begin.
 pub async fn check(
     dataset: &OpenDataset,
     plan: &Plan,
