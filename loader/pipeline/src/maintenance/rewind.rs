@@ -26,7 +26,7 @@ use self::history::RewindHistory;
 pub(super) use self::removed_rows::refuse_erased;
 pub(super) use self::source::{RewindSource, prove_reloadable};
 use super::export::undo_after;
-use super::locks::Lock;
+use super::locks::{Lock, release};
 use crate::dataset::OpenDataset;
 use crate::error::Error;
 use crate::followers::{Access, DatasetHead};
@@ -140,8 +140,7 @@ impl Rewind {
                     staging
                 };
             let done = Box::pin(self.steps(dataset, Some(&staging))).await;
-            staging.discard().await;
-            done
+            release(staging, done).await
         })
     }
 
