@@ -4,11 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
-use loader_job::{ExportOptions, ExportReport};
+use loader_job::{ExportOptions, ExportReport, RunNumber};
 
 use super::change::DryRunFlag;
 use super::dataset::TopicFlag;
 use super::out;
+use super::rewind::run_number;
 use crate::failure::Outcome;
 use crate::text::counted;
 
@@ -22,9 +23,9 @@ pub(super) struct Export {
     job: PathBuf,
     #[command(flatten)]
     topics: TopicFlag,
-    /// Delete the files that were exported after this run, so that the next export writes them again.
-    #[arg(long, value_name = "RUN")]
-    back_to: Option<u64>,
+    /// Delete the files that were exported after this run, such as 41 or run=000041, so that the next export writes them again.
+    #[arg(long, value_name = "RUN", value_parser = run_number)]
+    back_to: Option<RunNumber>,
     /// Make the dataset forget its export. The exported files stay, but no command looks after them any longer.
     #[arg(long, conflicts_with = "back_to")]
     forget: bool,
@@ -44,9 +45,10 @@ impl Export {
         options.dry_run = self.change.dry_run;
 
         let text = |location: &str, report: &ExportReport| {
-            let has_table = job.config.of_dataset(location).export.is_some();
+            let config = job.config.of_dataset(location);
+            let next_path = config.export.as_ref().map(|export| &*export.path);
             match self.forget {
-                true => print_forgotten(location, report, options.dry_run, has_table),
+                true => print_forgotten(location, report, options.dry_run, next_path),
                 false => out::line(&describe(report, options)),
             }
         };
@@ -63,19 +65,20 @@ fn print_forgotten(
     location: &str,
     report: &ExportReport,
     dry_run: bool,
-    has_table: bool,
+    next_path: Option<&str>,
 ) -> io::Result<()> {
     if report.root.is_empty() {
         return out::line(&format!("{location}: there is no export to forget"));
     }
 
     let verb = if dry_run { "would forget" } else { "forgot" };
-    out::line(&format!(
-        "{location}: {verb} its export to {}, whose files stay",
-        report.root
-    ))?;
+    out::line(&format!("{location}: {verb} its export to {}", report.root))?;
+    out::line(
+        "  its files stay, but erasures and fixes no longer reach them, and a new export lacks the rows of pruned runs",
+    )?;
     out::lines(
-        has_table.then_some("the job still has `[export]`, so the next load exports to that path"),
+        next_path
+            .map(|path| format!("  the job has `[export]`, so the next load exports to {path}")),
     )
 }
 
@@ -98,8 +101,10 @@ fn describe(report: &ExportReport, options: ExportOptions) -> String {
             format!("would delete {files} with {rows}, and the _SUCCESS of {markers}")
         }
         (Some(_), false) => format!("deleted {files} with {rows}, and the _SUCCESS of {markers}"),
-        (None, _) if report.steps.is_empty() => "all complete hours are exported".to_owned(),
-        (None, true) => format!("would export {rows} from {files}, and complete {markers}"),
+        (None, _) if report.steps.is_empty() => {
+            "no run has completed a further hour or day".to_owned()
+        }
+        (None, true) => format!("would read {rows} from {files}, and complete {markers}"),
         (None, false) => format!("exported {rows} in {files}, and completed {markers}"),
     };
     if report.repeats > 0 && options.back_to.is_none() {

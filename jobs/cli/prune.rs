@@ -152,6 +152,11 @@ fn print_days(
         "{location}: {done} {files} of {} bytes, with {rows} from before {before}",
         report.bytes
     ))?;
+    if let Some(export) = report.export.as_ref().filter(|_| report.files > 0) {
+        out::line(&format!(
+            "  the export {export} keeps those rows until you delete their directories there"
+        ))?;
+    }
     match execute || report.files == 0 {
         true => Ok(()),
         false => out::line("nothing has changed; add --execute to do it"),

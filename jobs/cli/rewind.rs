@@ -14,7 +14,7 @@ use crate::text::counted;
 
 /// Undo the newest runs: their data is deleted, and the next load reads their offsets again.
 ///
-/// Refuses unless the source still holds every record of these runs.
+/// Refuses unless the source still holds every record of these runs. An export loses the files that it has got since.
 #[derive(Debug, Args)]
 pub(super) struct RewindCommand {
     /// Job file.

@@ -99,7 +99,7 @@ fn print_history(status: &Status) -> std::io::Result<()> {
 
 fn export_line(export: &ExportStatus) -> String {
     let state = match &export.next_directory {
-        Some(next) => format!("has the rows before {next}"),
+        Some(next) => format!("has reached {next}"),
         None => "has no rows yet".to_owned(),
     };
     let lag = export

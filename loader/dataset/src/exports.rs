@@ -93,6 +93,8 @@ pub struct ExportHead {
     pub dataset_path: String,
     /// The directories below the root, with their placeholders.
     pub pattern: String,
+    /// The time from which its directories have all events, if the job's start and not the dataset's first claim decides that.
+    pub whole_from_ms: Option<i64>,
     /// The newest step. Each record names the one before it.
     pub last: Option<RunNumber>,
     /// False while that step is being made or undone.
@@ -156,12 +158,14 @@ impl<'a> Export<'a> {
         staging: &Staging,
         root: StorePath,
         pattern: &str,
+        whole_from_ms: Option<i64>,
     ) -> Result<Self, Error> {
         let head = ExportHead {
             id: Uuid::new_v4(),
             dataset: Dataset::require(location).await?.uuid,
             dataset_path: location.layout.root().to_string(),
             pattern: pattern.to_owned(),
+            whole_from_ms,
             last: None,
             is_done: true,
         };
@@ -208,7 +212,7 @@ impl<'a> Export<'a> {
             ),
             false => (
                 "another dataset",
-                "choose an `export.path` with another directory above the time",
+                "choose an `export.path` with another directory above the time; if that dataset is gone for good, delete `_export` in the root, and the files whose rows the new dataset has again",
             ),
         };
         Err(Error::Export {
@@ -262,7 +266,7 @@ impl<'a> Export<'a> {
             .ok_or_else(|| Error::Inconsistent {
                 path,
                 problem:
-                    "the export needs this record, but it is missing or describes another step"
+                    "the export needs this record, but it is missing, damaged or of another step"
                         .to_owned(),
             })
     }
@@ -278,17 +282,22 @@ impl<'a> Export<'a> {
         Ok(Some(record))
     }
 
-    /// Reads the record of the newest step that is done.
+    /// Reads the record of the newest step that is done. It fails unless the dataset still has that step's run.
     pub async fn last_done(&self) -> Result<Option<StepRecord>, Error> {
         let mut next = self.head.last;
         if !self.head.is_done {
             self.step_back(&mut next).await?;
         }
-        self.step_back(&mut next).await
+
+        let record = self.step_back(&mut next).await?;
+        if let Some(record) = &record {
+            self.require_run_of(record).await?;
+        }
+        Ok(record)
     }
 
-    /// Fails unless the dataset still has the run of this step, and names the newest step whose run it has.
-    pub async fn require_run_of(&self, step: &StepRecord) -> Result<(), Error> {
+    /// After a backup was restored, other runs may have the numbers of the exported ones.
+    async fn require_run_of(&self, step: &StepRecord) -> Result<(), Error> {
         if self.has_run(step.run).await? {
             return Ok(());
         }
@@ -301,18 +310,22 @@ impl<'a> Export<'a> {
                 break;
             }
         }
-        Err(Error::Export {
-            problem: format!(
-                "{} has the rows of {}, but the dataset no longer has that run",
-                self.uri(),
-                step.run.number.directory()
-            ),
-            remedy: format!(
+
+        let remedy = match self.steps_after(kept).await {
+            Ok(_) => format!(
                 "if the source still has the records after {}, run `logferry export JOB --back-to {}`, which deletes their files, and load again",
                 kept.directory(),
                 kept.0
             ),
-        })
+            Err(Error::Export { .. }) => "restore the runs from a backup; going back would delete the only copy of pruned rows, so otherwise run `logferry export JOB --forget`, and export to another root".to_owned(),
+            Err(error) => return Err(error),
+        };
+        let problem = format!(
+            "{} has the rows of {}, but the dataset no longer has that run",
+            self.uri(),
+            step.run.number.directory()
+        );
+        Err(Error::Export { problem, remedy })
     }
 
     async fn has_run(&self, run: RunRef) -> Result<bool, Error> {

@@ -1,7 +1,7 @@
 //! `logferry export`, and the export with which a load ends.
 
 use loader_pipeline::dataset::OpenDataset;
-use loader_pipeline::maintenance::export::after_load;
+use loader_pipeline::maintenance::export::{after_load, is_due};
 use loader_pipeline::run::conversion::require_finished;
 use loader_pipeline::run::session::Session;
 
@@ -32,12 +32,22 @@ impl Job {
             && (loaded.may_be_exported || self.config.of_dataset(location).export.is_some())
     }
 
-    pub(crate) async fn export_after_load(
+    /// Exports the hours that are due, if there are any. Before that it awaits `turn`, and holds what that returns.
+    pub(crate) async fn export_after_load<T: Send>(
         &self,
         session: &Session,
         location: &str,
+        turn: impl Future<Output = T> + Send,
     ) -> Result<(), Failure> {
-        let report = after_load(&self.dataset(session, location).await?).await;
+        let dataset = self.dataset(session, location).await?;
+        let report = async {
+            if !is_due(&dataset).await? {
+                return Ok(ExportReport::default());
+            }
+            let _turn = turn.await;
+            after_load(&dataset).await
+        };
+        let report = report.await;
         self.progress.end_steps();
 
         let report = report.map_err(|error| {

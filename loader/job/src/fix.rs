@@ -91,14 +91,6 @@ impl Job {
         // A refusal of the rewrite comes before any change, so the alert is dismissed after it.
         if options.execute {
             report.rewrite = rewrite::rewrite(dataset).await?;
-            // This also gives the export's Hive table the new types.
-            if ExportSettings::read(&dataset.place)
-                .await
-                .map_err(Error::from)?
-                .is_some()
-            {
-                report.export = Some(ExportOptions::default().run(dataset).await?);
-            }
         } else if options.accept.is_empty() {
             report.rewrite = rewrite::plan(dataset).await?;
         }
@@ -118,6 +110,19 @@ impl Job {
             let (acknowledged, error) = acknowledgement.run(dataset).await?;
             report.accepted = acknowledged.acknowledged;
             lag = lag.or(error);
+        }
+
+        // This also gives the export's Hive table the new types. Its failure must not hide what was done before.
+        if options.execute
+            && ExportSettings::read(&dataset.place)
+                .await
+                .map_err(Error::from)?
+                .is_some()
+        {
+            match ExportOptions::default().run(dataset).await {
+                Ok(exported) => report.export = Some(exported),
+                Err(error) => lag = lag.or(Some(error)),
+            }
         }
 
         let mut alert = self.judge(target, dataset, &mut report).await?;

@@ -262,7 +262,10 @@ impl Job {
     async fn follow_up(&self, session: &Session, summary: &LoadSummary, worst: &mut Worst) {
         for loaded in &summary.datasets {
             if self.exports_after(&loaded.dataset, &loaded.details) {
-                worst.add_aside(self.export_after_load(session, &loaded.dataset).await);
+                worst.add_aside(
+                    self.export_after_load(session, &loaded.dataset, async {})
+                        .await,
+                );
             }
             if let Some((maintenance, dataset)) = self.due_maintenance(session, loaded).await {
                 worst.add_aside(

@@ -9,7 +9,7 @@ use arrow_array::{
 use arrow_buffer::NullBuffer;
 use arrow_schema::{ArrowError, DataType, TimeUnit};
 
-use crate::columns::{ColumnType, TableSchema};
+use crate::columns::{Column, ColumnType, TableSchema};
 use crate::conform::{Matching, conform_array, retyped};
 
 /// The places of an event's ids and of its time among some columns. Each is a path of names through structs.
@@ -28,13 +28,22 @@ pub fn can_identify(schema: &TableSchema, path: &str) -> Option<bool> {
 }
 
 impl Identity {
-    /// Finds the columns, or the fields inside them, with these paths.
+    /// Finds the columns, or the fields inside them, that have these paths in the `newest` schema.
     #[must_use]
-    pub fn new(schema: &TableSchema, ids: &[String], times: &[&String]) -> Self {
+    pub fn new(
+        schema: &TableSchema,
+        newest: &TableSchema,
+        ids: &[String],
+        times: &[&String],
+    ) -> Self {
         let find = |path: &String| {
             let mut columns = &schema.columns;
             let mut names = Vec::new();
-            for position in schema.locate(path)?.0 {
+            for position in schema
+                .locate(path)
+                .or_else(|| schema.locate(&former_path(path, schema, newest)?))?
+                .0
+            {
                 let column = columns.get(position)?;
                 names.push(column.name.clone());
                 if let ColumnType::Struct(fields) = &column.column_type {
@@ -86,6 +95,21 @@ impl Identity {
         }
         Ok(identities.finish())
     }
+}
+
+/// Returns the path that a column of the `newest` schema, or a field inside it, had while its column had another name.
+fn former_path(path: &str, schema: &TableSchema, newest: &TableSchema) -> Option<String> {
+    let column = newest.columns.get(*newest.locate(path)?.0.first()?)?;
+    let reads_same = |old: &&Column| {
+        old.fields()
+            .any(|field| column.fields().any(|own| own == field))
+    };
+    let former = schema.columns.iter().find(reads_same)?;
+    Some(format!(
+        "{}{}",
+        former.name,
+        path.strip_prefix(&column.name)?
+    ))
 }
 
 /// Returns the values at a path, and the rows in which they or a struct around them are null.
@@ -191,7 +215,6 @@ fn write_number(number: i128, bytes: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::Column;
     use crate::decode::Decoder;
 
     /// Returns the identities of records, by the ids `a` and `b.c` and the time `t`.
@@ -210,7 +233,12 @@ mod tests {
         }
         let rows = RecordBatch::try_new(schema.to_arrow(), decoder.finish().unwrap()).unwrap();
 
-        let identity = Identity::new(&schema, &["a".into(), "b.c".into()], &[&"t".into()]);
+        let identity = Identity::new(
+            &schema,
+            &schema,
+            &["a".into(), "b.c".into()],
+            &[&"t".into()],
+        );
         let found = identity.of_rows(&rows).unwrap();
         found
             .iter()

@@ -235,3 +235,75 @@ fn an_export_that_cannot_write_is_a_problem_until_it_has_caught_up() {
     later.follow("export").expect(0);
     later.shows(0, &[]);
 }
+
+#[test]
+fn the_copy_of_a_pruned_dataset_marks_no_hour_that_has_lost_rows() {
+    let mut site = Site::new("");
+    site.add(&[0, 1, 2]);
+    site.load_at(2).expect(0);
+    site.add(&[2, 3]);
+    site.load_at(4).expect(0);
+    site.run("prune", &["--keep-runs=1"]).expect(0);
+
+    let old = site.job.dataset.clone();
+    site.job.edit(&old, &format!("{old}-new"));
+    site.job.edit("/export/", "/other/");
+    site.root.set_file_name("other");
+    site.run("convert", &["--reshape", "--from", &old])
+        .expect(0);
+    site.load_at(6).expect(0);
+    assert_eq!(site.ids(2), [3]);
+    assert!(!(0..3).any(|hour| site.is_marked(hour)) && site.is_marked(5));
+}
+
+#[test]
+fn a_lost_run_leaves_its_hour_unmarked_and_its_exported_rows_alone() {
+    let mut site = Site::with_hours(2);
+    for _ in 0..2 {
+        site.add(&[2]);
+        site.load_at(2).expect(0);
+    }
+    for run in [2, 3] {
+        fs::remove_dir_all(format!("{}/run={run:06}", site.job.dataset)).unwrap();
+    }
+    site.run("prune", &["--missing", "--execute"]).expect(0);
+    site.run("export", &["--back-to=run=000001"])
+        .expect(2)
+        .says(&["only copy", "--to 1`"]);
+
+    site.run("rewind", &["--to=1"]).expect(0);
+    site.load_at(3).expect(0);
+    site.prove("after the advice");
+
+    for _ in 0..2 {
+        site.add(&[3]);
+        site.load_at(3).expect(0);
+    }
+    fs::remove_dir_all(format!("{}/run=000007", site.job.dataset)).unwrap();
+    site.run("prune", &["--missing", "--execute"]).expect(0);
+    site.load_at(5).expect(0);
+    assert_eq!(
+        (site.ids(3).len(), site.is_marked(3), site.is_marked(4)),
+        (1, false, true)
+    );
+}
+
+#[test]
+fn an_export_that_is_taken_up_again_has_missed_no_erasure_and_keeps_its_pruned_rows() {
+    let mut site = Site::with_hours(2);
+    site.run("export", &["--forget"]).expect(0);
+    assert_eq!(site.erase(0).expect(0).json["exported_rows"], 1);
+    let mut prune = logferry();
+    assert_success(
+        &prune
+            .args(["prune", "--keep-runs=1", "--dataset", &site.job.dataset])
+            .output()
+            .unwrap(),
+    );
+
+    assert_has(&site.load_at(3).expect(0).stderr, "takes up its export");
+    site.prove("after it was taken up");
+    site.run("export", &["--back-to=0"])
+        .expect(2)
+        .says(&["only copy"]);
+}

@@ -52,13 +52,14 @@ fn a_paused_export_changes_nothing_after_an_erasure_has_taken_over() {
 }
 
 #[test]
-fn a_load_does_not_wait_for_an_export() {
+fn a_load_and_a_retry_do_not_wait_for_an_export() {
     let mut site = Site::with_hours(1);
     with_a_step_due(&mut site);
     let export = asleep_at(site.command("export", &[]), "export.placed");
     site.add(&[3]);
     site.load_at(4).expect(0);
     assert!(!site.is_marked(3));
+    site.run("retry", &[]).expect(0);
 
     wake(export).expect(0);
     site.load_at(4).expect(0);

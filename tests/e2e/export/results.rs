@@ -36,12 +36,12 @@ fn an_hour_of_several_loads_becomes_one_file_and_an_empty_hour_is_marked_too() {
     let before = site.contents();
     assert_has(
         &site.job.prints("export", &[]),
-        "all complete hours are exported",
+        "no run has completed a further hour",
     );
     assert_eq!(site.contents(), before);
     assert_has(
         &site.job.prints("status", &[]),
-        "has the rows before dt=2026-11-30/hour=03",
+        "has reached dt=2026-11-30/hour=03",
     );
     assert_has(
         &site.job.prints("locations", &[]),
@@ -375,4 +375,46 @@ fn a_step_costs_no_more_as_the_export_grows() {
 #[ignore = "takes minutes: tests/long export_year"]
 fn long_export_year_of_hourly_loads_makes_no_step_dearer() {
     a_step_costs_the_same_after(365, 1);
+}
+
+#[test]
+fn an_id_keeps_its_identity_when_its_column_is_renamed() {
+    let mut site = Site::new("unique_by = ['user']");
+    let first = site.add(&[0]);
+    site.load_at(0).expect(0);
+    site.job.edit("{name='user',", "{name='who', field='user',");
+    site.job.edit("['user']", "['who']");
+    site.broker.add(&first);
+    site.load_at(1).expect(0);
+    site.prove("after the rename");
+}
+
+/// Starts a job in the middle of hour 1, loads it in hours 4 and 6, and returns the hours that have `_SUCCESS`.
+fn marked_after_start(start: impl Fn(&Site) -> String) -> Vec<i64> {
+    let mut site = Site::new("");
+    site.add(&[0, 1, 1, 2, 3]);
+    site.job
+        .edit("[output]", &format!("start = '{}'\n[output]", start(&site)));
+    site.load_at(4).expect(0);
+    site.job.edit("start = ", "# ");
+    site.load_at(6).expect(0);
+    (-1..7).filter(|hour| site.is_marked(*hour)).collect()
+}
+
+#[test]
+fn a_job_that_starts_in_the_middle_of_a_topic_marks_exactly_the_hours_that_are_whole() {
+    let takeover = |site: &Site| {
+        let file = site.job.dir.path().join("start.txt");
+        fs::write(&file, "t:0:2").unwrap();
+        format!("offsets:{}", file.display())
+    };
+    assert_eq!(marked_after_start(takeover), [2, 3, 4, 5]);
+    assert_eq!(marked_after_start(|_| "latest".to_owned()), [5]);
+
+    // The earlier loader has written the other events of its last hour into the same root.
+    let in_place = marked_after_start(|site| {
+        fs::create_dir_all(site.directory(1)).unwrap();
+        takeover(site)
+    });
+    assert_eq!(in_place, [1, 2, 3, 4, 5]);
 }

@@ -432,3 +432,28 @@ fn a_wrong_alias_is_named_and_a_rewind_takes_it_back() {
         assert!(!shop.job.prints("fix", &[]).contains("alias"));
     }
 }
+
+#[test]
+fn a_date_of_birth_in_early_1970_is_not_taken_for_seconds() {
+    for times in [
+        ["1970-02-01T00:00:00Z", "1990-01-01T00:00:00Z"],
+        ["1970-02-01T05:00:00Z", "1965-01-01T05:00:00Z"],
+    ] {
+        let shop = with_amounts(PLAIN, "timestamp_ms", &times.map(Value::from));
+        shop.job.edit("'timestamp_ms'", "'timestamp_us'");
+        shop.job.fix().expect(0);
+        assert_has(&shop.select(&["amount"])[0].to_string(), "1970-02-01");
+    }
+}
+
+#[test]
+fn an_erasure_follows_an_alias_that_no_load_has_used_yet() {
+    for kind in [PLAIN, TABLE] {
+        let shop = Shop::drifted(kind);
+        let erased = shop.job.run(
+            "erase",
+            &["--field=user_id", "--value=user-13-x", "--execute"],
+        );
+        assert_eq!(erased.expect(0).json["rows"], 1, "{kind}");
+    }
+}

@@ -28,7 +28,8 @@ const TABLE_FILES: Cell = Refuses("read the table", "belong to an Iceberg table"
 const TABLE_RUNS: Cell = Refuses("use `keep`", "set `iceberg.keep`");
 const WHOLE_LOG: Cell = Refuses("needs its log", "is rebuilt from the whole change log");
 const PLAIN: Cell = Refuses("no table", "is a plain dataset");
-const NO_EXPORT: Cell = Refuses("no export", "has no `[export]`");
+const NO_EXPORT: Cell = Refuses("add `[export]`", "has no `[export]`");
+const OF_TABLE: Cell = Refuses("a table", "has no `[export]`");
 const DECODED: Cell = Refuses("decoded", "decodes its records");
 
 /// The cells are in the order of [`Kind::ALL`]. The commands run in this order, each on what the last has left.
@@ -36,7 +37,7 @@ const DECODED: Cell = Refuses("decoded", "decodes its records");
 const TABLE: [(&str, [Cell; Kind::ALL.len()]); 20] = [
     ("check", ALL),
     ("load", ALL),
-    ("export", [NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, NO_EXPORT, Works]),
+    ("export", [NO_EXPORT, OF_TABLE, OF_TABLE, OF_TABLE, OF_TABLE, OF_TABLE, NO_EXPORT, NO_EXPORT, Works]),
     ("bench", ALL),
     ("status", ALL),
     ("verify", ALL),

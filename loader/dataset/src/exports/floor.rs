@@ -31,7 +31,8 @@ impl Export<'_> {
         Ok(self.floors().await?.into_iter().max().unwrap_or_default())
     }
 
-    async fn raise_floor(&self, step: RunNumber) -> Result<(), Error> {
+    /// Forbids undoing the steps up to this one.
+    pub async fn raise_floor(&self, step: RunNumber) -> Result<(), Error> {
         let store = &*self.location.store;
         let directory = self.location.layout.export_floors();
         let path = |floor: RunNumber| directory.join(&format!("{}{floor}", self.floor_prefix()));
@@ -56,7 +57,7 @@ impl Export<'_> {
         }
         Err(Error::Export {
             problem: format!(
-                "{} has the only copy of pruned rows, which it got with the runs up to {}",
+                "{} has the only copy of pruned rows, in the files of its steps up to {}",
                 self.uri(),
                 floor.directory()
             ),
@@ -88,10 +89,6 @@ impl<'a> PruneGuard<'a> {
         let floor = export.floor().await?;
         let mut steps = Vec::new();
         let mut record = export.last_done().await?;
-        if let Some(last) = &record {
-            // After a backup was restored, other runs may have the numbers of the exported ones.
-            export.require_run_of(last).await?;
-        }
         while let Some(step) = record {
             steps.push((step.run.number, step.position.open_from));
             record = export
@@ -115,6 +112,12 @@ impl<'a> PruneGuard<'a> {
             .last()
             .map_or(RunNumber(1), |(_, open_from)| *open_from);
         self.export.as_ref().map(|_| open_from)
+    }
+
+    /// Returns the URI of the export's root.
+    #[must_use]
+    pub fn export_uri(&self) -> Option<String> {
+        self.export.as_ref().map(Export::uri)
     }
 
     /// Says that a prune has left data because the export lacks it.

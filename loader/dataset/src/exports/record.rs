@@ -50,11 +50,10 @@ pub struct ExportPosition {
     pub late_through: RunNumber,
     /// The oldest run that may have rows which are not exported.
     pub open_from: RunNumber,
-    /// The boundary of the complete hours or days before that run, which tells its late rows from the others.
-    pub open_boundary: Option<i64>,
-    /// The start of the hours that the runs have claimed without a gap, in milliseconds since the epoch.
-    pub claimed_from_ms: Option<i64>,
-    /// Their end.
+    /// The time before which the dataset may lack events, in milliseconds since the epoch. No hour that begins earlier gets
+    /// `_SUCCESS`.
+    pub whole_from_ms: Option<i64>,
+    /// The end of the hours that the runs have claimed as complete.
     pub claimed_until_ms: i64,
 }
 

@@ -61,6 +61,7 @@ impl Export<'_> {
         };
 
         let record = self.step(number).await?;
+        self.require_run_of(&record).await?;
         for file in &record.files {
             if self
                 .location
@@ -176,6 +177,26 @@ impl Export<'_> {
                 Some(_) => StoredVersion::Altered,
             },
         )
+    }
+
+    /// Drops the former versions of the files that a killed command has replaced.
+    pub async fn settle(&self, staging: &Staging, record: &mut StepRecord) -> Result<(), Error> {
+        let mut has_changed = false;
+        for file in record.files.iter_mut().filter(|file| file.former.is_some()) {
+            if matches!(self.identify(file).await?, StoredVersion::Intact(version) if *version == file.version)
+            {
+                file.former = None;
+                has_changed = true;
+            }
+        }
+
+        match has_changed {
+            true => {
+                self.put(staging, &self.record_path(record.run.number), record)
+                    .await
+            }
+            false => Ok(()),
+        }
     }
 
     /// Records the new versions beside the former ones, renames them over those, and then drops the former ones from the record.

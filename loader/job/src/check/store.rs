@@ -163,12 +163,8 @@ pub(super) async fn export(dataset: &OpenDataset, plan: &Plan, findings: &mut Fi
 
     match checked.await {
         Ok(found) => {
-            for (text, is_warning) in found {
-                let result = if is_warning {
-                    CheckResult::Doubtful(text)
-                } else {
-                    CheckResult::Fine(text)
-                };
+            let passed = found.passed.into_iter().map(CheckResult::Fine);
+            for result in passed.chain(found.warnings.into_iter().map(CheckResult::Doubtful)) {
                 findings.add("export", Ok(result));
             }
         }

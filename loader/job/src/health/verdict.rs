@@ -286,11 +286,21 @@ impl Judge<'_> {
     /// An outage passes by itself, so the age decides how long it may last. Any other failure needs a person.
     fn late_export(&self) -> Option<HealthProblem> {
         let export = self.status.export.as_ref()?;
-        let remedy = format!("run {}, and follow its advice", self.command("export", ""));
-        let problem = |summary: String| HealthProblem::critical("export-behind", summary, remedy);
+        let command = self.command("export", "");
         if let Some(error) = &export.error {
-            return Some(problem("its export cannot go on".to_owned()).because(error.clone()));
+            let remedy = format!("afterwards, {command} catches up");
+            return Some(
+                HealthProblem::critical("export-behind", "its export cannot go on", remedy)
+                    .because(error.clone()),
+            );
         }
+        let problem = |summary: String| {
+            HealthProblem::critical(
+                "export-behind",
+                summary,
+                format!("run {command}, and follow its advice"),
+            )
+        };
 
         // Every load that completes an hour passes through a moment in which the export lacks it.
         let failure = self.failed(Step::Export);

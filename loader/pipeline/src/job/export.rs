@@ -46,7 +46,7 @@ impl ExportConfig {
         own
     }
 
-    /// Splits the path into its root and the directories with the time. The error continues "`export.path`".
+    /// Splits the path into its root and the directories with the time. The error is a phrase to put after `export.path`.
     pub(crate) fn split(&self) -> Result<(&str, TimePattern), String> {
         TimePattern::split(&self.path)
     }
@@ -109,7 +109,7 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
     let mut problems = broken([
         (
             job.completeness.is_none(),
-            "`[export]` needs `[completeness]`, which says when an hour is complete",
+            "`[export]` needs `[completeness]`, which says when an hour is complete; add that table, for example with `grace = \"10m\"`",
         ),
         (
             loader_store::s3::is_bucket_uri(root),
@@ -121,15 +121,13 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
         ),
     ]);
 
-    let name = own.unwrap_or(TOPIC);
-    let has_others = root.replace(name, "").contains(['{', '}']);
-    if root.contains(name) != own.is_some() || has_others {
-        problems.push(format!(
-            "above its time, `export.path` must have the {TOPIC} or {ORIGINAL} of `output.dataset` if that has one, and no other braces"
-        ));
-    }
+    problems.extend(placeholder_problem(root, own));
 
-    problems.extend(export.grouping_problems(&pattern, &job.grouping));
+    // With a pattern, each topic's event time may come from an override, and each export checks its own.
+    let mut checked = export.clone();
+    checked.unique_by.retain(|_| !job.source.has_patterns());
+    problems.extend(checked.grouping_problems(&pattern, &job.grouping));
+
     if let Some(hive) = &export.hive {
         problems.extend(hive.problems("export.hive", job));
         problems.extend(
@@ -150,4 +148,17 @@ pub(super) fn problems(job: &JobConfig) -> Vec<String> {
         }
     }
     problems
+}
+
+/// Each dataset needs a root of its own, so the root must have the same placeholder as `output.dataset`.
+fn placeholder_problem(root: &str, of_dataset: Option<&str>) -> Option<String> {
+    let rest = of_dataset.map_or_else(|| root.to_owned(), |name| root.replace(name, ""));
+    match of_dataset {
+        Some(name) if !root.contains(name) => Some(format!(
+            "`output.dataset` has {name}, so `export.path` needs it before the time, as in \"data/{name}/dt={{year}}-{{month}}-{{day}}\""
+        )),
+        _ => rest.contains(['{', '}']).then(|| {
+            format!("`{root}` in `export.path` may have {TOPIC} or {ORIGINAL} only if `output.dataset` has it, and no other placeholder")
+        }),
+    }
 }

@@ -24,7 +24,6 @@ use loader_dataset::commit::latest::latest_manifest;
 use loader_dataset::commit::run_log::publish_as;
 use loader_dataset::commit::staging::Staging;
 use loader_dataset::commit::{self, packer, staging};
-use loader_dataset::exports::Export;
 use loader_dataset::layout::{RunNumber, StagingLayout};
 use loader_dataset::manifest::{Manifest, Rewound};
 use loader_dataset::rewrites::RewriteDirectory;
@@ -166,9 +165,13 @@ impl Erasure {
                 .take(&dataset.place, lease_timeout(dataset.session.job()))
                 .await?;
             let steps = async {
-                let report = Box::pin(self.steps(dataset, Some(&staging))).await?;
-                Box::pin(remove_outdated_replacements(&dataset.place, &staging)).await?;
-                Ok::<_, Error>(report)
+                // Even an erasure that has failed may have changed some files.
+                let report = Box::pin(self.steps(dataset, Some(&staging))).await;
+                if report.is_ok() || staging.exists().await? {
+                    let removed = Box::pin(remove_outdated_replacements(dataset, &staging)).await;
+                    return report.and_then(|report| removed.map(|()| report));
+                }
+                report
             };
             let erased = steps.await;
             release(staging, erased).await
@@ -270,7 +273,7 @@ async fn erase_plain(
 ) -> Result<(), Error> {
     // An export that cannot be opened must not keep the rows in the runs.
     let opened = async {
-        let Some(export) = Export::open(&dataset.place).await? else {
+        let Some(export) = super::export::open(dataset).await? else {
             return Ok(None);
         };
         let bytes = export::read_columns(&export, &newest.grouping, search).await?;
@@ -338,14 +341,15 @@ async fn count_unfinished_loads(place: &DatasetLocation) -> Result<usize, Error>
 /// Deletes the replacements that a rewrite has made from files as they were before the erasure. It first fences the rewrite,
 /// which may be copying such a file, and which then begins again from what is left.
 async fn remove_outdated_replacements(
-    place: &DatasetLocation,
+    dataset: &OpenDataset,
     staging: &Staging,
 ) -> Result<(), Error> {
+    let place = &dataset.place;
     Lock::Rewriting.revoke(place, staging).await?;
     for directory in RewriteDirectory::all(place).await? {
         directory.remove_outdated(staging).await?;
     }
-    match Export::open(place).await? {
+    match super::export::open(dataset).await? {
         Some(export) => prepared::remove_outdated(place, &export, staging).await,
         None => Ok(()),
     }

@@ -7,36 +7,39 @@
 //! docs/internals/export-protocol.md explains how that survives kills, erasures, rewinds and prunes.
 
 mod destination;
+mod due_steps;
 mod partitions;
 pub(super) mod prepared;
 mod repeats;
 mod schedule;
+mod source;
+mod start;
 mod status;
+mod undo;
 mod writer;
 
 use futures::future::BoxFuture;
 use loader_dataset::commit::admission::require_usable;
 use loader_dataset::commit::dataset::Dataset;
 use loader_dataset::commit::latest::{is_still_newest, latest_manifest, read_last, read_manifest};
-use loader_dataset::commit::rewind_cleanup::is_rewound;
 use loader_dataset::commit::staging::Staging;
-use loader_dataset::exports::{Export, ExportSettings, StepRecord};
-use loader_dataset::history::Runs;
+use loader_dataset::exports::{Export, StepRecord};
 use loader_dataset::layout::RunNumber;
 use loader_dataset::manifest::Manifest;
 use loader_dataset::{DatasetLocation, commit};
-use loader_store::ops;
 use serde::Serialize;
 
 use self::destination::Destination;
-pub use self::destination::check;
+pub use self::destination::{ExportCheck, check};
+use self::due_steps::DueSteps;
 use self::partitions::Partitions;
-use self::schedule::{Schedule, Step};
+use self::schedule::Step;
 pub use self::status::ExportStatus;
+pub(super) use self::undo::undo_after;
 use self::writer::StepWriter;
 use super::locks::{Lock, release};
 use crate::dataset::OpenDataset;
-use crate::error::{Error, Exit, refused};
+use crate::error::{Error, Exit};
 use crate::run::load::lease_timeout;
 use crate::run::step_failure::{self, StepFailure};
 
@@ -45,7 +48,7 @@ use crate::run::step_failure::{self, StepFailure};
 #[non_exhaustive]
 pub struct ExportOptions {
     /// Undoes the steps after this run instead, so that the next export writes them again.
-    pub back_to: Option<u64>,
+    pub back_to: Option<RunNumber>,
     /// Removes the export's settings from the dataset instead, and leaves its files alone.
     pub forget: bool,
     /// Counts, and changes nothing.
@@ -84,8 +87,20 @@ impl ExportReport {
         self.steps.push(step.run.number);
         self.directories += step.marked.len();
         self.files += step.files.len();
-        self.rows += step.rows;
+        self.rows += step.files.iter().map(|file| file.version.rows).sum::<u64>();
         self.repeats += step.repeats;
+    }
+
+    /// Says what a rewind deletes, because its own report has no place for that.
+    pub(super) fn warn_of_rewind(&self) {
+        if !self.steps.is_empty() {
+            tracing::warn!(
+                files = self.files,
+                markers = self.directories,
+                "the rewind also deletes what {} has got after its target; the next loads export those rows again",
+                self.root
+            );
+        }
     }
 
     fn add_planned(&mut self, step: &Step) {
@@ -117,8 +132,8 @@ impl ExportOptions {
             };
 
             let done = match self.back_to {
-                _ if self.forget => forget(place, staging.as_ref()).await,
-                Some(run) => Box::pin(go_back(place, RunNumber(run), staging.as_ref())).await,
+                _ if self.forget => undo::forget(place, staging.as_ref()).await,
+                Some(run) => Box::pin(undo::go_back(place, run, staging.as_ref())).await,
                 None => Box::pin(export_all(dataset, staging.as_ref())).await,
             };
             match staging {
@@ -129,25 +144,46 @@ impl ExportOptions {
     }
 }
 
-/// Exports the hours that are due after a load. It leaves them to the next load if another command has the lock.
+/// Returns true if a load must export. Most loads complete no hour, and need not take the lock.
+#[must_use]
+pub fn is_due(dataset: &OpenDataset) -> BoxFuture<'_, Result<bool, Error>> {
+    Box::pin(async move { noted(&dataset.place, lacks_steps(dataset).await).await })
+}
+
+/// Exports the hours that are due. It leaves them to the next load if another command has the lock.
 #[must_use]
 pub fn after_load(dataset: &OpenDataset) -> BoxFuture<'_, Result<ExportReport, Error>> {
     Box::pin(async move {
         let place = &dataset.place;
-        let due = Box::pin(is_due(dataset)).await;
-        if !noted(place, due).await? {
-            return Ok(ExportReport::default());
-        }
-
         let locked = Lock::Replacing
             .try_take(place, lease_timeout(dataset.session.job()))
             .await;
         let Some(staging) = noted(place, locked).await? else {
             return Ok(ExportReport::default());
         };
+
         let exported = Box::pin(export_all(dataset, Some(&staging))).await;
         release(staging, exported).await
     })
+}
+
+/// Opens the dataset's export, or one that it has forgotten and that the job would take up again.
+pub(super) async fn open(dataset: &OpenDataset) -> Result<Option<Export<'_>>, Error> {
+    if let Some(export) = Export::open(&dataset.place).await? {
+        return Ok(Some(export));
+    }
+
+    let named = async {
+        match Destination::of(dataset).await? {
+            Some(destination) => Ok(Export::at(&dataset.place, destination.root).await?),
+            None => Ok::<_, Error>(None),
+        }
+    };
+    match named.await {
+        // A root that is refused has no rows of this dataset.
+        Err(error) if error.exit() == Exit::Usage => Ok(None),
+        opened => opened,
+    }
 }
 
 async fn lock(dataset: &OpenDataset) -> Result<Staging, Error> {
@@ -163,7 +199,7 @@ pub(super) fn altered(uri: &str, step: RunNumber) -> Error {
         exit: Exit::Data,
         problem: format!("{uri} does not have the checksum of its step's record"),
         remedy: format!(
-            "restore it from a backup, or write it again with `logferry export JOB --back-to {}` and another export; to give its rows up, delete it",
+            "restore it from a backup, or write it again with `logferry export JOB --back-to {}` and then `logferry export JOB`; to give its rows up, delete it",
             step.0 - 1
         ),
     }
@@ -187,8 +223,7 @@ async fn newest_run(place: &DatasetLocation) -> Result<Option<Manifest>, Error> 
     }
 }
 
-/// Most loads complete no hour, and need not take the lock.
-async fn is_due(dataset: &OpenDataset) -> Result<bool, Error> {
+async fn lacks_steps(dataset: &OpenDataset) -> Result<bool, Error> {
     let Some(destination) = Destination::of(dataset).await? else {
         return Ok(false);
     };
@@ -207,9 +242,6 @@ async fn is_due(dataset: &OpenDataset) -> Result<bool, Error> {
     };
 
     let last = export.last_done().await?;
-    if let Some(last) = &last {
-        export.require_run_of(last).await?;
-    }
     Ok(!export.head.is_done
         || schedule::boundary_of(&newest, &destination.pattern)
             > last.map(|last| last.position.boundary))
@@ -249,29 +281,32 @@ async fn make_steps(
     newest: &Manifest,
     staging: &Staging,
 ) -> Result<ExportReport, Error> {
+    Lock::Exporting.mark(&dataset.place, staging).await?;
+
     // After this, each rewound run has its marker, and each rewritten one its new files.
     commit::finish(&dataset.place, newest).await?;
     let mut export = Box::pin(destination.attach(dataset, staging)).await?;
     let mut report = ExportReport::of(export.uri());
     let mut partitions = Partitions::new(dataset, destination, newest);
 
-    let mut last = export.step_back(&mut export.head.last.clone()).await?;
-    if let Some(last) = &last {
-        export.require_run_of(last).await?;
-    }
-    if !export.head.is_done {
-        if let Some(interrupted) = export.recover(staging).await? {
-            report.partitions += partitions.catch_up(&export).await?;
-            export.finish_step(staging, &interrupted).await?;
-            report.add(&interrupted);
-        }
-        last = export.last_done().await?;
+    if let Some(interrupted) = export.recover(staging).await? {
+        report.partitions += partitions.catch_up(&export).await?;
+        export.finish_step(staging, &interrupted).await?;
+        report.add(&interrupted);
     }
 
-    let mut steps = DueSteps::after(dataset, destination, last.as_ref(), newest.number).await?;
+    let last = export.last_done().await?;
+    let mut steps = DueSteps::after(
+        &dataset.place,
+        &destination.pattern,
+        last.as_ref(),
+        export.head.whole_from_ms,
+        newest.number,
+    )
+    .await?;
     while let Some(step) = steps.next().await? {
         let writer = StepWriter::new(dataset, destination, &export, staging, &step);
-        let (record, staged) = Box::pin(writer.write(step, newest.number)).await?;
+        let (record, staged) = Box::pin(writer.write(step, newest)).await?;
         export.begin_step(staging, &record, &staged).await?;
 
         // A job that `_SUCCESS` starts must find its partition.
@@ -292,121 +327,22 @@ async fn count_steps(
     destination: &Destination,
     newest: &Manifest,
 ) -> Result<ExportReport, Error> {
-    let mut last = None;
-    if let Some(export) = destination.existing(dataset).await?
-        && let Some(step) = export.last_done().await?
-    {
-        export.require_run_of(&step).await?;
-        last = Some(step);
-    }
+    let (last, whole_from_ms) = match destination.existing(dataset).await? {
+        Some(export) => (export.last_done().await?, export.head.whole_from_ms),
+        None => (None, start::whole_from_ms(dataset, destination).await?),
+    };
 
     let mut report = ExportReport::of(dataset.place.store.uri(&destination.root));
-    let mut steps = DueSteps::after(dataset, destination, last.as_ref(), newest.number).await?;
+    let mut steps = DueSteps::after(
+        &dataset.place,
+        &destination.pattern,
+        last.as_ref(),
+        whole_from_ms,
+        newest.number,
+    )
+    .await?;
     while let Some(step) = steps.next().await? {
         report.add_planned(&step);
     }
     Ok(report)
-}
-
-/// Reads the manifests from the oldest one with rows to export, and yields the steps that they call for.
-struct DueSteps<'a> {
-    place: &'a DatasetLocation,
-    schedule: Schedule<'a>,
-    next: RunNumber,
-    newest: RunNumber,
-    /// The last run that was pruned before the first step.
-    pruned_through: RunNumber,
-}
-
-impl<'a> DueSteps<'a> {
-    async fn after(
-        dataset: &'a OpenDataset,
-        destination: &'a Destination,
-        last: Option<&StepRecord>,
-        newest: RunNumber,
-    ) -> Result<Self, Error> {
-        let mut pruned_through = RunNumber(0);
-        if last.is_none() {
-            let runs = Runs::of(&dataset.place).await?;
-            pruned_through = runs
-                .unread()
-                .iter()
-                .take(runs.pruned())
-                .next_back()
-                .copied()
-                .unwrap_or_default();
-        }
-
-        Ok(Self {
-            place: &dataset.place,
-            schedule: Schedule::after(
-                &destination.pattern,
-                last.map(|last| (last.run.number, last.position)),
-            ),
-            next: last.map_or(RunNumber(1), |last| last.position.open_from),
-            newest,
-            pruned_through,
-        })
-    }
-
-    async fn next(&mut self) -> Result<Option<Step>, Error> {
-        while self.next <= self.newest {
-            let number = self.next;
-            self.next = number.next();
-            if is_rewound(self.place, number).await? {
-                continue;
-            }
-
-            let run = read_manifest(self.place, number).await?;
-            if let Some(step) = self.schedule.add(run, number <= self.pruned_through)? {
-                return Ok(Some(step));
-            }
-        }
-        Ok(None)
-    }
-}
-
-/// Undoes the steps after a run, newest first. Without `staging` it only checks and counts.
-pub(super) async fn undo_after(
-    export: &mut Export<'_>,
-    run: RunNumber,
-    staging: Option<&Staging>,
-) -> Result<ExportReport, Error> {
-    let mut report = ExportReport::of(export.uri());
-    for number in export.steps_after(run).await? {
-        report.add(&match staging {
-            Some(staging) => export.undo_step(staging, number).await?,
-            None => export.step(number).await?,
-        });
-    }
-    report.steps.reverse();
-    Ok(report)
-}
-
-async fn go_back(
-    place: &DatasetLocation,
-    run: RunNumber,
-    staging: Option<&Staging>,
-) -> Result<ExportReport, Error> {
-    let mut export = Export::open(place).await?.ok_or_else(|| {
-        refused(
-            format!("{} has no export to take back", place.uri()),
-            "run `logferry export JOB` first",
-        )
-    })?;
-    undo_after(&mut export, run, staging).await
-}
-
-/// It opens nothing below the root, which may be gone, or may belong to the original of this copy.
-async fn forget(place: &DatasetLocation, staging: Option<&Staging>) -> Result<ExportReport, Error> {
-    let Some(settings) = ExportSettings::read(place).await? else {
-        return Ok(ExportReport::default());
-    };
-    if staging.is_some() {
-        ops::delete(&*place.store, &place.layout.export()).await?;
-        StepFailure::clear(place, step_failure::Step::Export).await;
-    }
-    Ok(ExportReport::of(
-        place.store.uri(&settings.root_path(place)?),
-    ))
 }

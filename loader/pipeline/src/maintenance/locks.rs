@@ -15,10 +15,12 @@ use crate::error::{Error, Exit};
 /// The right that a marker stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lock {
-    /// To replace published files, and to change an export. A rewrite has it only for its commit.
+    /// To replace published files, and to change an export. A rewrite has it only for its commit and its switch.
     Replacing,
     /// To prepare a rewrite.
     Rewriting,
+    /// No right by itself: it says that the holder of [`Self::Replacing`] only adds to an export.
+    Exporting,
 }
 
 impl Lock {
@@ -26,6 +28,7 @@ impl Lock {
         match self {
             Self::Replacing => "erasing",
             Self::Rewriting => "rewriting",
+            Self::Exporting => "exporting",
         }
     }
 
@@ -33,6 +36,7 @@ impl Lock {
         match self {
             Self::Replacing => "an erasure, an export, a rewind or the last step of a fix",
             Self::Rewriting => "another fix",
+            Self::Exporting => "an export",
         }
     }
 
@@ -56,14 +60,22 @@ impl Lock {
         Ok(holders)
     }
 
+    pub(super) async fn mark(
+        self,
+        place: &DatasetLocation,
+        staging: &Staging,
+    ) -> Result<(), Error> {
+        let marker = staging.paths().directory().join(self.marker());
+        Ok(ops::set_flag(&*place.store, &marker).await?)
+    }
+
     /// Sets the marker. Returns true if no other staging directory has it.
     pub(super) async fn try_in(
         self,
         place: &DatasetLocation,
         staging: &Staging,
     ) -> Result<bool, Error> {
-        let marker = staging.paths().directory().join(self.marker());
-        ops::set_flag(&*place.store, &marker).await?;
+        self.mark(place, staging).await?;
         Ok(self.holders_beside(place, staging).await?.is_empty())
     }
 

@@ -31,6 +31,9 @@ pub struct PrunedFiles {
     pub rows: u64,
     /// Their size, as they were loaded.
     pub bytes: u64,
+    /// The root of the dataset's export, which keeps its copy of those rows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub export: Option<String>,
 }
 
 /// Prunes the days before `before`, in the grouping's zone. It can be killed at any point and repeated.
@@ -73,6 +76,7 @@ pub fn prune_days(
             exported.map_or(newest.number, |last| last.min(newest.number)),
             midnight_ms,
         );
+        report.export = guard.export_uri();
         let mut keeps_old_rows = false;
 
         let (earlier, mut affected) = (snapshot.removals.clone(), Vec::new());
@@ -90,12 +94,14 @@ pub fn prune_days(
             report.rows += rows_in(&run.pruned, FileKind::Data);
             report.bytes += bytes_in(&run.pruned);
         }
+
         if keeps_old_rows {
             guard.warn_of_kept();
         }
         if dry_run {
             return Ok(report);
         }
+
         make_directories(place).await?;
         require_usable(place).await?;
         commit::finish(place, &newest).await?;

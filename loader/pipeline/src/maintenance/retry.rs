@@ -176,9 +176,14 @@ async fn announce(dataset: &OpenDataset, staging: &Staging) -> Result<(), Error>
     staging
         .write_plan(&Plan::new(NO_JOB, PlannedSource::default(), now_ms()))
         .await?;
-    let holders = Lock::Replacing
-        .holders_beside(&dataset.place, staging)
-        .await?;
+
+    // An export has the same lock, but changes no run.
+    let place = &dataset.place;
+    let mut holders = Lock::Replacing.holders_beside(place, staging).await?;
+    if !holders.is_empty() {
+        let exports = Lock::Exporting.holders_beside(place, staging).await?;
+        holders.retain(|holder| !exports.contains(holder));
+    }
     match holders.is_empty() {
         true => Ok(()),
         false => Err(Lock::Replacing.taken()),

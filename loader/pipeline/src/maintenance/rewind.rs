@@ -197,14 +197,18 @@ impl Rewind {
         {
             return Ok(RewindReport::default());
         }
+
+        // Nothing may go that cannot be loaded again.
         if !self.allow_erased {
             refuse_erased(place, &history).await?;
         }
         removed_rows::require_superseded(place, &history).await?;
         let mut export = Export::open(place).await?;
         let kept = manifest.rewind.as_ref().map_or(self.to, |rewind| rewind.to);
-        if let Some(export) = &export {
-            export.steps_after(kept).await?;
+        if let Some(export) = &mut export {
+            Box::pin(undo_after(place, export, kept, None))
+                .await?
+                .warn_of_rewind();
         }
 
         let own = RewindSource::connect(&self.job).await?;
@@ -221,7 +225,7 @@ impl Rewind {
 
         // If the rewind fails after this, the next export writes the same files again.
         if let Some(export) = &mut export {
-            Box::pin(undo_after(export, kept, Some(staging))).await?;
+            Box::pin(undo_after(place, export, kept, Some(staging))).await?;
         }
         for follower in session.followers(at) {
             follower.before_removal(at, &report.taken_back).await?;

@@ -214,14 +214,14 @@ impl Rewrite<'_> {
 
         let staging = Lock::Rewriting.take(place, lease_timeout).await?;
         let prepared = Box::pin(self.prepare(&staging)).await;
-        let Some(note) = release(staging, prepared).await? else {
+        let Some(note) = end_attempt(staging, prepared).await? else {
             return Ok(());
         };
         failpoint!("fix.prepared");
 
         let staging = Lock::Replacing.take(place, lease_timeout).await?;
         let committed = Box::pin(self.commit(&staging, note)).await;
-        let run = release(staging, committed).await?;
+        let run = end_attempt(staging, committed).await?;
         self.report.published = Some(run.number);
         Ok(())
     }
@@ -267,16 +267,17 @@ impl Rewrite<'_> {
         self.former_leftovers.clone_from(&survey.totals.leftovers);
         failpoint!("fix.begun");
 
-        if let Some(export) = ExportRewrite::open(dataset, &survey.newest, &note, staging).await? {
-            dataset
-                .progress
-                .begin("rewriting the export", survey.exported.bytes);
-            export.prepare().await?;
-        }
-
         // The second pass takes the runs that were loaded during the first, so that loads wait for little.
         for _ in 0..2 {
             self.prepare_files(staging, &note, &survey.newest).await?;
+            if let Some(export) =
+                ExportRewrite::open(dataset, &survey.newest, &note, staging).await?
+            {
+                dataset
+                    .progress
+                    .begin("rewriting the export", survey.exported.bytes);
+                export.prepare().await?;
+            }
         }
         Ok(Some(note))
     }
@@ -367,11 +368,14 @@ impl Rewrite<'_> {
         self.dataset.progress.begin("switching to the new files", 0);
         let switched = async {
             commit::finish(place, run).await?;
-            if let Some(export) = export {
-                export.switch().await?;
-            }
             let at = DatasetHead::new(place, Some(run), Access::Write);
-            self.dataset.session.catch_up(at).await.map(drop)
+            self.dataset.session.catch_up(at).await?;
+
+            // An export may have years of files, for which loads need not wait.
+            match export {
+                Some(export) => export.switch().await,
+                None => Ok(()),
+            }
         };
 
         switched.await.map_err(|error| {
@@ -393,7 +397,7 @@ fn outdated(what: &str) -> Error {
 }
 
 /// Discards a staging directory. A step that has failed because the directory was taken away can be repeated.
-async fn release<T>(staging: Staging, outcome: Result<T, Error>) -> Result<T, Error> {
+async fn end_attempt<T>(staging: Staging, outcome: Result<T, Error>) -> Result<T, Error> {
     let is_fenced = match &outcome {
         Err(error) if error.exit() != Exit::Partial => matches!(staging.exists().await, Ok(false)),
         _ => false,

@@ -14,6 +14,8 @@ use crate::decode::epoch_unit;
 use crate::field_counts::type_at;
 use crate::partitioner::TimeUnit;
 
+const DAY_MS: i64 = 86_400_000;
+
 /// Returns a replacement for the values of a field that has no fields inside it, given the field's path.
 type Mend<'a> = &'a dyn Fn(&Field, &str, &ArrayRef) -> Option<ArrayRef>;
 
@@ -32,17 +34,25 @@ pub(super) fn with_seconds_as_times(
             .filter_map(|column| type_at(column, path));
         types.find(|new| matches!(new, ColumnType::TimestampUs | ColumnType::LocalTimestampUs))?;
 
-        // Dates of birth can lie in early 1970 too, but then other rows have times that are too old for any unit.
-        let mut stored = times.iter().flatten();
-        if stored.any(|number| number != 0 && epoch_unit(number).is_none()) {
+        // Dates of birth can lie in early 1970 too. They are whole days, or other rows have times that are too old for any unit.
+        let stored = || times.iter().flatten().filter(|number| *number != 0);
+        let is_in_seconds =
+            |number: &i64| matches!(epoch_unit(*number), Some((TimeUnit::Seconds, _)));
+        if stored().any(|number| epoch_unit(number).is_none())
+            || stored()
+                .filter(is_in_seconds)
+                .all(|number| number % DAY_MS == 0)
+        {
             return None;
         }
 
-        let corrected =
-            times.unary::<_, TimestampMillisecondType>(|number| match epoch_unit(number) {
-                Some((TimeUnit::Seconds, _)) => number * 1_000,
-                _ => number,
-            });
+        let corrected = times.unary::<_, TimestampMillisecondType>(|number| {
+            if is_in_seconds(&number) {
+                number * 1_000
+            } else {
+                number
+            }
+        });
         Some(Arc::new(
             corrected.with_data_type(values.data_type().clone()),
         ))

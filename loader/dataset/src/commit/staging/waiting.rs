@@ -28,6 +28,11 @@ impl Staging {
         self.wait_for_plans(&|plan| plan.job != NO_JOB).await
     }
 
+    /// Lets the loads go on that [`Self::exclude_loads`] has held back.
+    pub async fn admit_loads(&self) -> Result<(), Error> {
+        Ok(ops::delete(&*self.location.store, &self.paths.repairing()).await?)
+    }
+
     /// If a repair is at work that is not among those `passed`, drops the plan, waits for it, and returns true.
     ///
     /// A load calls this after storing its plan, and a repair looks for plans after setting its flag. So one sees the other.

@@ -92,6 +92,26 @@ fn an_outage_counts_only_once_it_has_lasted() {
 }
 
 #[test]
+fn an_export_is_behind_once_it_is_late_or_has_failed_for_a_lasting_reason() {
+    for (since_ms, exit, expected) in [
+        (RECENT, None, ""),
+        (OLD, None, "export-behind"),
+        (RECENT, Some(Exit::Unavailable), "export-behind?"),
+        (OLD, Some(Exit::Unavailable), "export-behind"),
+        (RECENT, Some(Exit::Data), "export-behind"),
+        (None, Some(Exit::Data), ""),
+    ] {
+        let found = verdict(|status| {
+            status.export.get_or_insert_default().pending_since_ms = since_ms;
+            if let Some(exit) = exit {
+                fail_step(status, Step::Export, exit, Some(NOW));
+            }
+        });
+        assert_eq!(found, expected, "{since_ms:?} {exit:?}");
+    }
+}
+
+#[test]
 fn a_step_is_late_once_it_has_been_due_for_the_maximum_age() {
     for (since_ms, expected) in [
         (RECENT, ""),

@@ -225,13 +225,10 @@ async fn export(
         return Ok(());
     }
 
-    let export = async {
-        let _lock = context.maintenance_lock.lock().await;
-        context
-            .job
-            .export_after_load(&context.session, &load.location)
-            .await
-    };
+    let turn = context.maintenance_lock.lock();
+    let export = context
+        .job
+        .export_after_load(&context.session, &load.location, turn);
     let exported = load
         .stop
         .run_until_cancelled(export)

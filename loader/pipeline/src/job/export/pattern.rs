@@ -8,8 +8,6 @@ use crate::partitioner::DEFAULT_PARTITION;
 const HOUR: &str = "{hour}";
 const PARTS: [&str; 4] = ["{year}", "{month}", "{day}", HOUR];
 
-const HOUR_MS: i64 = 3_600_000;
-
 /// A relative path such as `dt={year}-{month}-{day}/hour={hour}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TimePattern(String);
@@ -19,9 +17,10 @@ fn has_time(level: &str) -> bool {
 }
 
 impl TimePattern {
-    pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
+    pub(crate) const HOUR_MS: i64 = 3_600_000;
+    pub(crate) const DAY_MS: i64 = 24 * Self::HOUR_MS;
 
-    /// Splits a path before its first level with a time. The error continues the name of the path.
+    /// Splits a path before its first level with a time. The error is a phrase to put after `export.path`.
     pub(super) fn split(path: &str) -> Result<(&str, Self), String> {
         if !PARTS
             .iter()
@@ -48,7 +47,15 @@ impl TimePattern {
             .iter()
             .fold(pattern.to_owned(), |rest, part| rest.replace(part, "0"));
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "=-_./".contains(c);
-        if let Some(other) = rest.chars().find(|c| !is_plain(*c)) {
+        if let Some(at) = rest.find(|c| !is_plain(c)) {
+            let from_there = rest.get(at..).unwrap_or_default();
+            let other = match from_there
+                .split_once('}')
+                .filter(|_| from_there.starts_with('{'))
+            {
+                Some((name, _)) => format!("{name}}}"),
+                None => from_there.chars().take(1).collect(),
+            };
             return Err(format!(
                 "has `{other}` in `{pattern}`, which may have only letters, digits, `=-_./`, {}",
                 PARTS.join(", ")
@@ -76,7 +83,7 @@ impl TimePattern {
     /// The span of one directory on the clock, in milliseconds.
     pub(crate) fn span_ms(&self) -> i64 {
         if self.is_hourly() {
-            HOUR_MS
+            Self::HOUR_MS
         } else {
             Self::DAY_MS
         }
@@ -173,8 +180,8 @@ mod tests {
             ("/d/{year}/{month}/{hour}", "must contain"),
             ("hdfs:///{year}/{month}/{day}", "needs a directory"),
             ("{year}/{month}/{day}", "needs a directory"),
-            ("/d/{year}/{month}/{day}/{minute}", "has `{`"),
-            ("/d/{year}/{month}/{day}/{topic}", "has `{`"),
+            ("/d/{year}/{month}/{day}/{minute}", "has `{minute}`"),
+            ("/d/{year}/{month}/{day}/{topic}", "has `{topic}`"),
             ("/d/{year}/../{month}/{day}", "readers skip"),
         ] {
             let refusal = TimePattern::split(path).unwrap_err();

@@ -55,7 +55,11 @@ pub(super) async fn erase(
         staging,
     };
     let mut next = export.head.last;
-    while let Some(step) = export.step_back(&mut next).await? {
+    while let Some(mut step) = export.step_back(&mut next).await? {
+        if let Some(staging) = staging {
+            export.settle(staging, &mut step).await?;
+        }
+
         let mut replacements = Vec::new();
         for (position, file) in step.files.iter().enumerate() {
             replacements.extend(Box::pin(eraser.erase_from(&step, position, file)).await?);

@@ -64,10 +64,12 @@ fn refuse_ambiguous(field: &str, run: &RunColumns, table: &Fields) -> Result<(),
     }
 }
 
-/// Returns the places of a field in the table and in any of the runs, under all names that it has in any of them.
+/// Returns the places of a field in the table and in any of the runs, under all names that it has in any of them, or among
+/// the columns that the job has `declared`.
 pub(super) fn places_of_field(
     field: &str,
     runs: &[RunColumns],
+    declared: Option<&TableSchema>,
     table: &Fields,
 ) -> Result<Vec<FieldPlace>, Error> {
     // All names are learnt first, because one run may know a name that another one has in its JSON.
@@ -75,6 +77,9 @@ pub(super) fn places_of_field(
     for run in runs {
         refuse_ambiguous(field, run, table)?;
         add_names_in_run(&mut filter, field, run, table);
+    }
+    if let Some(declared) = declared {
+        filter.learn_names(declared);
     }
 
     let mut all = Vec::new();

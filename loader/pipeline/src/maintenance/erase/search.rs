@@ -20,7 +20,7 @@ use roaring::RoaringTreemap;
 
 use super::field_places::{RunColumns, add_names_in_run, places_of_field};
 use super::{Erasure, ErasureReport};
-use crate::columns::{KEY, KEY_FIELD};
+use crate::columns::{KEY, KEY_FIELD, TableSchema};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, refused};
 use crate::followers::iceberg::run_column;
@@ -100,6 +100,8 @@ pub(super) struct Search {
     named: Vec<(String, Vec<FieldPlace>)>,
     /// The different columns of the runs.
     columns: Vec<RunColumns>,
+    /// The job's columns, which may have an alias that no load has used yet.
+    declared: Option<TableSchema>,
     /// The columns of the table; none for a plain dataset.
     table_columns: Fields,
     /// The paths that some JSON has had.
@@ -154,6 +156,7 @@ impl Search {
                 .map(|field| (field.clone(), Vec::new()))
                 .collect(),
             columns: Vec::new(),
+            declared: job.schema.clone(),
             table_columns,
             seen: BTreeSet::new(),
             known: RunNumber(0),
@@ -177,7 +180,8 @@ impl Search {
         let runs = [RunColumns::of(newest)];
         let keys = newest.grouping.keys.iter();
         for column in keys.filter_map(|key| key.column.as_ref()) {
-            let in_paths = places_of_field(column, &runs, &Fields::empty()).unwrap_or_default();
+            let in_paths =
+                places_of_field(column, &runs, None, &Fields::empty()).unwrap_or_default();
             let is_in_paths =
                 |places: &[FieldPlace]| places.iter().any(|place| in_paths.contains(place));
             if let Some((field, _)) = self.named.iter().find(|(_, places)| is_in_paths(places)) {
@@ -235,8 +239,16 @@ impl Search {
 
     /// Finds each field among all columns that it has learnt.
     pub(super) fn find_places(&mut self) -> Result<(), Error> {
+        if let Some(declared) = &self.declared {
+            self.filter.learn_names(declared);
+        }
         for (field, places) in &mut self.named {
-            *places = places_of_field(field, &self.columns, &self.table_columns)?;
+            *places = places_of_field(
+                field,
+                &self.columns,
+                self.declared.as_ref(),
+                &self.table_columns,
+            )?;
         }
         Ok(())
     }

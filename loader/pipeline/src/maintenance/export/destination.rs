@@ -9,6 +9,7 @@ use loader_dataset::plan::Plan;
 use loader_rows::identity::can_identify;
 use loader_store::StorePath;
 
+use super::start;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, config, internal, refused, require_no_problems};
 use crate::followers::hive::ExportTable;
@@ -115,7 +116,7 @@ impl Destination {
                     export.head.pattern,
                     self.pattern.as_str()
                 ),
-                "change it back, or run `logferry export JOB --forget` and choose another directory above the time",
+                "change it back; other directories need another root, and then `logferry export JOB --forget`",
             )),
             export => Ok(export),
         }
@@ -129,11 +130,20 @@ impl Destination {
     ) -> Result<Export<'a>, Error> {
         let place = &dataset.place;
         let export = match self.existing(dataset).await? {
+            Some(export) if self.stored.is_none() => take_up_again(dataset, export).await?,
             Some(export) => export,
             None => {
                 self.require_usable(dataset, staging.paths().directory())
                     .await?;
-                Export::claim(place, staging, self.root.clone(), self.pattern.as_str()).await?
+                let whole_from_ms = start::whole_from_ms(dataset, self).await?;
+                Export::claim(
+                    place,
+                    staging,
+                    self.root.clone(),
+                    self.pattern.as_str(),
+                    whole_from_ms,
+                )
+                .await?
             }
         };
 
@@ -216,6 +226,23 @@ impl Destination {
     }
 }
 
+/// Prepares an export that the dataset has forgotten. No prune since then has raised its floor.
+async fn take_up_again<'a>(dataset: &OpenDataset, export: Export<'a>) -> Result<Export<'a>, Error> {
+    let Some(last) = export.last_done().await? else {
+        return Ok(export);
+    };
+
+    let snapshot = dataset.snapshot().await?;
+    if snapshot.runs.pruned() > 0 || snapshot.removals.prunes() > 0 {
+        export.raise_floor(last.run.number).await?;
+    }
+    tracing::warn!(
+        "the dataset takes up its export {} again; repeat the erasures that were made with a job that did not name it",
+        export.uri()
+    );
+    Ok(export)
+}
+
 /// Returns the path of a root in the dataset's store.
 async fn locate(dataset: &OpenDataset, location: &str) -> Result<StorePath, Error> {
     let place = &dataset.place;
@@ -245,8 +272,18 @@ async fn locate(dataset: &OpenDataset, location: &str) -> Result<StorePath, Erro
     Ok(root)
 }
 
+/// The findings of [`check`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ExportCheck {
+    /// The things that work.
+    pub passed: Vec<String>,
+    /// The reasons for which Hive may be unable to read the files.
+    pub warnings: Vec<String>,
+}
+
 /// Tries the export that would follow a planned load, and leaves nothing behind. `inside` is a directory of the dataset, or the
-/// one in which it would be created. Returns the findings, each with true if it is a warning.
+/// one in which it would be created.
 ///
 /// # Errors
 /// Those with which the export would begin.
@@ -254,9 +291,9 @@ pub async fn check(
     dataset: &OpenDataset,
     plan: &Plan,
     inside: &StorePath,
-) -> Result<Vec<(String, bool)>, Error> {
+) -> Result<ExportCheck, Error> {
     let Some(destination) = Destination::of(dataset).await? else {
-        return Ok(Vec::new());
+        return Ok(ExportCheck::default());
     };
 
     // The next run has the plan's columns, and otherwise resembles the newest one.
@@ -274,22 +311,20 @@ pub async fn check(
         .map_or(FileFormat::Parquet, |_| FileFormat::Avro);
     destination.require_fit(&run)?;
 
-    if let Some(export) = destination.existing(dataset).await?
-        && let Some(last) = export.last_done().await?
-    {
-        export.require_run_of(&last).await?;
+    if let Some(export) = destination.existing(dataset).await? {
+        export.last_done().await?;
     }
     destination.require_usable(dataset, inside).await?;
 
     let root = dataset.place.store.uri(&destination.root);
-    let mut findings = vec![(
-        format!("renamed a directory from the dataset's place to that of {root}"),
-        false,
-    )];
+    let mut found = ExportCheck::default();
+    found
+        .passed
+        .push(format!("a rename leads from the dataset to {root}"));
     if let Some(table) = destination.table(dataset, &run)? {
         let (change, warnings) = table.check(dataset.session.job(), &run).await?;
-        findings.push((change, false));
-        findings.extend(warnings.into_iter().map(|warning| (warning, true)));
+        found.passed.push(change);
+        found.warnings = warnings;
     }
-    Ok(findings)
+    Ok(found)
 }

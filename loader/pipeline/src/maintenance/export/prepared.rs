@@ -23,7 +23,7 @@ pub(crate) const DESCRIPTION: &str = "file.json";
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreparedFile {
-    /// Its position among the columns of its step is decided at the switch.
+    /// Its `columns` is a placeholder until the switch.
     pub(crate) version: FileVersion,
     pub(crate) columns: FileColumns,
     /// The values of the changed fields that it has in the rest column.

@@ -10,54 +10,26 @@ use std::sync::Arc;
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::UInt64Type;
 use arrow_array::{Array as _, ArrayRef, BinaryArray, BooleanArray, RecordBatch, UInt64Array};
-use arrow_schema::{ArrowError, Fields, SchemaRef};
+use arrow_schema::{ArrowError, Fields};
 use arrow_select::filter::filter_record_batch;
 use futures::TryStreamExt as _;
 use loader_dataset::data_file::StoredFile;
-use loader_dataset::exports::{Export, FileColumns, StoredVersion};
+use loader_dataset::exports::{Export, StoredVersion};
 use loader_dataset::layout::RunNumber;
-use loader_dataset::manifest::FileFormat;
+use loader_dataset::manifest::Manifest;
 use loader_rows::identity::Identity;
 use loader_rows::sort::SortColumn;
 use loader_store::ops;
 use roaring::RoaringTreemap;
 
 use super::altered;
+use super::source::{Source, SourceColumns};
 use super::writer::FILE_PREFIX;
-use crate::columns::TableSchema;
 use crate::dataset::OpenDataset;
 use crate::error::{Error, internal, spill_or_encode_error};
 use crate::maintenance::external_sort::ExternalSort;
-use crate::partitioner::{EventTimeSource, Grouping};
+use crate::partitioner::EventTimeSource;
 use crate::quantity::in_bytes;
-
-/// An intact file with rows of one directory.
-#[derive(Debug)]
-pub(super) struct Source {
-    pub(super) file: StoredFile,
-    pub(super) rows: u64,
-    /// The position of its columns in a step's record.
-    pub(super) columns: usize,
-    pub(super) stored_columns: SchemaRef,
-    schema: TableSchema,
-    format: FileFormat,
-    /// The positions of the rows that are left out.
-    pub(super) repeats: RoaringTreemap,
-}
-
-impl Source {
-    pub(super) fn new(file: StoredFile, rows: u64, columns: &FileColumns, position: usize) -> Self {
-        Self {
-            file,
-            rows,
-            columns: position,
-            stored_columns: columns.schema.to_arrow(),
-            schema: columns.schema.clone(),
-            format: columns.format,
-            repeats: RoaringTreemap::new(),
-        }
-    }
-}
 
 /// Lists the files that earlier steps have put into a directory. Their names lead to their records, so no other record is read.
 pub(super) async fn exported_files(
@@ -103,9 +75,13 @@ pub(super) async fn exported_files(
 
             let stored = StoredFile::new(Arc::clone(store), path, version.bytes);
             let columns = record.columns.get(version.columns);
-            sources.extend(
-                columns.map(|columns| Source::new(stored, version.rows, columns, version.columns)),
-            );
+            sources.extend(columns.map(|columns| {
+                Source::new(
+                    stored,
+                    version.rows,
+                    SourceColumns::new(columns, version.columns),
+                )
+            }));
         }
     }
     Ok(sources)
@@ -115,22 +91,19 @@ pub(super) async fn exported_files(
 pub(super) async fn find(
     dataset: &OpenDataset,
     ids: &[String],
-    grouping: &Grouping,
+    newest: &Manifest,
     earlier: &[Source],
     new: &mut [Source],
 ) -> Result<(), Error> {
     let engine = &dataset.session.job().engine;
     let spill_directory = engine.spill_directory();
     let failed = |error: ArrowError| spill_or_encode_error(&spill_directory, error.into());
-    let times = Vec::from_iter(
-        grouping
-            .event_time
-            .iter()
-            .filter_map(|source| match source {
-                EventTimeSource::Column { column, .. } => Some(column),
-                EventTimeSource::RecordTimestamp => None,
-            }),
-    );
+    let times = Vec::from_iter(newest.grouping.event_time.iter().filter_map(
+        |source| match source {
+            EventTimeSource::Column { column, .. } => Some(column),
+            EventTimeSource::RecordTimestamp => None,
+        },
+    ));
 
     // The rows of all files are numbered in one sequence.
     let mut sort = ExternalSort::new(
@@ -143,7 +116,7 @@ pub(super) async fn find(
     let mut starts = Vec::new();
     for source in earlier.iter().chain(&*new) {
         starts.push(count);
-        let identity = Identity::new(&source.schema, ids, &times);
+        let identity = Identity::new(&source.columns.schema, &newest.schema, ids, &times);
         let projection = |stored: &Fields| {
             let columns = stored.iter().enumerate();
             columns
@@ -152,11 +125,11 @@ pub(super) async fn find(
                 .collect()
         };
 
-        let schema = Arc::clone(&source.stored_columns);
+        let schema = Arc::clone(&source.columns.stored);
         let mut batches = source
             .file
             .clone()
-            .rows(source.format, schema, Some(&projection))
+            .rows(source.columns.format, schema, Some(&projection))
             .await?;
         while let Some(rows) = batches.try_next().await? {
             let identities = identity

@@ -18,6 +18,9 @@ use loader_dataset::manifest::{FileKind, Manifest, PublishedFile, RunRef};
 use crate::error::{Error, refused};
 use crate::job::TimePattern;
 
+/// The most hours before a dataset's first claim that its first step marks.
+const MAX_UNCLAIMED_HOURS: i64 = 31 * 24;
+
 /// A data file that is not exported yet.
 #[derive(Debug)]
 pub(super) struct Input {
@@ -28,18 +31,14 @@ pub(super) struct Input {
     pub(super) is_pruned: bool,
     /// `None` for rows without a time.
     period: Option<i64>,
-    /// The start of the first period that was not complete before its run.
-    boundary: Option<i64>,
+    /// True if its period was complete before its run, or if it has none.
+    is_late: bool,
 }
 
 impl Input {
-    fn is_late(&self) -> bool {
-        self.period.is_none() || self.period < self.boundary
-    }
-
     /// Returns true if the steps up to the one with this position export it. Its run must not be later than that step's.
     fn is_due(&self, position: &ExportPosition) -> bool {
-        match self.is_late() {
+        match self.is_late {
             true => self.run.number <= position.late_through,
             false => self.period < Some(position.boundary),
         }
@@ -65,15 +64,18 @@ pub(super) struct Schedule<'a> {
     pattern: &'a TimePattern,
     /// The last step, and the position after it.
     last: Option<(RunNumber, ExportPosition)>,
-    /// The start of the first period that the runs so far have not completed.
-    boundary: Option<i64>,
-    claimed_from_ms: Option<i64>,
+    /// The time before which the dataset may lack events.
+    whole_from_ms: Option<i64>,
+    /// True if the job's start has given that time, so that the hours from there to the first claim are complete too.
+    has_known_start: bool,
     claimed_until_ms: Option<i64>,
+    /// True between a lost run and the next load.
+    follows_loss: bool,
     waiting: Vec<Input>,
 }
 
 /// Returns the start of the span on the zone's clock in which an instant lies.
-fn start_of(ms: i64, zone: &TimeZone, span_ms: i64) -> Option<i64> {
+pub(super) fn start_of(ms: i64, zone: &TimeZone, span_ms: i64) -> Option<i64> {
     let offset = zone.to_offset(Timestamp::from_millisecond(ms).ok()?);
     let clock_ms = ms + i64::from(offset.seconds()) * 1_000;
     Some(clock_ms - clock_ms.rem_euclid(span_ms))
@@ -89,19 +91,30 @@ pub(super) fn boundary_of(run: &Manifest, pattern: &TimePattern) -> Option<i64> 
 }
 
 impl<'a> Schedule<'a> {
-    /// The first run to add is the position's `open_from`, or else the dataset's first.
-    pub(super) fn after(
-        pattern: &'a TimePattern,
-        last: Option<(RunNumber, ExportPosition)>,
-    ) -> Self {
-        let position = last.map(|(_, position)| position);
+    /// Returns the schedule of an export without steps, which takes the dataset's runs from the first.
+    pub(super) const fn first(pattern: &'a TimePattern, whole_from_ms: Option<i64>) -> Self {
         Self {
             pattern,
-            last,
-            boundary: position.and_then(|position| position.open_boundary),
-            claimed_from_ms: position.and_then(|position| position.claimed_from_ms),
-            claimed_until_ms: position.map(|position| position.claimed_until_ms),
+            last: None,
+            whole_from_ms,
+            has_known_start: whole_from_ms.is_some(),
+            claimed_until_ms: None,
+            follows_loss: false,
             waiting: Vec::new(),
+        }
+    }
+
+    /// Returns the schedule after a step, which takes the runs from its position's `open_from`.
+    pub(super) fn after(
+        pattern: &'a TimePattern,
+        step: RunNumber,
+        position: ExportPosition,
+    ) -> Self {
+        Self {
+            last: Some((step, position)),
+            has_known_start: false,
+            claimed_until_ms: Some(position.claimed_until_ms),
+            ..Self::first(pattern, position.whole_from_ms)
         }
     }
 
@@ -116,27 +129,51 @@ impl<'a> Schedule<'a> {
                 "use the release that has loaded the dataset",
             )
         })?;
-        let own_boundary = boundary_of(&run, self.pattern);
         let run = self.add_files(run, &zone, is_pruned)?;
-        self.boundary = self.boundary.max(own_boundary);
+        self.note_removed_rows(&run);
         if self.last.is_some_and(|(step, _)| run.number <= step) {
             return Ok(None);
         }
-
-        // A lost run leaves a gap in the claims, and a day with a gap is not complete.
-        if let Some(first) = run.complete_hours.first() {
-            if self.claimed_from_ms.is_none() || self.claimed_until_ms != Some(first.hour_start_ms)
-            {
-                self.claimed_from_ms = Some(first.hour_start_ms);
-            }
-            self.claimed_until_ms = run.complete_before_ms;
-        }
+        self.note_claims(&run);
 
         let exported = self.last.map(|(_, position)| position.boundary);
-        let boundary = self
-            .boundary
-            .filter(|_| self.boundary > exported && !is_pruned);
+        let boundary =
+            boundary_of(&run, self.pattern).filter(|boundary| Some(*boundary) > exported);
+        if is_pruned {
+            // Its files matter only for the periods that a later step may still complete, and years of them would fill the memory.
+            self.waiting.retain(|input| input.period >= boundary);
+            self.has_known_start = false;
+            return Ok(None);
+        }
         Ok(boundary.map(|boundary| self.step(&run, &zone, boundary)))
+    }
+
+    /// The manifests do not say which hours a lost run or a converted one lacks, but their events are older than the load.
+    fn note_removed_rows(&mut self, run: &Manifest) {
+        let lacks_rows = run
+            .converted
+            .as_ref()
+            .is_some_and(|origin| origin.removed_rows > 0);
+        if run.kind().is_lost() {
+            self.follows_loss = true;
+        } else if run.kind().is_load() && (std::mem::take(&mut self.follows_loss) || lacks_rows) {
+            self.whole_from_ms = self.whole_from_ms.max(Some(run.planned_at_ms));
+        }
+    }
+
+    /// The hours before the first claim, or in a gap between two, are not known to be whole.
+    fn note_claims(&mut self, run: &Manifest) {
+        let Some(first) = run.complete_hours.first() else {
+            return;
+        };
+
+        let continues = self
+            .claimed_until_ms
+            .map_or(self.has_known_start, |until| until == first.hour_start_ms);
+        if !continues {
+            self.whole_from_ms = self.whole_from_ms.max(Some(first.hour_start_ms));
+        }
+        self.claimed_until_ms = run.complete_before_ms;
     }
 
     /// Adds the files that the last step has not exported. Returns the rest of the manifest.
@@ -146,7 +183,13 @@ impl<'a> Schedule<'a> {
         zone: &TimeZone,
         is_pruned: bool,
     ) -> Result<Arc<Manifest>, Error> {
-        // A day of runs may wait at once.
+        // The run's own manifest must decide what is late, because an earlier run may be lost and replaced later.
+        let claims_from_ms = run.complete_hours.first().map(|hour| hour.hour_start_ms);
+        let open_period = claims_from_ms
+            .or(run.complete_before_ms)
+            .and_then(|ms| start_of(ms, zone, self.pattern.span_ms()));
+
+        // A day of runs may wait at once, so each keeps only what a step needs.
         let files = std::mem::take(&mut run.files);
         run.partitions = Vec::new();
         run.ranges = Vec::new();
@@ -172,7 +215,7 @@ impl<'a> Schedule<'a> {
                 file,
                 is_pruned,
                 period,
-                boundary: self.boundary,
+                is_late: period.is_none() || period < open_period,
             };
             if !self
                 .last
@@ -192,8 +235,7 @@ impl<'a> Schedule<'a> {
             boundary,
             late_through: within_day.map_or(run.number, |former| former.late_through),
             open_from: run.number.next(),
-            open_boundary: Some(boundary),
-            claimed_from_ms: self.claimed_from_ms,
+            whole_from_ms: self.whole_from_ms,
             claimed_until_ms: self.claimed_until_ms.unwrap_or_default(),
         };
 
@@ -203,20 +245,9 @@ impl<'a> Schedule<'a> {
         }
         if let Some(oldest) = self.waiting.first() {
             position.open_from = oldest.run.number;
-            position.open_boundary = oldest.boundary;
         }
 
-        // The period in which the claims begin is whole only if the moment before them belongs to another.
-        let period_of = |ms| start_of(ms, zone, self.pattern.span_ms());
-        let cut = self.claimed_from_ms.and_then(|ms| period_of(ms - 1));
-        let claimed = run
-            .complete_hours
-            .iter()
-            .filter_map(|hour| period_of(hour.hour_start_ms));
-        let complete = claimed
-            .filter(|period| Some(*period) > cut && *period < boundary)
-            .collect();
-
+        let complete = self.completed_by(run, zone, boundary);
         self.last = Some((run.number, position));
         Step {
             run: run.run_ref(),
@@ -225,5 +256,28 @@ impl<'a> Schedule<'a> {
             former_boundary: former.map(|former| former.boundary),
             position,
         }
+    }
+
+    /// Returns the periods that get `_SUCCESS` with a run's step.
+    fn completed_by(&self, run: &Manifest, zone: &TimeZone, boundary: i64) -> BTreeSet<i64> {
+        let mut hours = Vec::from_iter(run.complete_hours.iter().map(|hour| hour.hour_start_ms));
+
+        // The first load of a job that starts in the middle of a topic claims only its last hours.
+        if let Some((start, first)) = self.whole_from_ms.zip(hours.first().copied())
+            && self.has_known_start
+            && self.last.is_none()
+        {
+            let earlier =
+                (1..=MAX_UNCLAIMED_HOURS).map(|count| first - count * TimePattern::HOUR_MS);
+            hours.extend(earlier.take_while(|ms| *ms >= start));
+        }
+
+        // A period that has begun before the dataset is whole has only a part of its events.
+        let period_of = |ms| start_of(ms, zone, self.pattern.span_ms());
+        let partial = self.whole_from_ms.and_then(|ms| period_of(ms - 1));
+        let periods = hours.into_iter().filter_map(period_of);
+        periods
+            .filter(|period| Some(*period) > partial && *period < boundary)
+            .collect()
     }
 }

@@ -64,7 +64,6 @@ impl ExportStatus {
         if let Some(export) = destination.existing(dataset).await? {
             self.unfinished_rewrite = store.stat(&export.rewritten()).await?.is_some();
             if let Some(last) = export.last_done().await? {
-                export.require_run_of(&last).await?;
                 self.run = Some(last.run.number);
                 boundary = Some(last.position.boundary);
             }

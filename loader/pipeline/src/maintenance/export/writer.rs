@@ -10,13 +10,15 @@ use loader_dataset::data_file::{FileOutput, FileRows, ParquetFile, StoredFile};
 use loader_dataset::exports::{Export, ExportedFile, FileColumns, FileVersion, StepRecord};
 use loader_dataset::failpoint;
 use loader_dataset::layout::{RunNumber, SUCCESS};
+use loader_dataset::manifest::Manifest;
 use loader_dataset::removals::Removals;
 use loader_rows::encode::parquet::EncodedGroup;
 use loader_store::StorePath;
 
 use super::destination::Destination;
-use super::repeats::{self, Source};
+use super::repeats;
 use super::schedule::{Input, Step};
+use super::source::{Source, SourceColumns};
 use crate::dataset::OpenDataset;
 use crate::error::{Error, Exit};
 use crate::followers::iceberg::rows::without;
@@ -39,8 +41,8 @@ pub(super) struct StepWriter<'a> {
     /// Read only if a file is not as its manifest describes it, because the records pile up over the years.
     removals: Option<Removals>,
     record: StepRecord,
-    /// The position among the record's columns of each run that has given a file.
-    columns: BTreeMap<RunNumber, usize>,
+    /// The columns of each run that has given a file.
+    columns: BTreeMap<RunNumber, Arc<SourceColumns>>,
     /// The paths of the record's files in the staging directory.
     staged: Vec<StorePath>,
 }
@@ -86,7 +88,7 @@ impl<'a> StepWriter<'a> {
     pub(super) async fn write(
         mut self,
         mut step: Step,
-        newest: RunNumber,
+        newest: &Manifest,
     ) -> Result<(StepRecord, Vec<StorePath>), Error> {
         let pattern = &self.destination.pattern;
         let bytes = step
@@ -96,7 +98,7 @@ impl<'a> StepWriter<'a> {
             .map(|input| input.file.bytes)
             .sum();
         self.dataset.progress.begin(
-            &format!("exporting run {} of {}", step.run.number.0, newest.0),
+            &format!("exporting run {} of {}", step.run.number.0, newest.number.0),
             bytes,
         );
 
@@ -111,10 +113,7 @@ impl<'a> StepWriter<'a> {
 
             let directory = pattern.directory(*period);
             let ids = &self.destination.config.unique_by;
-            if let Some(input) = inputs
-                .first()
-                .filter(|_| period.is_some() && !ids.is_empty())
-            {
+            if period.is_some() && !ids.is_empty() {
                 let earlier = match *period < step.former_boundary {
                     true => repeats::exported_files(self.dataset, self.export, &directory).await?,
                     false => Vec::new(),
@@ -122,7 +121,7 @@ impl<'a> StepWriter<'a> {
                 Box::pin(repeats::find(
                     self.dataset,
                     ids,
-                    &input.run.grouping,
+                    newest,
                     &earlier,
                     &mut sources,
                 ))
@@ -171,23 +170,31 @@ impl<'a> StepWriter<'a> {
             exit: Exit::Data,
             problem: format!("{} is missing, or does not have the checksum of its manifest", place.store.uri(&path)),
             remedy: format!(
-                "restore it from a backup, or load its records again after `logferry rewind JOB --to {}`",
+                "restore it from a backup, or load its records again after `logferry rewind JOB --to {}`; to give its whole run up instead, move that out of the dataset, and run `logferry prune JOB --missing`",
                 run.number.0 - 1
             ),
         })?;
 
-        let columns = FileColumns {
-            schema: run.schema.clone(),
-            format: run.file_format,
-            compatibility: run.compatibility,
-            untaken: rest_of(run).into_owned(),
-        };
-        let position = *self
-            .columns
-            .entry(run.number)
-            .or_insert_with(|| self.record.add_columns(columns.clone()));
         let stored = StoredFile::new(Arc::clone(&place.store), path, version.bytes);
-        Ok(Some(Source::new(stored, version.rows, &columns, position)))
+        Ok(Some(Source::new(
+            stored,
+            version.rows,
+            self.columns_of(run),
+        )))
+    }
+
+    /// Adds a run's columns to the record, the first time that it is asked for them.
+    fn columns_of(&mut self, run: &Manifest) -> Arc<SourceColumns> {
+        let add = || {
+            let columns = FileColumns {
+                schema: run.schema.clone(),
+                format: run.file_format,
+                compatibility: run.compatibility,
+                untaken: rest_of(run).into_owned(),
+            };
+            SourceColumns::new(&columns, self.record.add_columns(columns.clone()))
+        };
+        Arc::clone(self.columns.entry(run.number).or_insert_with(add))
     }
 
     async fn write_directory(&mut self, directory: &str, sources: &[Source]) -> Result<(), Error> {
@@ -202,7 +209,10 @@ impl<'a> StepWriter<'a> {
 
             // The first rows of a file decide its encodings, so the row groups that are copied come last.
             let mut copies = Vec::new();
-            for source in sources.iter().filter(|source| source.columns == position) {
+            for source in sources
+                .iter()
+                .filter(|source| source.columns.position == position)
+            {
                 copies.extend(self.write_decoded(&mut series, source).await?);
                 self.dataset.progress.advance(source.file.bytes);
             }
@@ -237,7 +247,7 @@ impl<'a> StepWriter<'a> {
         series: &mut Series<'_>,
         source: &Source,
     ) -> Result<Option<(ParquetFile, Vec<usize>)>, Error> {
-        let schema = Arc::clone(&source.stored_columns);
+        let schema = Arc::clone(&source.columns.stored);
         if !series.columns.format.is_parquet() {
             let batches = source
                 .file

@@ -51,7 +51,7 @@ pub(super) async fn outdated_in(
             }
             let version = match export.look_at(file).await? {
                 StoredVersion::Intact(version) => version,
-                // The preparation names it.
+                // The attempt to rewrite an altered file reports it.
                 StoredVersion::Altered => &file.version,
                 StoredVersion::Missing => continue,
             };
@@ -191,9 +191,12 @@ impl<'a> ExportRewrite<'a> {
 
     /// Puts the replacements in place, one step after another. The caller has held the lock since it has prepared the last ones.
     pub(super) async fn switch(&self) -> Result<(), Error> {
+        self.staging.admit_loads().await?;
+
         let export = &self.export;
         let mut next = export.head.last;
         while let Some(mut step) = export.step_back(&mut next).await? {
+            export.settle(self.staging, &mut step).await?;
             let outdated_files =
                 outdated_in(export, &step, self.grouping, &self.note.target).await?;
 

@@ -48,9 +48,6 @@ impl Verifier<'_> {
         };
 
         let mut record = export.last_done().await?;
-        if let Some(last) = &record {
-            export.require_run_of(last).await?;
-        }
         while let Some(step) = record {
             found.steps += 1;
             for (position, file) in step.files.iter().enumerate() {

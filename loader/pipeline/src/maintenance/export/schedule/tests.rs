@@ -64,7 +64,7 @@ fn describe(step: &Step) -> String {
 }
 
 fn in_one_export(pattern: &TimePattern, runs: &[Manifest]) -> Vec<String> {
-    let mut schedule = Schedule::after(pattern, None);
+    let mut schedule = Schedule::first(pattern, None);
     let steps = runs
         .iter()
         .filter_map(|run| schedule.add(run.clone(), false).unwrap());
@@ -76,7 +76,10 @@ fn in_an_export_each(pattern: &TimePattern, runs: &[Manifest]) -> Vec<String> {
     let mut steps = Vec::new();
     let mut last: Option<(RunNumber, ExportPosition)> = None;
     loop {
-        let mut schedule = Schedule::after(pattern, last);
+        let mut schedule = last.map_or_else(
+            || Schedule::first(pattern, None),
+            |(step, position)| Schedule::after(pattern, step, position),
+        );
         let mut unread = runs
             .iter()
             .filter(|run| last.is_none_or(|(_, position)| run.number >= position.open_from));
@@ -132,15 +135,41 @@ fn a_day_is_complete_only_if_all_its_hours_were_claimed() {
 #[test]
 fn runs_that_were_pruned_before_the_first_export_get_no_step() {
     let pattern = hourly();
-    let mut schedule = Schedule::after(&pattern, None);
+    let mut schedule = Schedule::first(&pattern, None);
     let [first, second] =
         <[_; 2]>::try_from(runs(1, &[(vec![Some(1), Some(2)], 2), (vec![Some(2)], 3)])).unwrap();
     assert!(schedule.add(first, true).unwrap().is_none());
 
     let step = schedule.add(second, false).unwrap().unwrap();
-    assert_eq!(describe(&step), "2: 1.0 1.1 2.0; 2");
+    assert_eq!(describe(&step), "2: 1.1 2.0; 2");
     let pruned = step.inputs.values().flatten().map(|input| input.is_pruned);
-    assert_eq!(Vec::from_iter(pruned), [true, true, false]);
+    assert_eq!(Vec::from_iter(pruned), [true, false]);
+}
+
+#[test]
+fn a_run_that_is_lost_after_its_step_hides_no_late_file() {
+    let pattern = hourly();
+    let loads = [
+        (vec![Some(9)], 2),
+        (vec![], 6),
+        (vec![Some(5)], 6),
+        (vec![], 7),
+        (vec![], 24),
+    ];
+    let mut runs = runs(1, &loads);
+    let mut schedule = Schedule::first(&pattern, None);
+    let steps = runs[..4]
+        .iter()
+        .filter_map(|run| schedule.add(run.clone(), false).unwrap());
+    let last = steps.last().unwrap();
+
+    runs[1] = runs[0].successor(Uuid::nil());
+    runs[1].given_up = true;
+    let mut schedule = Schedule::after(&pattern, last.run.number, last.position);
+    let step = runs
+        .into_iter()
+        .find_map(|run| schedule.add(run, false).unwrap());
+    assert!(describe(&step.unwrap()).starts_with("5: 3.0 1.0;"));
 }
 
 proptest! {
