@@ -169,6 +169,12 @@ fn long_export_flights_are_found_once_and_in_their_hours() {
         let mut prune = job.command("prune");
         prune.arg("--keep-runs=2");
         cluster.run_at(prune, now_ms);
+        if hour % 720 == 0 {
+            println!(
+                "loaded until {}",
+                Timestamp::from_millisecond(now_ms).unwrap()
+            );
+        }
     }
 
     let query = "select id, dest, dt, `hour` from flights";

@@ -165,13 +165,9 @@ impl Erasure {
                 .take(&dataset.place, lease_timeout(dataset.session.job()))
                 .await?;
             let steps = async {
-                // Even an erasure that has failed may have changed some files.
-                let report = Box::pin(self.steps(dataset, Some(&staging))).await;
-                if report.is_ok() || staging.exists().await? {
-                    let removed = Box::pin(remove_outdated_replacements(dataset, &staging)).await;
-                    return report.and_then(|report| removed.map(|()| report));
-                }
-                report
+                let report = Box::pin(self.steps(dataset, Some(&staging))).await?;
+                Box::pin(remove_outdated_replacements(dataset, &staging)).await?;
+                Ok(report)
             };
             let erased = steps.await;
             release(staging, erased).await
@@ -281,6 +277,9 @@ async fn erase_plain(
     };
     let opened = Box::pin(opened).await;
     Box::pin(runs::erase(dataset, RunNumber(0), search, staging)).await?;
+    if let (Err(_), Some(staging)) = (&opened, staging) {
+        Box::pin(remove_outdated_replacements(dataset, staging)).await?;
+    }
 
     let Some((export, bytes)) = opened? else {
         return Ok(());

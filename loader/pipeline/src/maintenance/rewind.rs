@@ -205,11 +205,10 @@ impl Rewind {
         removed_rows::require_superseded(place, &history).await?;
         let mut export = Export::open(place).await?;
         let kept = manifest.rewind.as_ref().map_or(self.to, |rewind| rewind.to);
-        if let Some(export) = &mut export {
-            Box::pin(undo_after(place, export, kept, None))
-                .await?
-                .warn_of_rewind();
-        }
+        let undone = match &mut export {
+            Some(export) => Some(Box::pin(undo_after(place, export, kept, None)).await?),
+            None => None,
+        };
 
         let own = RewindSource::connect(&self.job).await?;
         let others = &self.other_jobs;
@@ -218,6 +217,9 @@ impl Rewind {
             follower.check_rewind(at, &manifest).await?;
         }
         self.warn_of_old_rows(&history);
+        if let Some(undone) = undone {
+            undone.warn_of_rewind();
+        }
         let Some(staging) = staging else {
             return Ok(report);
         };
